@@ -10,7 +10,7 @@ from controlplane.scheduler.candidates import Candidates
 from controlplane.scheduler.explain import reachable, refusal, why_there
 from controlplane.scheduler.fill import fill
 from controlplane.scheduler.filters import admitted
-from controlplane.scheduler.foreign_data import wait_for_data
+from controlplane.scheduler.foreign_data import ForeignData
 from controlplane.scheduler.gains import gains, is_moving
 from controlplane.scheduler.placement_request import Demand, Demands, PlacementRequest
 from controlplane.scheduler.preempt import Preemption, preempted_by, room_being_made
@@ -362,18 +362,18 @@ def _is_plain(request: PlacementRequest) -> bool:
 
 
 class Scheduler:
-    """Decides where pending tasks go. It only keeps caches between passes."""
+    """Decides where pending tasks go. Between passes it keeps caches and `ForeignData`."""
 
-    def __init__(self, foreign: Callable[[], Mapping[str, NodeName]] = dict) -> None:
+    def __init__(self, foreign: Callable[[], Mapping[str, NodeName]] | None = None) -> None:
         self._candidates = Candidates()
         self._demands = Demands()
-        self._foreign = foreign
-        """Returns the volumes on nodes that still belong to another cluster."""
+        self._foreign = None if foreign is None else ForeignData(foreign)
 
     def schedule(self, state: State, now: Millis) -> Decision:
         """The decision for the pending tasks of *state*, and better places for running ones."""
         waiting = placement_requests(state, self._demands)
-        wait_for_data(state, waiting, self._foreign())
+        if self._foreign is not None:
+            self._foreign.hold_back(state, waiting, now)
         if not waiting:
             self._candidates.refresh(state)
             room = Room(state, self._candidates, self._demands)

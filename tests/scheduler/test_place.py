@@ -1,16 +1,14 @@
 """Where pending tasks go: spread, packing, turns, and what `apply` makes of it."""
 
-from dataclasses import replace
-
 import pytest
 
 from controlplane.scheduler import Scheduler, schedule
 from controlplane.state.commands import AssignTasks
 from controlplane.state.tables import State
-from orb.ids import NodeName, TaskId
+from orb.ids import TaskId
 from orb.lifecycle import Availability, Desired, NodeStatus, TaskState
 from orb.resources import Resources
-from orb.spec import Mode, Placement, Priority, VolumeSpec
+from orb.spec import Mode, Placement, Priority
 from tests.factories import (
     MIB,
     NOW,
@@ -323,28 +321,6 @@ def test_a_new_replica_with_volumes_goes_back_to_data_that_is_left() -> None:
     )
 
     assert places(state) == {1: "n2"}
-
-
-def test_a_new_replica_waits_for_its_data_on_a_node_of_a_lost_cluster() -> None:
-    """A new cluster replaces the lost one, and its nodes join one after the other."""
-    service = a_service(spec=a_service_spec(mounts=(a_volume("data"),)))
-    state = a_state_with(a_node("n2"), service, a_task(1, "web/1"))
-    foreign = {"default.shop.data": NodeName("n1")}
-    scheduler = Scheduler(lambda: foreign)
-
-    waits = scheduler.schedule(state, NOW)
-    assert not waits.commands
-    assert waits.pending[TaskId(1)].startswith("waits for its data on n1, which belongs to another")
-    foreign.clear()
-    assert scheduler.schedule(state, NOW).commands
-
-
-def test_a_new_replica_waits_for_no_node_if_its_data_is_on_a_file_server() -> None:
-    media = VolumeSpec(name="media", driver_opts={"type": "nfs", "device": ":/media"})
-    spec = a_service_spec(mounts=(replace(a_volume("media"), volume=media),))
-    state = a_state_with(a_node("n2"), a_service(spec=spec), a_task(1, "web/1"))
-    scheduler = Scheduler(lambda: {"default.shop.media": NodeName("n1")})
-    assert scheduler.schedule(state, NOW).commands
 
 
 def test_a_replica_with_volumes_waits_until_its_last_task_has_ended() -> None:

@@ -1,0 +1,80 @@
+"""A new cluster replaces a lost one, and its nodes join one after the other."""
+
+from dataclasses import replace
+
+from controlplane.scheduler import Scheduler
+from controlplane.scheduler.foreign_data import UNSURE_MS
+from controlplane.state.commands import AssignTasks
+from controlplane.state.tables import Node, State
+from orb.ids import Millis, NodeName, TaskId
+from orb.spec import Mount, VolumeSpec
+from tests.factories import NOW, a_node, a_service, a_service_spec, a_state_with, a_task, a_volume
+
+DATA = a_volume("data")
+FULL_NAME = "default.shop.data"
+
+
+def waiting(*nodes: Node, mount: Mount = DATA) -> State:
+    """A new replica without a node, in a cluster of n2 and these *nodes*."""
+    service = a_service(spec=a_service_spec(replicas=1, mounts=(mount,)))
+    return a_state_with(a_node("n2"), *nodes, service, a_task(1, "web/1"))
+
+
+def chosen(scheduler: Scheduler, state: State, after_ms: int = 0) -> list[str]:
+    commands = scheduler.schedule(state, Millis(NOW + after_ms)).commands
+    return [node for one in commands if isinstance(one, AssignTasks) for node in one.nodes]
+
+
+def after_a_refusal() -> Scheduler:
+    """A scheduler that has seen the data on n1, whose agent is no longer refused."""
+    foreign = {FULL_NAME: NodeName("n1")}
+    scheduler = Scheduler(lambda: foreign)
+    assert chosen(scheduler, waiting()) == []
+    foreign.clear()
+    return scheduler
+
+
+def test_a_new_replica_waits_for_its_data_on_a_node_of_a_lost_cluster() -> None:
+    scheduler = Scheduler(lambda: {FULL_NAME: NodeName("n1")})
+    for now in (NOW, NOW + UNSURE_MS, NOW + 2 * UNSURE_MS):
+        waits = scheduler.schedule(waiting(), Millis(now))
+        assert not waits.commands
+        assert waits.pending[TaskId(1)].startswith("waits for its data on n1, which belongs to")
+
+
+def test_it_waits_until_the_node_that_changed_its_cluster_is_registered() -> None:
+    scheduler = after_a_refusal()
+    assert chosen(scheduler, waiting(), 250) == []
+    assert chosen(scheduler, waiting(a_node("n1", volumes=(FULL_NAME,))), 500) == ["n1"]
+
+
+def test_it_waits_for_room_on_that_node() -> None:
+    scheduler, full = after_a_refusal(), waiting(a_node("n1", cpus=0.01, volumes=(FULL_NAME,)))
+    assert [chosen(scheduler, full, each * UNSURE_MS) for each in range(3)] == [[], [], []]
+
+
+def test_it_starts_elsewhere_if_the_agent_of_that_node_was_stopped() -> None:
+    assert chosen(after_a_refusal(), waiting(), UNSURE_MS) == ["n2"]
+
+
+def test_a_new_leader_gives_the_agents_of_the_lost_cluster_time_to_find_it() -> None:
+    scheduler = Scheduler(dict)
+    assert [chosen(scheduler, waiting(), after) for after in (0, UNSURE_MS)] == [[], ["n2"]]
+
+
+def test_so_does_a_server_that_leads_again() -> None:
+    scheduler = Scheduler(dict)
+    scheduler.schedule(State(), NOW)
+    assert chosen(scheduler, waiting(), 10 * UNSURE_MS) == []
+
+
+def test_a_replica_that_is_created_later_starts_at_once() -> None:
+    scheduler = Scheduler(dict)
+    scheduler.schedule(State(), NOW)
+    assert chosen(scheduler, waiting(), 250) == ["n2"]
+
+
+def test_a_new_replica_waits_for_no_node_if_its_data_is_on_a_file_server() -> None:
+    media = VolumeSpec(name="data", driver_opts={"type": "nfs", "device": ":/media"})
+    scheduler = Scheduler(lambda: {FULL_NAME: NodeName("n1")})
+    assert chosen(scheduler, waiting(mount=replace(DATA, volume=media))) == ["n2"]
