@@ -4,7 +4,8 @@ Tasks of the same or a lower priority cannot use that room. Those of a higher pr
 nothing else is free, as they would preempt the tasks if these already ran.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from itertools import islice
 from typing import NamedTuple
 
@@ -136,7 +137,7 @@ def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
     is_global = service.spec.is_global
     if key.number > service.spec.replicas and not is_global:
         return None
-    if any(task.wanted for task in tasks) or has_done_its_work(service, tasks):
+    if any(task.wanted for task in tasks) or _needs_no_task(service, tasks):
         return None
     has_failed = tasks[-1].ended and tasks[-1].desired is RUN
     if has_failed and service.spec.restart.attempts_max:
@@ -147,6 +148,16 @@ def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
         return homes.data_home(state, key)
     has_served = any(task.served_since is not None for task in tasks)
     return tasks[-1].node if has_failed and has_served else None
+
+
+def _needs_no_task(service: Service, tasks: Sequence[Task]) -> bool:
+    """Whether the replica has done the work of the newest revision, or of the open one. The newest
+    then waits for its dependencies, which may need the room."""
+    if has_done_its_work(service, tasks):
+        return True
+    if service.is_open:
+        return False
+    return has_done_its_work(replace(service, revision=service.opened), tasks)
 
 
 def _where_it_comes(

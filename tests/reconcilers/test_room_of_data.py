@@ -4,8 +4,22 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.state.tables import Task
+from orb.lifecycle import ReleaseStatus, TaskState
 from orb.resources import Resources
-from orb.spec import Mode, Placement, Port, PublishMode, ServiceSpec, UpdateConfig, UpdateOrder
+from orb.spec import (
+    Condition,
+    Dependency,
+    Mode,
+    Mount,
+    Placement,
+    Port,
+    PublishMode,
+    ServiceSpec,
+    UpdateConfig,
+    UpdateOrder,
+)
+from orb.work import Report
 from tests.factories import a_service_spec, a_volume, some_resources
 from tests.reconcilers.test_joiners import Real, breaks, newest
 
@@ -141,3 +155,31 @@ def test_a_global_service_keeps_no_room_on_a_node_that_its_new_version_excludes(
     cluster.run(20)
 
     assert cluster.where("web/1") == ["n1"]
+
+
+@pytest.mark.parametrize("mounts", [(), (a_volume("data"),)], ids=["stateless", "volume"])
+def test_a_completed_job_leaves_its_room_to_the_service_for_which_its_next_run_waits(
+    mounts: tuple[Mount, ...],
+) -> None:
+    """The node has room for two tasks of `api`, or for one and the job."""
+
+    def completes(task: Task) -> Report | None:
+        is_over = task.replica.service == "seed" and task.ready and cluster.now > task.since
+        return Report(task=task.id, state=TaskState.STOPPED, exit_code=0) if is_over else None
+
+    cluster = Real(nodes=1, behaviour=completes)
+    for image in ("v1", "v2"):
+        api = a_service_spec("api", replicas=1, image=image, needs=some_resources(cpus=30))
+        seed = a_service_spec(
+            "seed",
+            replicas=1,
+            mode=Mode.REPLICATED_JOB,
+            image=image,
+            needs=some_resources(cpus=10),
+            mounts=mounts,
+            depends_on=(Dependency(service="api", condition=Condition.HEALTHY),),
+        )
+        cluster.apply_app(api, seed)
+        cluster.run(60)
+
+    assert cluster.release() == (2, ReleaseStatus.DONE, "")
