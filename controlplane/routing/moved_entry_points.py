@@ -24,21 +24,27 @@ class ByEntryPoint(Generic[T]):
 
     def __init__(self, found: Iterable[tuple[EntryPoint, T]]) -> None:
         self._found: dict[EntryPoint, T] = {}
-        self._somewhere: dict[tuple[int, str], T] = {}
-        """The value of a port at any address."""
+        self._of_port: dict[tuple[int, str], dict[EntryPoint, T]] = {}
+        """The values of a port at each of its addresses."""
         for entry_point, value in found:
             self._found[entry_point] = value
             if not isinstance(entry_point, str):
-                self._somewhere[entry_point[:2]] = value
+                self._of_port.setdefault(entry_point[:2], {})[entry_point] = value
+
+    def overlapping(self, entry_point: EntryPoint) -> Mapping[EntryPoint, T]:
+        """The entry points that this one is, contains or is part of, with their values."""
+        if isinstance(entry_point, str):
+            wanted: tuple[EntryPoint, ...] = (entry_point,)
+        elif entry_point[2]:
+            wanted = (entry_point, (*entry_point[:2], ""))
+        else:
+            return self._of_port.get(entry_point[:2], {})
+        return {one: self._found[one] for one in wanted if one in self._found}
 
     def get(self, entry_point: EntryPoint) -> T | None:
-        """The value of an entry point that this one is, contains or is part of."""
-        if isinstance(entry_point, str) or entry_point in self._found:
-            return self._found.get(entry_point)
-        number, protocol, address = entry_point
-        if not address:
-            return self._somewhere.get((number, protocol))
-        return self._found.get((number, protocol, ""))
+        """The value of this entry point, or else of one that overlaps it."""
+        found = self.overlapping(entry_point)
+        return found.get(entry_point, next(iter(found.values()), None))
 
 
 class Kept(NamedTuple):
@@ -94,12 +100,17 @@ class MovedEntryPoints:
         if service.key.service not in app.outgoing:
             if _is_whole(state, service):
                 return NO_ENTRY_POINTS
-            others = claims_of_app.served_outgoing
-        elif any(_served(state, service)):
-            others = claims_of_app.whole_incoming
-        else:
-            others = claims_of_app.incoming
-        return {one: None for one in _claimed_by(service) if others.get(one)}
+            served = claims_of_app.served_outgoing
+            widened = self._moves_in(app.key).widened.get(service.key.service, NO_ENTRY_POINTS)
+            mine = (one for one in _claimed_by(service) if one not in widened)
+            return {one: None for one in mine if served.overlapping(one)}
+        incoming = claims_of_app.incoming
+        ready = claims_of_app.whole_incoming if any(_served(state, service)) else incoming
+        return {
+            one: None
+            for one in _claimed_by(service)
+            if (parts := incoming.overlapping(one)) and all(map(ready.get, parts))
+        }
 
 
 class _Claims(NamedTuple):
@@ -163,10 +174,13 @@ class _Moves(NamedTuple):
 
     left: dict[str, dict[EntryPoint, None]]
     kept: dict[str, Kept]
+    widened: dict[str, dict[EntryPoint, None]]
+    """Ports that a service had at one address and gets at all. It does not leave them to others:
+    its own address would be closed meanwhile."""
 
 
 def _moves(state: State, key: AppKey) -> _Moves:
-    moves, app = _Moves({}, {}), state.apps.get(key)
+    moves, app = _Moves({}, {}, {}), state.apps.get(key)
     if app is None or state.releases[key][app.release].status is ReleaseStatus.DONE:
         return moves
     good = last_done(state, key, app.release)
@@ -174,17 +188,20 @@ def _moves(state: State, key: AppKey) -> _Moves:
         return moves
     stay = [name for name in state.services_of_app.get(key, ()) if name not in app.outgoing]
     had = ByEntryPoint(
-        (entry_point, (entry_point, one))
+        (entry_point, one)
         for one in good.spec.services
         if one.name in stay
         for entry_point in entry_points_of(one)
     )
     for name in stay:
         service = state.services[ServiceKey(*key, name)]
-        found = (
-            (entry_point, had.get(entry_point)) for entry_point in entry_points_of(service.spec)
-        )
-        others = [(now, *before) for now, before in found if before and before[1].name != name]
+        moves.widened[name] = widened = dict.fromkeys(_widened(state, service, had))
+        others = [
+            (now, before, spec)
+            for now in entry_points_of(service.spec)
+            for before, spec in had.overlapping(now).items()
+            if spec.name != name and now not in widened
+        ]
         if not others or _is_whole(state, service, service.revision):
             continue
         for now, before, spec in others:
@@ -193,6 +210,17 @@ def _moves(state: State, key: AppKey) -> _Moves:
                 kept = moves.kept.setdefault(spec.name, Kept(good.spec, spec, {}))
                 kept.entry_points[before] = None
     return moves
+
+
+def _widened(
+    state: State, service: Service, had: ByEntryPoint[ServiceSpec]
+) -> Iterator[EntryPoint]:
+    """The ports of a service that answers at which it *had* other addresses."""
+    for now in entry_points_of(service.spec):
+        found = had.overlapping(now)
+        is_own = now not in found and any(one.name == service.spec.name for one in found.values())
+        if is_own and any(_served(state, service)):
+            yield now
 
 
 def entry_points_of(spec: ServiceSpec) -> Mapping[EntryPoint, tuple[int, str]]:

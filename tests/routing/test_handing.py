@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from controlplane.dispatcher.routes import Routes
 from controlplane.routing.derive import route_of
 from controlplane.state.tables import Service, State, Task
@@ -101,6 +103,65 @@ def test_services_with_the_same_port_at_different_addresses_keep_it_during_a_rel
     moved = replace(before.spec.services[1], task=a_task_spec(ports=(OUTSIDE,)))  # all addresses
     state.releases[WEB.owner][1] = replace(before, spec=an_app_spec(spec("front", INSIDE), moved))
     assert owners(state) == ("web",)
+
+
+ONE, TWO, ALL = "192.0.2.1", "192.0.2.2", ""
+
+
+def addresses_during(
+    before: dict[str, str], now: dict[str, str | None], *tasks: Task
+) -> dict[str, str]:
+    """The address at which each service has the port, while a release changes it from *before* to
+    *now*. None: the service stays without the port. Those of *now* have two replicas."""
+
+    def at(name: str, address: str | None, replicas: int = 1) -> ServiceSpec:
+        port = INSIDE if address is None else replace(OUTSIDE, host_ip=address)
+        return spec(name, port, replicas=replicas)
+
+    old = {name: at(name, address) for name, address in before.items()}
+    gone = tuple(name for name in before if name not in now)
+    services = [a_service(name, spec=at(name, now[name], 2), revision=2) for name in now]
+    services += [a_service(name, spec=old[name]) for name in gone]
+    state = state_after(old["web"], services, *tasks)
+    state.specs.update({(a_service_key(name), 1): one.task for name, one in old.items()})
+    releases = state.releases[WEB.owner]
+    releases[1] = replace(releases[1], spec=an_app_spec(*old.values()))
+    state.apps[WEB.owner] = replace(state.apps[WEB.owner], outgoing=gone)
+    return {
+        service.key.service: listen.host_ip
+        for service in services
+        for listen in the_route(state, service.key).listens
+        if listen.published
+    }
+
+
+@pytest.mark.parametrize(
+    ("now", "answering"),
+    [
+        ({"front": ALL, "web": None}, {"front": ALL}),
+        ({"front": None, "web": ALL}, {"web": ALL}),
+        ({"front": ALL}, {"front": ALL, "web": TWO}),
+        ({"front": None, "web": None, "new": ALL}, {"front": ONE, "web": TWO}),
+    ],
+)
+def test_no_address_is_closed_while_one_service_gets_the_port_at_all_of_them(
+    now: dict[str, str | None], answering: dict[str, str]
+) -> None:
+    tasks = (task(1, "web/1"), task(2, "front/1"))
+    assert addresses_during({"front": ONE, "web": TWO}, now, *tasks) == answering
+
+
+def test_a_service_that_does_not_answer_gets_no_address_of_another_one() -> None:
+    change = ({"front": ONE, "web": TWO}, {"front": ALL, "web": None})
+    assert addresses_during(*change, task(1, "web/1")) == {"web": TWO}
+
+
+def test_a_removed_service_keeps_all_addresses_until_the_new_owner_of_each_serves() -> None:
+    new = ("front/1", "front/2", "new/1", "new/2")
+    tasks = [task(1, "web/1"), *(task(n, one, revision=2) for n, one in enumerate(new, 2))]
+    change = ({"web": ALL}, {"front": ONE, "new": TWO})
+    assert addresses_during(*change, *tasks[:-1]) == {"front": ONE, "web": ALL}
+    assert addresses_during(*change, *tasks) == {"front": ONE, "new": TWO}
 
 
 def test_the_old_owner_loses_the_port_when_the_release_is_done() -> None:
