@@ -225,7 +225,7 @@ class Mesh:
     async def _connect(self, plan: Plan) -> None:
         """Set up the ways to other machines. Raises MeshFailure."""
         self._reach.ask(plan.address, (peer.address for peer in plan.peers), mtu_of(plan))
-        card = await have_card(plan, self._commands)
+        card = await have_card(plan, self._port, self._commands)
         if card and plan.way is Way.WIREGUARD:
             known = (await self.key(), self._folder, self._clock.now() // 1000, self._commands)
             await self._port.use(lambda: wireguard.configure(card, plan, *known))

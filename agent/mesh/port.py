@@ -1,10 +1,11 @@
-"""Leaves the port of WireGuard to another program that has it, such as the VPN of this machine.
+"""Leaves the port of the tunnel to another program that has it, such as the VPN of this machine.
 
 Such a program closes the port for a moment when it restarts, and could not start again if the agent
 took the port meanwhile.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from typing import Final
 
 from agent.mesh.commands import MeshFailure
@@ -12,10 +13,25 @@ from orb.clock import Clock
 
 AGAIN_SECONDS: Final = 300.0
 """The interval of attempts to get a port that another program has."""
+TAKEN: Final = "Address already in use"
+"""What `wg` and `ip` write if another program has the port."""
 
 
 class PortTaken(MeshFailure):
     """Another program has the port."""
+
+
+@contextmanager
+def taking(port: int) -> Iterator[None]:
+    """Run commands that open the port. Raises PortTaken if they fail because it is in use."""
+    try:
+        yield
+    except MeshFailure as failure:
+        if TAKEN not in str(failure):
+            raise
+        why = f"another program, perhaps another WireGuard, uses UDP port {port}"
+        remedy = "give it another port; this node joins within 5 minutes"
+        raise PortTaken(f"{why}: {remedy}") from failure
 
 
 class Port:

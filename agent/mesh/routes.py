@@ -14,6 +14,7 @@ from typing import Any, Final
 from agent.mesh import wireguard
 from agent.mesh.commands import Commands, MeshFailure
 from agent.mesh.plan import MTU_MIN, Peer, Plan, Way
+from agent.mesh.port import Port, taking
 from agent.mesh.table import card_name
 
 KINDS: Final = {Way.WIREGUARD: ("wireguard", "tun"), Way.VXLAN: ("vxlan",), Way.ROUTES: ()}
@@ -34,12 +35,13 @@ UNREACHABLE: Final = "unreachable"
 _SHOW: Final = ("ip", "-j", "-4", "route", "show")
 
 
-async def have_card(plan: Plan, commands: Commands) -> str:
+async def have_card(plan: Plan, port: Port, commands: Commands) -> str:
     """Ensure that the interface is up; return its name, empty if the plan needs none. Raises
     MeshFailure."""
     card = card_name(plan.cluster)
     there = await shown(card, commands)
-    if there and not (plan.has_tunnel and _kind(there) in KINDS[plan.way]):
+    is_replaced = bool(there) and not (plan.has_tunnel and _kind(there) in KINDS[plan.way])
+    if is_replaced:
         await commands.run("ip", "link", "del", card)  # the way has changed
         there = {}
     if not plan.has_tunnel:
@@ -49,8 +51,17 @@ async def have_card(plan: Plan, commands: Commands) -> str:
         await (make or wireguard.make_card(card, commands))
         there = await shown(card, commands)
     mtu = mtu_of(plan)
-    if there.get("mtu") != mtu or "UP" not in there.get("flags", ()):
-        await commands.run("ip", "link", "set", card, "mtu", str(mtu), "up")
+    if there.get("mtu") == mtu and "UP" in there.get("flags", ()):
+        return card
+    bring_up = ("ip", "link", "set", card, "mtu", str(mtu), "up")
+
+    async def open_port() -> None:
+        with taking(plan.port):
+            await commands.run(*bring_up)
+
+    # A VXLAN opens its port now. The `wireguard-go` of a replaced interface may still have it.
+    is_opened = plan.way is Way.VXLAN and not is_replaced
+    await (port.use(open_port) if is_opened else commands.run(*bring_up))
     return card
 
 

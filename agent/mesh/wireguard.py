@@ -10,7 +10,7 @@ from typing import Final
 
 from agent.mesh.commands import Commands, MeshFailure
 from agent.mesh.plan import Peer, Plan
-from agent.mesh.port import PortTaken
+from agent.mesh.port import taking
 from agent.mesh.state import HANDSHAKE_SECONDS_MAX
 
 PROGRAM: Final = "wireguard-go"
@@ -19,8 +19,6 @@ KEEPALIVE_SECONDS: Final = 25
 """Keeps NAT mappings open and shows which peers answer."""
 PEERS_PER_CALL: Final = 200
 """The kernel limits the length of a command."""
-TAKEN: Final = "Address already in use"
-"""What `wg` writes if another program has the port."""
 NOTHING: Final = "(none)"
 """How `wg` writes an unset value."""
 
@@ -99,14 +97,8 @@ async def configure(
     device = read(await commands.run("wg", "show", card, "dump"))
     if device.key != own or device.port != str(plan.port):
         own_settings = ("private-key", str(folder / KEY_FILE), "listen-port", str(plan.port))
-        try:
+        with taking(plan.port):
             await commands.run("wg", "set", card, *own_settings)
-        except MeshFailure as failure:
-            if TAKEN not in str(failure):
-                raise
-            why = f"another program, perhaps another WireGuard, uses UDP port {plan.port}"
-            remedy = "give it another port; this node joins within 5 minutes"
-            raise PortTaken(f"{why}: {remedy}") from failure
     wanted = [peer for peer in plan.peers if peer.key and peer.key != own]
     changes = [*_gone(device, wanted), *_changed(device, wanted, now)]
     for first in range(0, len(changes), PEERS_PER_CALL):

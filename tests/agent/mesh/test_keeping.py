@@ -317,7 +317,8 @@ def test_plain_routes_need_one_link_and_say_so(tmp_path: Path) -> None:
     assert reached == ["shop2 10.234.1.34"]
 
 
-def test_another_program_gets_its_port_back_when_it_restarts(tmp_path: Path) -> None:
+@pytest.mark.parametrize("way", [Way.WIREGUARD, Way.VXLAN])
+def test_another_program_gets_its_port_back_when_it_restarts(tmp_path: Path, way: Way) -> None:
     """Many machines have a VPN at the usual port of WireGuard."""
     with machines(1, tmp_path) as [machine]:
         machine.serve("vpn", port=PORT)
@@ -325,10 +326,10 @@ def test_another_program_gets_its_port_back_when_it_restarts(tmp_path: Path) -> 
         cluster = Cluster([machine])
         peer = a_peer(2, "A" * 43 + "=")
         cluster.peers.append(peer)
-        (before,) = cluster.put()
+        (before,) = cluster.put(way=way)
         os.kill(child_of(vpn), signal.SIGKILL)
         vpn.wait()
-        (after,) = cluster.put(mtu=1400)
+        (after,) = cluster.put(way=way, mtu=1400)
         machine.serve("vpn", port=PORT)
 
     assert f"uses UDP port {PORT}" in before.failure
