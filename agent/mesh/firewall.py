@@ -46,6 +46,8 @@ class Firewall:
         self._in_force: Table | None = None
         self._outline = ""
         """The chains of the table, as `nft` listed them after the last change."""
+        self._swept: set[IPv4Network] = set()
+        """The ranges for which the rule of older agents was removed."""
 
     async def put(self, plan: Plan, *, is_changed: bool = False, is_watched: bool = False) -> None:
         """Apply the table of the plan; only differences are sent. *is_changed*: another program has
@@ -87,6 +89,10 @@ class Firewall:
                 for network in plan.ranges:
                     for rule in _passing(network, plan.service_range):
                         await self._forwarding.have_forwarding(*rule)
+                    if network not in self._swept:
+                        for part in _with_smaller(network):
+                            await self._forwarding.drop_forwarding(*_passing_all(part))
+                        self._swept.add(network)
             except RuntimeFailure as failure:
                 raise MeshFailure(str(failure)) from failure
 
@@ -109,13 +115,23 @@ async def drop_rules(
 ) -> None:
     """Remove all rules of the cluster. Raises MeshFailure."""
     if forwarding.is_ours:
-        for network in ranges:  # they may have been smaller before
-            for prefix in range(network.prefixlen, max(network.prefixlen, PART_PREFIX) + 1):
-                part = IPv4Network((network.network_address, prefix))
-                for rule in _passing(part, services):
+        for network in ranges:
+            for part in _with_smaller(network):
+                for rule in (*_passing(part, services), _passing_all(part)):
                     await forwarding.drop_forwarding(*rule)
     name = table_name(cluster)
     await commands.run("nft", "-f", "-", text=f"table ip {name}\ndelete table ip {name}\n")
+
+
+def _with_smaller(network: IPv4Network) -> Iterator[IPv4Network]:
+    """A range, and the smaller ones that it may have been before."""
+    for prefix in range(network.prefixlen, max(network.prefixlen, PART_PREFIX) + 1):
+        yield IPv4Network((network.network_address, prefix))
+
+
+def _passing_all(network: IPv4Network) -> tuple[str, ...]:
+    """The rule of older agents. It also accepts packets to published ports."""
+    return "-d", str(network), "-j", "ACCEPT"
 
 
 def _passing(network: IPv4Network, services: IPv4Network) -> Iterator[tuple[str, ...]]:

@@ -334,3 +334,17 @@ def test_another_program_gets_its_port_back_when_it_restarts(tmp_path: Path, way
 
     assert f"uses UDP port {PORT}" in before.failure
     assert after.failure == before.failure
+
+
+def test_the_rule_of_an_older_agent_that_accepted_all_packets_is_removed(tmp_path: Path) -> None:
+    """It would keep published ports open that people have closed, also after the node has left."""
+    with machines(1, tmp_path) as [machine]:
+        cluster = Cluster([machine])
+        (network,) = cluster.plan(1).ranges
+        older = f"-A DOCKER-USER -d {network} -j ACCEPT"
+        machine.run("iptables", "-N", "DOCKER-USER")
+        machine.run("iptables", *older.split())
+        cluster.put()
+        rules = machine.run("iptables", "-S", "DOCKER-USER").splitlines()
+
+    assert older not in rules
