@@ -11,10 +11,11 @@ import ipaddress
 import re
 import socket
 import struct
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from agent.network.parts import Place
 from orb.config_kinds import Address
 from orb.errors import NotFound
 from orb.spec import Port, Protocol
@@ -28,6 +29,7 @@ HOLDERS_MAX: Final = 5
 """Ports whose owners are looked up in one call: each takes 40 ms."""
 _LISTENS: Final = {"tcp": "0A", "udp": "07"}
 """The states of sockets that listen, in the kernel's tables."""
+_ALL: Final = ("0.0.0.0", "::")  # noqa: S104 - compared, nothing is bound
 _SIOCGIFCONF: Final = 0x8912
 _CARD_BYTES: Final = 40 if struct.calcsize("P") == 8 else 32
 """The size of `struct ifreq`: 16 bytes of name, 4, 4 of address, the rest."""
@@ -131,48 +133,69 @@ class Holder(NamedTuple):
 
 
 class Holders:
-    """Finds the programs that occupy refused ports."""
+    """Finds the programs that occupy refused places. Each address of a port may have another."""
 
     def __init__(self, protocol: str = "tcp") -> None:
         self._protocol = protocol
-        self._known: dict[int, Holder | None] = {}
+        self._known: dict[Place, Holder | None] = {}
 
-    def of(self, ports: Iterable[int]) -> Mapping[int, Holder]:
-        """The program that has each of these refused ports, if known."""
-        wanted = sorted(ports)
-        known = {port: self._known[port] for port in wanted if port in self._known}
-        unknown = [port for port in wanted if port not in known]
-        self._known = known | {
-            port: holder_of(port, self._protocol) for port in unknown[:HOLDERS_MAX]
-        }
-        return {port: holder for port, holder in self._known.items() if holder}
+    def of(self, places: Collection[Place]) -> Mapping[Place, Holder]:
+        """The program that has each of these refused places, if known."""
+        self._known = {place: self._known[place] for place in places if place in self._known}
+        unknown = [place for place in places if place not in self._known]
+        for port in sorted({place.port for place in unknown})[:HOLDERS_MAX]:
+            listening = _listening(port, self._protocol)
+            sockets = {at: _socket_at(at.address, listening) for at in unknown if at.port == port}
+            holders = _holders(set(filter(None, sockets.values())))
+            self._known |= {place: holders.get(name) for place, name in sockets.items()}
+        return {place: holder for place, holder in self._known.items() if holder}
 
 
-def holder_of(port: int, protocol: str = "tcp") -> Holder | None:
-    """The program that listens at a port; None: not known."""
-    listening = _listening(port, protocol)
-    for process in Path("/proc").iterdir() if listening else ():
+def _holders(sockets: set[str]) -> Mapping[str, Holder]:
+    """The first program that has each of these sockets."""
+    found: dict[str, Holder] = {}
+    for process in Path("/proc").iterdir():
+        if len(found) == len(sockets):
+            break
         with contextlib.suppress(OSError):  # the process may have ended, or belong to another user
-            if process.name.isdigit() and _has_one_of(process, listening):
+            if process.name.isdigit() and (its := sockets & set(_opened_by(process))):
                 name = (process / "comm").read_text(errors="replace").strip()
-                return Holder(name, int(process.name))
-    return None
+                found = dict.fromkeys(its, Holder(name, int(process.name))) | found
+    return found
 
 
-def _listening(port: int, protocol: str) -> frozenset[str]:
-    """The listening sockets of the port, as `/proc/PID/fd` names them."""
-    found = set()
+def _socket_at(address: str, listening: Mapping[str, str]) -> str:
+    """The socket that occupies the address; empty: none."""
+    if address in _ALL:
+        return next(iter(listening.values()), "")
+    wanted = (address, *(_ALL[1:] if ":" in address else _ALL))
+    return next((listening[one] for one in wanted if one in listening), "")
+
+
+def _listening(port: int, protocol: str) -> Mapping[str, str]:
+    """The listening sockets of the port by address, as `/proc/PID/fd` names them."""
+    found = {}
     for table in (protocol, f"{protocol}6"):
         with contextlib.suppress(OSError):
             for line in Path("/proc/net", table).read_text().splitlines()[1:]:
                 words = line.split()
-                if words[3] == _LISTENS[protocol] and int(words[1].rpartition(":")[2], 16) == port:
-                    found.add(f"socket:[{words[9]}]")
-    return frozenset(found)
+                address, _, number = words[1].partition(":")
+                if words[3] == _LISTENS[protocol] and int(number, 16) == port:
+                    found[_address_in(address)] = f"socket:[{words[9]}]"
+    return found
 
 
-def _has_one_of(process: Path, sockets: frozenset[str]) -> bool:
-    return any(str(file.readlink()) in sockets for file in (process / "fd").iterdir())
+def _address_in(text: str) -> str:
+    """An address of the kernel's socket tables, which write it as numbers of 32 bits."""
+    numbers = (int(text[start : start + 8], 16) for start in range(0, len(text), 8))
+    address = ipaddress.ip_address(array.array("I", numbers).tobytes())
+    return str(getattr(address, "ipv4_mapped", None) or address)
+
+
+def _opened_by(process: Path) -> Iterator[str]:
+    for file in (process / "fd").iterdir():
+        with contextlib.suppress(OSError):  # it may have been closed
+            yield str(file.readlink())
 
 
 def own_address(servers: Sequence[Address]) -> str:

@@ -106,7 +106,7 @@ class Datagrams:
                 self._listeners[place] = _Listener(place, self)
             except OSError as error:
                 refused[place] = why_not(error)
-        holders = self._holders.of({place.port for place in refused})
+        holders = self._holders.of(refused)
         return {**beyond, **self._neighbours.with_absent(refused, new, holders)}
 
     async def run(self) -> None:

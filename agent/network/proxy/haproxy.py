@@ -152,9 +152,9 @@ class Haproxy:
             self._bound = self.listens()
         others = [place for place in places if place not in self._bound]
         refused = {place: why for place in others if (why := objection(place.address, place.port))}
-        holders = self._holders.of({place.port for place in refused})
+        holders = self._holders.of(refused)
         named = {
-            place: f"{why}: {holders[place.port]}" if place.port in holders else why
+            place: f"{why}: {holders[place]}" if place in holders else why
             for place, why in refused.items()
         }
         return self._neighbours.with_absent(named, others, holders)

@@ -35,13 +35,13 @@ class Neighbours:
         self,
         refused: Mapping[Place, str],
         wanted: Collection[Place],
-        holders: Mapping[int, Holder],
+        holders: Mapping[Place, Holder],
     ) -> Mapping[Place, str]:
         """The *refused* places with the reasons, and those *wanted* ones that are to be left.
-        *holders* are the programs that have the ports."""
+        *holders* are the programs that have the places."""
         now = self._clock.monotonic()
         for place, why in refused.items():
-            if place in self._had or self._is_neighbour(holders.get(place.port)):
+            if place in self._had or self._is_neighbour(holders.get(place)):
                 self._had[place] = now, why
         self._had = {at: one for at, one in self._had.items() if now - one[0] < LEAVE_SECONDS}
         absent = {place: self._had[place][1] for place in wanted if place in self._had}

@@ -3,12 +3,13 @@
 import asyncio
 import os
 import socket
+import subprocess
 from pathlib import Path
 
 import pytest
 
-from agent.network.addresses import holder_of, ipv6_in
-from agent.network.layout import Machine, layout_of
+from agent.network.addresses import Holder, Holders, ipv6_in
+from agent.network.layout import Machine, Place, layout_of
 from orb.routes import Listen
 from tests.agent.network.builders import a_route, a_table, a_target
 from tests.agent.network.proxy_bench import HERE, Bench, needs_haproxy, with_bench
@@ -50,7 +51,24 @@ def test_a_published_port_answers_by_ipv6_too(tmp_path: Path) -> None:
 def test_who_has_a_port_is_known_by_name() -> None:
     with socket.socket() as mine:
         mine.bind((HERE, 0))
-        port = mine.getsockname()[1]
-        assert holder_of(port) is None, "nobody listens there"
+        place = Place(*mine.getsockname())
+        assert Holders().of([place]) == {}, "nobody listens there"
         mine.listen()
-        assert str(holder_of(port)).endswith(f" ({os.getpid()})")
+        assert str(Holders().of([place])[place]).endswith(f" ({os.getpid()})")
+
+
+@pytest.mark.parametrize("kind", [socket.SOCK_STREAM, socket.SOCK_DGRAM])
+def test_each_address_of_a_port_has_its_own_holder(kind: socket.SocketKind) -> None:
+    """A DNS server may have one address, and the agent the others."""
+    is_tcp = kind == socket.SOCK_STREAM
+    with socket.socket(type=kind) as mine, socket.socket(type=kind) as theirs:
+        mine.bind(("127.0.0.2", 0))
+        places = [Place(f"127.0.0.{last}", mine.getsockname()[1]) for last in (3, 4)]
+        theirs.bind((places[0].address, places[0].port))
+        for one in (mine, theirs) if is_tcp else ():
+            one.listen()
+        with subprocess.Popen(["cat"], stdin=subprocess.PIPE, pass_fds=[theirs.fileno()]) as other:
+            theirs.close()
+            found = Holders("tcp" if is_tcp else "udp").of(places)
+
+    assert found == {places[0]: Holder("cat", other.pid)}

@@ -12,7 +12,7 @@ from tests.test_leader import ManualClock
 
 WEB = Place("192.0.2.1", 80)
 TAKEN = {WEB: "it is taken"}
-NGINX = {80: Holder("nginx", 812)}
+NGINX = {WEB: Holder("nginx", 812)}
 
 
 @pytest.fixture
