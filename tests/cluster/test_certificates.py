@@ -20,6 +20,7 @@ from orb.spec import AppSpec, ContainerSpec, Port, ServiceSpec, TaskSpec
 from orb.traffic import Ingress
 from tests.certificates.fake_acme import PREFIX, FakeDirectory, fetched_at, serve
 from tests.cluster.harness import SERVERS, Cluster, a_cluster, patiently
+from tests.cluster.test_workloads import nodes_ready
 
 pytestmark = [
     pytest.mark.slow,
@@ -210,6 +211,7 @@ async def test_the_leader_dies_while_the_proof_is_fetched_and_the_next_one_has_i
     with a_cluster(tmp_path, SERVERS) as cluster:
         start_agents(cluster)
         async with cluster.client() as client:
+            await nodes_ready(client, len(NODES))  # the directory asks n1, which may join last
             leader = await cluster.leader()
             fetch = directory.fetch
             assert fetch is not None
