@@ -142,13 +142,13 @@ def release(
     _forget_old(state, key)
     had, hosts = claims.chosen_in(state, key), certificates.hosts_in(state, key)
     _take_effect(state, stamp, made, origin, going)
+    replicas.forgive_for_retry(state, before, made)
     what = "; ".join(lines) or "nothing but the release has changed"
     why = f" ({reason})" if reason else ""
     told = f"release {number} of {key.app} by {stamp.author}{why}: {what}"
     events.record(state, stamp, "release.made", told, events.of_app(key))
-    ports = _chosen(had, claims.chosen_in(state, key))
     signed = certificates.told(state, hosts, certificates.hosts_in(state, key))
-    chosen = scaling.that_stay(state, made)
+    ports, chosen = _chosen(had, claims.chosen_in(state, key)), scaling.that_stay(state, made)
     return Applied(number=number, details=(*lines, *ports, *signed, *chosen))
 
 

@@ -16,13 +16,14 @@ from controlplane.state.stamp import Stamp
 from controlplane.state.tables import (
     ATTEMPTS_COUNTED_MAX,
     FAILURES_PER_REPLICA_MAX,
+    Release,
     Replica,
     Service,
     State,
     Task,
 )
 from orb.ids import NodeName, ReplicaKey, ServiceKey, TaskId
-from orb.lifecycle import Desired, TaskState
+from orb.lifecycle import Desired, ReleaseStatus, TaskState
 from orb.spec import MountKind, RestartCondition
 from orb.work import Report
 
@@ -42,6 +43,8 @@ FOLLOWS_OTHER_APPS_RULES: Final = 3
 """Since these rules, an existing replica also goes to the node where another app left its data."""
 STARTS_STOPPED_RULES: Final = 3
 """Since these rules, applying an unchanged app starts replicas that their policy gave up."""
+RETRIES_ANEW_RULES: Final = 3
+"""Since these rules, a release that continues a paused one clears the failures that paused it."""
 COUNTS_ALL_ATTEMPTS_RULES: Final = 2
 """Since these rules, as many failures are stored as `max_attempts` needs."""
 
@@ -162,6 +165,15 @@ def forgive(state: State, service: ServiceKey) -> None:
     """Clear the failures of a service, for a new revision."""
     for replica in state.replicas_in(service):
         _forgive(state, replica)
+
+
+def forgive_for_retry(state: State, before: Release | None, now: Release) -> None:
+    """Clear the failures that paused the release *before*, if the one *now* tries that version
+    again. The service may be down until it has failed again, which a long back-off would delay."""
+    if before is None or before.status is not ReleaseStatus.PAUSED or not before.failed_replica:
+        return
+    if now.status is ReleaseStatus.ROLLING and state.rules >= RETRIES_ANEW_RULES:
+        forgive(state, ServiceKey(*now.app, before.failed_replica.partition("/")[0]))
 
 
 def _forgive(state: State, replica: Replica) -> None:

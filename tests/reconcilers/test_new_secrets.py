@@ -82,3 +82,25 @@ def test_a_secret_of_another_service_does_not_continue_a_paused_release() -> Non
     toy.run(60)
     assert (paused[:2], toy.release()[:2]) == ((2, ReleaseStatus.PAUSED), (3, ReleaseStatus.PAUSED))
     assert paused[2] == toy.release()[2]
+
+
+def test_later_releases_try_a_wrong_secret_no_longer_than_the_first_one() -> None:
+    """The back-off grew with each of them, and the database was down for two minutes."""
+
+    def refuses_the_second(task: Task) -> Report | None:
+        return failed(task) if task.replica.service == "db" and task.revision > 1 else None
+
+    def release(image: str) -> None:
+        web = a_service_spec("web", replicas=1, image=image)
+        app = an_app_with_files(with_secret(UpdateOrder.STOP_FIRST), web, external=("pass",))
+        toy.do(ApplyApp(environment="default", spec=app))
+        toy.run(20)
+
+    toy = Toy(behaviour=refuses_the_second)
+    set_secret(toy, b"good")
+    release("v1")
+    set_secret(toy, b"bad")
+    toy.run(20)
+    for number in (3, 4):
+        release(f"v{number}")
+        assert (served(toy), toy.release()[1]) == ([1, number], ReleaseStatus.PAUSED)
