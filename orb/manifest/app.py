@@ -1,8 +1,10 @@
 """Builds the AppSpec from the merged tree of the whole manifest."""
 
+import os
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
 from orb.manifest import x_orb_shapes
@@ -224,3 +226,8 @@ def as_name(text: str) -> str:
     """The project name that Compose derives from any text: `My_App.v2` becomes my_appv2; may be
     empty."""
     return _NOT_IN_A_NAME.sub("", text.lower()).lstrip("-_")[:NAME_LENGTH_MAX]
+
+
+def name_of_folder(folder: Path) -> str:
+    """The project name that Compose derives from a folder, also from `..`; may be empty."""
+    return as_name(Path(os.path.normpath(folder.absolute())).name)

@@ -10,6 +10,7 @@ from orb.errors import InvalidInput
 from orb.manifest.app import (
     as_name,
     check_dependencies,
+    name_of_folder,
     note_defaults,
     note_own_data,
     read_app,
@@ -123,7 +124,7 @@ def load(
         problems.error(Place(str(manifests[0])), "the file is empty")
     given_name = project_name or variables.get("COMPOSE_PROJECT_NAME")
     written = _written_name(documents, variables)
-    name = given_name or written or as_name(folder.absolute().name) or FALLBACK_NAME
+    name = given_name or written or name_of_folder(folder) or FALLBACK_NAME
     assembly.name = written or name
     variables = {**variables, "COMPOSE_PROJECT_NAME": name}
     origin = Origin(folder, variables, (manifests[0].absolute(),))

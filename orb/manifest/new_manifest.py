@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from orb.manifest.app import as_name
+from orb.manifest.app import name_of_folder
 from orb.manifest.diagnostics import Diagnostic, Severity
 from orb.manifest.emit import quoted
 from orb.manifest.proxy_suggestions import Suggestion
@@ -46,7 +46,7 @@ _REMARK_CHARACTERS_MAX: Final = 300
 
 def usual_name(folder: Path) -> str:
     """The default name for the app of a folder."""
-    return as_name(folder.absolute().name) or NAME
+    return name_of_folder(folder) or NAME
 
 
 def usual_image(name: str, dockerfile: str | None) -> str:
