@@ -11,6 +11,7 @@ from typing import Final
 
 from orb.encodings import decoded
 from orb.manifest.diagnostics import Place, Problems, excerpt
+from orb.spec import DEFAULT_ENVIRONMENT
 
 FILE_BYTES_MAX: Final = 8 * 1024 * 1024
 """The largest file; `orbctl config` writes an app with all of its configs into one."""
@@ -182,8 +183,15 @@ def overrides(first: Path, environment: str, *, found: bool) -> tuple[Path, ...]
     """
     if first == STANDARD_INPUT:
         return ()
-    usual = compose_overrides(first)[:1] if found and environment == "default" else ()
-    return tuple(dict.fromkeys((*usual, *_beside(first, environment))))
+    if environment == DEFAULT_ENVIRONMENT:
+        return compose_overrides(first)[:1] if found else ()
+    return _beside(first, environment)
+
+
+def called_default(first: Path) -> tuple[Path, ...]:
+    """The files next to the first file that look like overrides of the default environment, which
+    has none of its own name: projects keep templates under such names."""
+    return () if first == STANDARD_INPUT else _beside(first, DEFAULT_ENVIRONMENT)
 
 
 def compose_overrides(first: Path) -> tuple[Path, ...]:

@@ -35,6 +35,7 @@ from orb.manifest.files import (
     NAMES,
     STANDARD_INPUT,
     Files,
+    called_default,
     compose_overrides,
     is_file,
     is_folder,
@@ -204,7 +205,20 @@ def _manifests(
         if more and target_environment == DEFAULT_ENVIRONMENT:
             message = f"this file is ignored, as in Compose, because {more[0].name} exists too"
             problems.warn(Place(str(other)), message, "Keep one of them, or name all with -f.")
+    if target_environment == DEFAULT_ENVIRONMENT:
+        _note_ignored(called_default(found[0]), found, "-f", problems)
     return tuple(dict.fromkeys((*found, *more)))
+
+
+def _note_ignored(
+    paths: Sequence[Path], named: Sequence[Path], option: str, problems: Problems
+) -> None:
+    """Note the files that the first release read in the default environment."""
+    used = {path.absolute() for path in named}
+    for path in paths:
+        if is_file(path) and path.absolute() not in used:
+            message = "this file is ignored, as in Compose"
+            problems.note(Place(str(path)), message, f"Name it with {option}.")
 
 
 def _nearest_folder() -> Path:
@@ -229,6 +243,9 @@ def _variables(
     listed = [Path(name) for name in named.split("\n" if "\n" in named else ",") if name]
     usual = [] if listed else [folder / ".env" for folder in folders]
     own = [folder / f".env.{target_environment}" for folder in folders]
+    if target_environment == DEFAULT_ENVIRONMENT:  # `.env.default` is usually a template
+        _note_ignored(own, listed, "--env-file", problems)
+        own = []
     found: dict[str, str] = {}
     for path in (*listed, *filter(is_file, (*usual, *own))):
         if (text := files.read(path)) is not None:

@@ -18,3 +18,29 @@ def test_an_app_has_the_name_of_its_folder_from_a_folder_below_too(
     monkeypatch.chdir(tmp_path / "shop/tools")
     assert load([Path(path)], environment={}).app.name == "shop"
     assert load([], environment={"COMPOSE_FILE": path}).app.name == "shop"
+
+
+def test_files_called_default_override_nothing(tmp_path: Path) -> None:
+    """Projects keep templates under such names."""
+    (tmp_path / "compose.yaml").write_text(TEXT)
+    (tmp_path / "compose.default.yaml").write_text("services: {web: {scale: 3}}\n")
+    (tmp_path / ".env").write_text("TAG=2\n")
+    (tmp_path / ".env.default").write_text("TAG=changeme\n")
+    found = load([tmp_path], environment={})
+    assert [(one.task.container.image, one.replicas) for one in found.app.services] == [
+        ("web:2", 1)
+    ]
+    assert [str(each).replace(f"{tmp_path}/", "") for each in found.remarks] == [
+        ".env.default: note: this file is ignored, as in Compose\n  Name it with --env-file.",
+        "compose.default.yaml: note: this file is ignored, as in Compose\n  Name it with -f.",
+    ]
+
+
+def test_files_called_default_apply_if_they_are_named(tmp_path: Path) -> None:
+    paths = [tmp_path / "compose.yaml", tmp_path / "compose.default.yaml"]
+    paths[0].write_text(TEXT)
+    paths[1].write_text("services: {web: {scale: 3}}\n")
+    (tmp_path / ".env.default").write_text("TAG=2\n")
+    found = load(paths, environment={"COMPOSE_ENV_FILES": str(tmp_path / ".env.default")})
+    (web,) = found.app.services
+    assert (web.task.container.image, web.replicas, found.remarks) == ("web:2", 3, ())
