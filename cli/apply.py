@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
 ALL_PROFILES: Final = ("*",)
 _ENV_FILES: Final = "COMPOSE_ENV_FILES"
+_EMPTY: Final = "it is empty: check whether a shell variable is unset"
 
 
 class ManifestPath(click.Path):
@@ -43,8 +44,17 @@ class ManifestPath(click.Path):
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         """The path. An empty one is a usage error."""
         if value == "":
-            self.fail("it is empty: check whether a shell variable is unset", param, ctx)
+            self.fail(_EMPTY, param, ctx)
         return super().convert(value, param, ctx)
+
+
+def _not_empty(
+    _context: click.Context, _parameter: click.Parameter, name: str | None
+) -> str | None:
+    """`-p "$PREVIEW"` must not change the main app if the variable is unset."""
+    if name == "":
+        raise click.BadParameter(_EMPTY)
+    return name
 
 
 def _use_env_files(
@@ -78,7 +88,9 @@ file_option = click.option(
     type=ManifestPath(path_type=Path),
     help="A manifest, a folder with one, or -; several are merged as Compose does.",
 )
-project_option = click.option("-p", "--project", metavar="NAME", help="Another name for the app.")
+project_option = click.option(
+    "-p", "--project", metavar="NAME", callback=_not_empty, help="Another name for the app."
+)
 profile_option = click.option(
     "--profile", "profiles", multiple=True, metavar="NAME", help="A Compose profile to enable."
 )

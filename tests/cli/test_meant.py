@@ -22,6 +22,7 @@ CHANGES = ("Undo", "Restart", "Steer", "Delete", "Scale", "Apply")
         ("--context", "", "undo", "shop"),
         ("undo", "shop", "--context", ""),
         ("apply", "-f", "", "-d"),
+        ("apply", "-p", "", "-d"),
     ],
 )
 def test_a_variable_of_the_shell_that_is_not_set_does_not_stand_for_what_is_here(
