@@ -258,15 +258,19 @@ def load_manifest(
             here=here,
         )
 
-    with pipes_kept():
+    def load_enough(wanted: tuple[str, ...]) -> "Loaded":
         try:
-            loaded = load(profiles)
+            return load(wanted)
         except manifest.ManifestError:
             if not services:
                 raise
-            loaded = load(ALL_PROFILES)  # all other services may have profiles that are not enabled
-        if any(name in loaded.unselected for name in services):
-            loaded = load(ALL_PROFILES)
+            return load(ALL_PROFILES)  # all services, or required ones, may have other profiles
+
+    with pipes_kept():
+        loaded = load_enough(profiles)
+        names = (name.removeprefix(f"{loaded.app.name}.") for name in services)
+        if own := [each for name in names for each in loaded.profiles.get(name, ())]:
+            loaded = load_enough((*(profiles or loaded.listed_profiles), *own))
     asked_for = [each for each in loaded.notes if each not in loaded.defaults]
     for remark in (*loaded.warnings, *unread(loaded.app.name, asked_for)):
         note(str(remark))

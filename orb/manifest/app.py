@@ -82,7 +82,7 @@ def _services(
         if name.startswith("x-") and name not in SERVICE and not looks_like_service(entry.node):
             continue
         context.mark(entry.key_place, "services", name)
-        if _is_wanted(entry.node, profiles, context):
+        if _is_wanted(name, entry.node, profiles, context):
             found.append(read_service(name, entry.node, context))
         else:
             context.disabled[name] = entry.key_place
@@ -119,11 +119,12 @@ def _is_map(entry: Entry) -> bool:
     return isinstance(entry.node, MapNode)
 
 
-def _is_wanted(node: Node, profiles: frozenset[str], context: Context) -> bool:
+def _is_wanted(name: str, node: Node, profiles: frozenset[str], context: Context) -> bool:
     entry = getattr(node, "entries", {}).get("profiles")
     if entry is None or is_null(entry.node):
         return True
     named = {text for text, _ in context.values.texts(entry.node, "`profiles`")}
+    context.profiles[name] = tuple(sorted(named))
     enabled = profiles or {""}  # `profiles: ["${WITHOUT_DB:+never}"]`: as in Compose
     return not named or ALL_PROFILES in profiles or bool(named & enabled)
 

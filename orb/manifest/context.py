@@ -50,6 +50,8 @@ class Context:
     """Paths that some service binds and may write to."""
     disabled: dict[str, Place] = field(default_factory=dict)
     """Services that no enabled profile selects."""
+    profiles: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """The profiles by service."""
     reserving: dict[str, None] = field(default_factory=dict)
     """Services whose manifest reserves CPUs."""
     builds: dict[str, BuildSpec] = field(default_factory=dict)

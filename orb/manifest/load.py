@@ -82,6 +82,10 @@ class Loaded:
     """Suggested replacements for labels that Orb does not read, by service."""
     reserving: tuple[str, ...] = ()
     """Services whose manifest reserves CPUs."""
+    profiles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The profiles by service, also of unselected ones."""
+    listed_profiles: tuple[str, ...] = ()
+    """The profiles of COMPOSE_PROFILES."""
 
     @property
     def remarks(self) -> tuple[Diagnostic, ...]:
@@ -152,6 +156,8 @@ def load(
         None if given_name or written else folder.absolute(),
         suggested,
         tuple(context.reserving),
+        context.profiles,
+        _listed_profiles(variables),
     )
 
 

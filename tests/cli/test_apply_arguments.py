@@ -230,3 +230,26 @@ def test_a_paused_rollout_that_was_scaled_since_does_not_go_on_either(
     assert (result.exit_code, made) == (3, []), result.stderr
     assert "which changes api, was paused by user:ann" in result.stderr
     assert orbctl(*words, "-d").exit_code == 0
+
+
+@pytest.mark.parametrize("name", ["migrate", "shop.migrate"])
+def test_a_named_service_enables_only_its_own_profiles(
+    orbctl: Orbctl, cluster: FakeCluster, name: str
+) -> None:
+    """The database for developers must not start where another one is used."""
+    cluster.description.Clear()
+    Path("compose.yaml").write_text("""name: shop
+services:
+  migrate:
+    image: "migrate:1"
+    profiles: [tools]
+    depends_on:
+      local-db: {condition: service_started, required: false}
+      backup: {condition: service_started, required: false}
+  backup: {image: "backup:1", profiles: [tools]}
+  local-db: {image: "db:1", profiles: [dev]}
+""")
+    assert orbctl("apply", "-d", name).exit_code == 0
+    assert list(applied(cluster)) == ["backup", "migrate"]
+    assert orbctl("apply", "-d", "--profile", "dev", name).exit_code == 0
+    assert list(applied(cluster)) == ["backup", "local-db", "migrate"]
