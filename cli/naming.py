@@ -111,7 +111,7 @@ async def find_app(client: "Client", environment: str, name: str) -> Target:
     )
 
 
-def app_of_this_folder(environment: str) -> str:
+def app_of_this_folder(environment: str) -> "Declared":
     """The app in the manifest of this folder. Raises InvalidInput if there is none, and
     ManifestError if it cannot be determined."""
     if (here := _of_manifest(environment)) is None:
@@ -119,7 +119,7 @@ def app_of_this_folder(environment: str) -> str:
             "this folder has no manifest that says which app is meant",
             remedy="name the app; `orbctl get services` lists them",
         )
-    return here.app
+    return here
 
 
 async def find_service(client: "Client", environment: str, name: str) -> "ServiceView":
@@ -235,7 +235,9 @@ def _declared_here(environment: str) -> "Declared | None":
     except manifest.NoManifest:
         return None
     names = (service.name for service in found.app.services)
-    return manifest.Declared(found.app.name, frozenset((*names, *found.unselected)))
+    return manifest.Declared(
+        found.app.name, frozenset((*names, *found.unselected)), found.named_after
+    )
 
 
 def _of_this_folder(apps: list[str], environment: str) -> str:

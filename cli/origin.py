@@ -10,10 +10,15 @@ from pathlib import Path
 from socket import gethostname
 from typing import TYPE_CHECKING, Final
 
+from cli.older_servers import is_outdated
 from cli.queries import Project
+from cli.requests import apply_request
+from orb.errors import Conflict, InvalidInput
+from orb.spec import AppSpec, ContainerSpec, ServiceSpec, TaskSpec
 
 if TYPE_CHECKING:
-    from orb.manifest import Loaded
+    from cli.client import Client
+    from orb.manifest import Declared, Loaded
 
 _SHORT_ADDRESS: Final = re.compile(r"(?:[^@/:]+@)?(?P<host>[^/:]+):(?P<path>(?!/).*)")
 """`git@host:owner/name`, Git's short form for SSH."""
@@ -29,6 +34,28 @@ def project_of(loaded: "Loaded", *, takes_over: bool) -> Project:
     """The project of a manifest, as sent to the servers."""
     origin = "" if loaded.named_after is None else origin_of(loaded.named_after, gethostname())
     return Project(origin, takes_over)
+
+
+async def conflict_with_other_project(
+    client: "Client", environment: str, here: "Declared"
+) -> Conflict | None:
+    """Why this project may not remove the services of the app; None if it may.
+
+    Only the servers know the project of an app. They compare it first when they plan, so this asks
+    for a plan without these services. It expects a new app, which spares them the rest of the work.
+    """
+    if here.named_after is None:
+        return None
+    task = TaskSpec(container=ContainerSpec(image="none"))
+    spec = AppSpec(name=here.app, services=(ServiceSpec(name="none", task=task, replicas=0),))
+    project = Project(origin_of(here.named_after, gethostname()))
+    try:
+        await client.plan(apply_request(environment, spec, expected=0, project=project))
+    except Conflict as error:
+        return None if is_outdated(error) else error
+    except InvalidInput:  # servers of another version may have other rules
+        return None
+    return None
 
 
 def origin_of(folder: Path, machine: str) -> str:

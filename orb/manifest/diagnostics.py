@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from difflib import get_close_matches
 from enum import IntEnum
 from itertools import islice
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from orb.errors import InvalidInput
@@ -70,6 +71,8 @@ class Declared(NamedTuple):
 
     app: str
     services: frozenset[str]
+    named_after: Path | None = None
+    """The folder that gave the app its name; None: a user has chosen it."""
 
 
 class ManifestError(InvalidInput):

@@ -133,7 +133,8 @@ def load(
     assembly.name = written or name
     variables = {**variables, "COMPOSE_PROJECT_NAME": name}
     origin = Origin(folder, variables, (manifests[0].absolute(),))
-    root = _assembled(assembly, documents, origin, name)
+    named_after = None if given_name or written else folder.absolute()
+    root = _assembled(assembly, documents, origin, name, named_after)
     given = Given(problems, files)
     context = Context(problems, files, folder.absolute(), variables, given, assembly.scopes)
     context.here = here
@@ -153,7 +154,7 @@ def load(
         _image_places(app, context),
         context.defaults,
         tuple(context.disabled),
-        None if given_name or written else folder.absolute(),
+        named_after,
         suggested,
         tuple(context.reserving),
         context.profiles,
@@ -281,7 +282,13 @@ def _written_name(documents: Sequence[MapNode], variables: Mapping[str, str]) ->
     return ""
 
 
-def _assembled(assembly: Assembly, documents: Sequence[MapNode], origin: Origin, name: str) -> Node:
+def _assembled(
+    assembly: Assembly,
+    documents: Sequence[MapNode],
+    origin: Origin,
+    name: str,
+    named_after: Path | None,
+) -> Node:
     """The combined tree of all files; reports variables that are not set."""
     problems = assembly.problems
     is_readable = not problems.has_errors
@@ -294,7 +301,7 @@ def _assembled(assembly: Assembly, documents: Sequence[MapNode], origin: Origin,
         return MapNode(Place("."))
     whole = with_jobs(without_dots(once(plain, problems), problems), problems)
     if is_readable:
-        problems.declared = Declared(name, frozenset(services_in(whole)))
+        problems.declared = Declared(name, frozenset(services_in(whole)), named_after)
     return whole
 
 

@@ -4,14 +4,15 @@ from pathlib import Path
 from socket import gethostname
 from typing import TYPE_CHECKING, cast
 
+import grpc
 import pytest
 
 from cli.origin import origin_of
 from tests.cli.conftest import Orbctl
-from tests.cli.fake_control import FakeCluster
+from tests.cli.fake_control import FakeCluster, Refusal, a_service_view
 
 if TYPE_CHECKING:
-    from orb.v1.control_pb2 import ApplyRequest
+    from orb.v1.control_pb2 import ApplyRequest, PlanRequest
 
 
 def a_checkout(folder: Path, url: str, remote: str = "origin") -> Path:
@@ -95,3 +96,36 @@ def test_only_an_app_that_no_one_has_named_is_told_from_others_by_its_project(
 )
 def test_a_password_in_an_address_is_told_to_nobody(tmp_path: Path, url: str, told: str) -> None:
     assert origin_of(a_checkout(tmp_path, url).parent, "m") == told
+
+
+def a_refused_plan(error: str, details: str) -> Refusal:
+    code = grpc.StatusCode.FAILED_PRECONDITION
+    return Refusal(code=code, error=error, details=details, method="Plan")
+
+
+@pytest.mark.parametrize("service", ["{image: i}", "{image: i, env_file: missing.env}"])
+def test_the_app_of_another_project_is_deleted_only_by_its_name(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, service: str
+) -> None:
+    cluster.services = [a_service_view(app="project")]
+    (home / "project/compose.yaml").write_text(f"services: {{web: {service}}}\n")
+    cluster.refusals.append(a_refused_plan("Conflict", "project is the app of another project"))
+    refused = orbctl("down", "-y")
+    assert (refused.exit_code, cluster.asked("Delete")) == (1, [])
+    assert refused.stderr == (
+        "error: project is the app of another project\n"
+        "  → to delete that app anyway, name it: `orbctl delete project`\n"
+    )
+    assert orbctl("down", "project", "-y").exit_code == 0
+    plans = cast("list[PlanRequest]", cluster.asked("Plan"))
+    assert [one.apply.origin for one in plans] == [f"{gethostname()}:{home}/project"]
+
+
+@pytest.mark.parametrize("error", ["Outdated", "InvalidInput"])
+def test_the_app_of_this_project_is_deleted_without_its_name(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, error: str
+) -> None:
+    cluster.services = [a_service_view(app="project")]
+    (home / "project/compose.yaml").write_text("services: {web: {image: i}}\n")
+    cluster.refusals.append(a_refused_plan(error, "it exists"))
+    assert orbctl("down", "-y").stdout == "project is deleted; 0 tasks told to stop\n"
