@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -134,6 +135,8 @@ def load(
     variables = {**variables, "COMPOSE_PROJECT_NAME": name}
     origin = Origin(folder, variables, (manifests[0].absolute(),))
     named_after = None if given_name or written else folder.absolute()
+    if named_after is not None:
+        _warn_of_link(manifests[0], name, environment, problems)
     root = _assembled(assembly, documents, origin, name, named_after)
     given = Given(problems, files)
     context = Context(problems, files, folder.absolute(), variables, given, assembly.scopes)
@@ -160,6 +163,23 @@ def load(
         context.profiles,
         _listed_profiles(variables),
     )
+
+
+def _warn_of_link(
+    manifest: Path, name: str, environment: Mapping[str, str], problems: Problems
+) -> None:
+    """Warn if the user has entered the folder of the manifest by a link of another name."""
+    entered = Path(environment.get("PWD", ""))
+    for each in (entered, *entered.parents) if entered.is_absolute() else ():
+        with suppress(OSError, ValueError):
+            is_link = each.is_symlink() and each.samefile(folder_of(manifest))
+            if is_link and name_of_folder(each) != name:
+                message = (
+                    f"the app is called {name} after its folder, not after the link {each.name} "
+                    "as in Compose"
+                )
+                remedy = "Write `name:`: in another folder it is a new app, with empty volumes."
+                problems.warn(Place(str(manifest)), message, remedy)
 
 
 def _listed_profiles(variables: Mapping[str, str]) -> tuple[str, ...]:

@@ -44,3 +44,22 @@ def test_files_called_default_apply_if_they_are_named(tmp_path: Path) -> None:
     found = load(paths, environment={"COMPOSE_ENV_FILES": str(tmp_path / ".env.default")})
     (web,) = found.app.services
     assert (web.task.container.image, web.replicas, found.remarks) == ("web:2", 3, ())
+
+
+def test_an_app_is_said_not_to_have_the_name_of_a_link_to_its_folder(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Compose names it after the link. With a folder for each release, each makes a new app."""
+    (tmp_path / "v1/tools").mkdir(parents=True)
+    (tmp_path / "v1/compose.yaml").write_text(TEXT)
+    (tmp_path / "current").symlink_to("v1")
+    monkeypatch.chdir(tmp_path / "current/tools")
+
+    def said(folder: str, name: str | None = None) -> list[str]:
+        found = load([], environment={"PWD": str(tmp_path / folder)}, project_name=name)
+        return [each.message for each in found.warnings]
+
+    assert said("current/tools") == [
+        "the app is called v1 after its folder, not after the link current as in Compose"
+    ]
+    assert (said("v1/tools"), said("gone"), said("current/tools", "shop")) == ([], [], [])
