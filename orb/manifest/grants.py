@@ -124,7 +124,19 @@ def carried(item: Node, mount: Mount, source: str, context: Context) -> list[Gra
         sees = "the container gets the present content, read-only"
         said = f"{source} is sent with the app as {what}: {sees}. A change makes a release"
         context.problems.note(item.place, said)
+        _warn_of_writers(path, source, item.place, context)
     return grants
+
+
+def _warn_of_writers(path: Path, source: str, place: Place, context: Context) -> None:
+    """Warn of writable binds above or below a copy. It stays a copy, because nodes may lack the
+    files: a configuration often lies in a folder for data."""
+    for other in map(Path, sorted(context.written)):
+        if other.is_relative_to(path) or path.is_relative_to(other):
+            message = f"{source} is a copy: it does not get what a service writes to {other}"
+            remedy = "If it must, use a named volume, or write its absolute path on the node."
+            context.problems.warn(place, message, remedy)
+            return
 
 
 def _is_only_read(mount: Mount, source: str, context: Context) -> bool:

@@ -233,3 +233,29 @@ def test_volumes_from_a_folder_that_goes_along_hide_the_same_files(tmp_path: Pat
         {"/init": "ro,mode=755", "/own": ""},
         {"/init": "ro,mode=755"},
     )
+
+
+@pytest.mark.parametrize(
+    ("read", "written", "is_warned"),
+    [
+        ("./public", "./public/uploads", True),
+        ("./public/uploads", "./public", True),
+        ("./public/uploads/logo.png", "./public", True),
+        ("./public", "./public2", False),
+    ],
+)
+def test_a_copy_is_said_to_lack_what_is_written_above_or_below_it(
+    tmp_path: Path, read: str, written: str, *, is_warned: bool
+) -> None:
+    (tmp_path / "public/uploads").mkdir(parents=True)
+    (tmp_path / "public/uploads/logo.png").write_text("old")
+    found = loaded(
+        tmp_path,
+        f"""services:
+  web: {{image: nginx, volumes: ['{read}:/srv:ro']}}
+  app: {{image: app, volumes: ['{written}:/files']}}
+""",
+    )
+    warning = f"{read} is a copy: it does not get what a service writes to {tmp_path / written}"
+    of_web = [each.message for each in found.warnings if each.place.line == 2]
+    assert of_web == ([warning] if is_warned else [])
