@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
+from orb.colocation import service_in
 from orb.images import repository_of
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place, excerpt
@@ -55,8 +56,9 @@ def note_proxied(app: AppSpec, context: Context) -> Mapping[str, Suggestion]:
         if service.ingress:
             continue
         ingress = tuple(dict.fromkeys(_ingress(site) for site in said.sites if site.port or ports))
-        context.problems.warn(place, *_message(said, ingress, own))
-        first = _first_key(service, context)
+        leader = service_in(service.task.container.networking.mode)
+        context.problems.warn(place, *_message(said, ingress, own, leader))
+        first = None if leader else _first_key(service, context)
         if ingress and first is not None and own is None and not said.guards:
             found[service.name] = Suggestion(first, place, ingress)
     return found
@@ -84,9 +86,10 @@ def written(ingress: Ingress) -> str:
 
 
 def _message(
-    said: Proxied, ingress: tuple[Ingress, ...], own: ServiceSpec | None
+    said: Proxied, ingress: tuple[Ingress, ...], own: ServiceSpec | None, leader: str
 ) -> tuple[str, str]:
-    """The message: which labels have no effect, and what to write instead."""
+    """The message: which labels have no effect, and what to write instead. *leader* is the service
+    whose network this one uses."""
     hosts = " and ".join(dict.fromkeys(site.host for site in said.sites))
     led = (
         f"requests for {hosts} do not reach this service"
@@ -95,12 +98,15 @@ def _message(
     )
     what = f"Orb does not read labels for {said.proxy}: {led}"
     items = ", ".join(map(written, ingress)) or "{host: shop.example.com, port: 8080}"
-    remedy = f"Write `x-orb: {{ingress: [{items}]}}`, as `orbctl new --from` does."
+    as_new = "" if leader else ", as `orbctl new --from` does"
+    remedy = f"Write `x-orb: {{ingress: [{items}]}}`{as_new}."
     if said.guards:
         remedy = f"If anyone may reach the service, write `x-orb: {{ingress: [{items}]}}`."
     if own is not None:
         what = f"{own.name} reads the labels for {said.proxy} on its own node only"
         remedy = f"Remove {own.name}, and write `x-orb: {{ingress: [{items}]}}`."
+    if leader:
+        remedy += f" It belongs to {leader}, whose network this service uses."
     if said.unclear:
         remedy += f" Orb cannot convert {excerpt(said.unclear[0])}."
     return what, remedy

@@ -156,3 +156,25 @@ def test_a_proxy_of_the_app_itself_is_not_left_out_silently(tmp_path: Path) -> N
     [told] = warnings_of(tmp_path, manifest(*proxy))
     assert "edge reads the labels for Traefik on its own node only" in told
     assert loaded(tmp_path, manifest(*proxy)).suggested == {}
+
+
+def test_the_host_of_a_service_without_its_own_network_goes_to_the_other_one(
+    tmp_path: Path,
+) -> None:
+    """It cannot have an `ingress` itself."""
+    text = """services:
+  vpn:
+    image: vpn
+  web:
+    image: web
+    network_mode: service:vpn
+    environment: {VIRTUAL_HOST: a.example.com, VIRTUAL_PORT: 8080}
+"""
+    found = loaded(tmp_path, text)
+    assert [each.remedy for each in found.warnings] == [
+        (
+            "Write `x-orb: {ingress: [{host: a.example.com, port: 8080}]}`. "
+            "It belongs to vpn, whose network this service uses."
+        )
+    ]
+    assert found.suggested == {}
