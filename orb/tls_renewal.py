@@ -40,19 +40,21 @@ class Renewal:
         self._untimely: object = None
         self._owners = {owner, owner_of(credentials.certificate)} if owner else set()
         self._seen = self._stamp()
-        self._refused: object = None
+        self._refused: object = self._seen
 
     def has_come(self) -> bool:
-        """Whether the files have changed and match each other."""
+        """Whether the files have changed and match each other. Refused files are tried again each
+        time, because `chown` and `chmod` repair them without changing them."""
         now = self._stamp()
-        if now in (self._seen, self._refused):
+        if now == self._seen:
             return False
         try:
             peer_contexts(self._credentials)
             self._check_owner()
         except (OrbError, OSError, ssl.SSLError) as error:
+            if now != self._refused:
+                log.warning("the changed certificate files cannot be used yet", why=error)
             self._refused = now
-            log.warning("the changed certificate files cannot be used yet", why=error)
             return False
         period = _period(self._credentials)
         if self._is_valid(self._period) and not self._is_valid(period):

@@ -3,7 +3,9 @@
 import asyncio
 import contextlib
 import logging
+import os
 import ssl
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Self
 
@@ -17,6 +19,7 @@ from orb.tls_renewal import LOOK_EVERY_S, Renewal, ends, ends_soon, warn_in_time
 from tests.virtual_time import EPOCH_MS, LoopClock, run
 
 DAY_MS = 86_400_000
+NOBODY = 65_534
 
 
 def issued(authority: Authority, folder: Path) -> Credentials:
@@ -217,3 +220,32 @@ def test_machines_with_the_old_and_the_renewed_ca_trust_each_other(tmp_path: Pat
     assert greet(old, new) == ("server:new", "server:old")
     assert greet(new, old) == ("server:old", "server:new")
     assert cluster_mark(new.ca) == cluster_mark(old.ca), "tasks and volumes bear the mark"
+
+
+@contextlib.contextmanager
+def key_of_another_owner(credentials: Credentials) -> Iterator[None]:
+    """This process cannot read the key. Root reads every file, so it acts as another user."""
+    user = os.geteuid()
+    credentials.certificate.parent.chmod(0o755)
+    credentials.key.chmod(0)
+    os.seteuid(user or NOBODY)
+    try:
+        yield
+    finally:
+        os.seteuid(user)
+        credentials.key.chmod(0o600)
+
+
+def test_new_files_are_taken_once_their_owner_is_corrected(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.chdir(tmp_path)  # the folders above are closed to other users
+    authority = Authority.create("test")
+    here = issued(authority, Path())
+    renewal = Renewal(here)
+    issued(authority, Path())
+    with key_of_another_owner(here):
+        assert [renewal.has_come(), renewal.has_come()] == [False, False]
+    assert [renewal.has_come(), renewal.has_come()] == [True, False]
+    told = "the changed certificate files cannot be used yet"
+    assert [record.getMessage() for record in caplog.records] == [told]
