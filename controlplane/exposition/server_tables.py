@@ -107,7 +107,8 @@ def _of_disk(disk: DataDisk | None) -> Table:
 
 
 def certificate_table(look: Look) -> Table:
-    """The certificates that this server has seen; on the leader also those of host names."""
+    """The certificates of this server and its CA. The leader adds those of nodes, people and host
+    names: other servers do not see when these are renewed."""
     return Table(
         ["kind", "name"],
         [
@@ -122,20 +123,24 @@ def certificate_table(look: Look) -> Table:
 
 
 def _certificates(look: Look) -> Iterator[Row]:
+    leads = look.agreement.role is Role.LEADER
     for who, at in look.ends.items():
         kind, _, name = who.partition(" ")
         if kind not in _KINDS:
             kind, name = "ca", ""
+        if kind in _CALLERS and not leads:
+            continue
         if kind != "node" or NodeName(name) in look.state.nodes:
             yield [kind, name], _ending(at, is_due=ends_soon(at, look.now))
-    if look.agreement.role is Role.LEADER:
+    if leads:
         for host, one in list(look.state.certificates.items()):
             if one.digest and one.unwanted_since is None:
                 end = one.span.not_after
                 yield ["host", host], _ending(end, is_due=one.is_late(look.now))
 
 
-_KINDS: Final = frozenset({"node", "server", "user"})
+_CALLERS: Final = frozenset({"node", "user"})
+_KINDS: Final = _CALLERS | {"server"}
 
 
 def _ending(at: Millis, *, is_due: bool) -> list[float | None]:
