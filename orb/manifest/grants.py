@@ -245,7 +245,7 @@ def _grant(kind: FileKind, item: Node, context: Context) -> Grant | None:
         kind=kind,
         name=name,
         digest=digest,
-        target=_target(kind, values.optional(found, "target", values.text) or name),
+        target=target_of(kind, values.optional(found, "target", values.text) or name),
         uid=_number(found, "uid", context),
         gid=_number(found, "gid", context),
         mode=_usual_mode(context.given.sources.get((kind, name))) if mode is None else mode,
@@ -268,7 +268,8 @@ def _number(found: Entries, name: str, context: Context) -> int:
     return values.optional(found, name, lambda n, w: values.integer(n, w, 0, ID_MAX)) or 0
 
 
-def _target(kind: FileKind, text: str) -> str:
+def target_of(kind: FileKind, text: str) -> str:
+    """The absolute path in the container for a `target`, or for a name without one."""
     if text.startswith("/"):
         return text
     return f"{SECRETS_FOLDER if kind is FileKind.SECRET else '/'}{text}"

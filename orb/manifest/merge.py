@@ -10,9 +10,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Final
 
+from orb.contents import FileKind
 from orb.errors import InvalidInput
 from orb.manifest import mounts, ports
 from orb.manifest.diagnostics import Place, Problems
+from orb.manifest.grants import target_of
 from orb.manifest.nodes import (
     Directive,
     Entry,
@@ -256,6 +258,10 @@ def _granted(item: Node) -> str:
     return item.text if isinstance(item, Scalar) else str(item.place)
 
 
+def _granted_at(kind: FileKind) -> Callable[[Node], str]:
+    return lambda item: target_of(kind, _granted(item))
+
+
 def _ingress_key(item: Node) -> str:
     """The host and path of one `x-orb.ingress` rule."""
     if not isinstance(item, MapNode):
@@ -314,8 +320,8 @@ _SERVICE_RULES: Final[Mapping[Where, Rule]] = {
     },
     ("ports",): _unique(_port),
     ("volumes",): _unique(_mount),
-    ("configs",): _unique(_granted),
-    ("secrets",): _unique(_granted),
+    ("configs",): _unique(_granted_at(FileKind.CONFIG)),
+    ("secrets",): _unique(_granted_at(FileKind.SECRET)),
     ("build",): _build,
     ("logging",): _logging,
     ("extra_hosts",): _hosts,
