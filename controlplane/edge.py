@@ -13,6 +13,8 @@ from urllib.parse import unquote
 import grpc
 from google.protobuf.message import DecodeError, Message
 
+from controlplane.state.forgotten import is_forgotten, key_of
+from controlplane.state.tables import State
 from orb import errors
 from orb.errors import Denied, InvalidInput, NotLeader, OrbError
 from orb.ids import Millis, ServerName
@@ -234,22 +236,32 @@ class CertificateExpiries:
     """Remembers when the newest certificate of each party expires."""
 
     def __init__(self) -> None:
-        self._of: dict[str, Millis] = {}
+        self._of: dict[str, tuple[Millis, Millis | None]] = {}
+        """The end and the creation of each certificate."""
 
-    def note(self, who: str, ends_at: Millis) -> None:
+    def note(self, who: str, ends_at: Millis, created: Millis | None = None) -> None:
         """Record when the certificate of a party such as `node n1` expires."""
         self._of.pop(who, None)
         if len(self._of) >= SEEN_MAX:
             del self._of[next(iter(self._of))]
-        self._of[who] = ends_at
+        self._of[who] = (ends_at, created)
 
     def note_caller(self, context: Context) -> None:
         """Record the certificate of the caller."""
         pem = _certificate(context)
         if pem:
             who = caller(context)
-            self.note(f"{who.kind} {who.name}", end_of(pem))
+            self.note(f"{who.kind} {who.name}", end_of(pem), created_at(pem))
 
     def known(self) -> dict[str, Millis]:
         """When the certificate of each party expires."""
-        return dict(self._of)
+        return {who: ends_at for who, (ends_at, _) in self._of.items()}
+
+    def accepted(self, state: State) -> dict[str, Millis]:
+        """Like `known`, without withdrawn certificates of people: nobody must renew these."""
+        found = self.known()
+        for who, (_end, created) in self._of.items():
+            kind, _, name = who.partition(" ")
+            if kind == "user" and is_forgotten(state, key_of(name), created):
+                del found[who]
+        return found

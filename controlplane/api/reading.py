@@ -115,7 +115,7 @@ class Reading:
             of_others=parts.dispatcher.belonging.others,
             forgotten=parts.dispatcher.belonging.forgotten,
             twins=parts.dispatcher.names.twins,
-            ends=parts.ends.known(),
+            ends=parts.ends.accepted(parts.state),
             age_ms=age_ms,
         )
 

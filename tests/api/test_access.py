@@ -106,3 +106,18 @@ def test_a_new_server_of_the_same_name_does_not_renew_the_access_of_a_removed_on
         silent.bind(("127.0.0.1", 0))
         place = f"127.0.0.1:{silent.getsockname()[1]}"
         serve(tmp_path, lambda served: story(served, place), data=tmp_path / "data")
+
+
+def test_nobody_is_asked_to_renew_a_withdrawn_certificate(tmp_path: Path) -> None:
+    async def story(served: Serving) -> list[list[str]]:
+        def watched() -> list[str]:
+            return sorted(served.server._reading._look(None).ends)
+
+        await served.control("user:ann").Get(pb.GetRequest(kind=pb.KIND_STATUS), timeout=10)
+        before = watched()
+        served.state.latest = Millis(SystemClock().now() + 2_000)  # her certificate is older
+        await served.control().ForgetUser(pb.ForgetUserRequest(user="ann"), timeout=10)
+        return [before, watched()]
+
+    own = ["server s1", "the cluster's CA"]
+    assert serve(tmp_path, story) == [[*own, "user ann"], own]
