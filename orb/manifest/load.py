@@ -125,22 +125,18 @@ def load(
     folders = (folder,) if paths else (folder, Path())
     variables = _variables(folders, target_environment, environment, files, problems)
     assembly = Assembly(files, problems)
-    documents = assembly.documents(manifests)
-    if not documents and not problems.has_errors:
-        problems.error(Place(str(manifests[0])), "the file is empty")
-    given_name = project_name or variables.get("COMPOSE_PROJECT_NAME")
+    documents = _documents(assembly, manifests)
     written = _written_name(documents, variables)
-    name = given_name or written or name_of_folder(folder) or FALLBACK_NAME
+    chosen = project_name or variables.get("COMPOSE_PROJECT_NAME") or written
+    name = chosen or name_of_folder(folder) or FALLBACK_NAME
     assembly.name = written or name
     variables = {**variables, "COMPOSE_PROJECT_NAME": name}
     origin = Origin(folder, variables, (manifests[0].absolute(),))
-    named_after = None if given_name or written else folder.absolute()
-    if named_after is not None:
-        _warn_of_link(manifests[0], name, environment, problems)
+    named_after = None if chosen else folder.absolute()
+    _warn_of_link(named_after, manifests[0], environment, problems)
     root = _assembled(assembly, documents, origin, name, named_after)
-    given = Given(problems, files)
-    context = Context(problems, files, folder.absolute(), variables, given, assembly.scopes)
-    context.here = here
+    given, scopes = Given(problems, files), assembly.scopes
+    context = Context(problems, files, folder.absolute(), variables, given, scopes, here=here)
     wanted = profiles or _listed_profiles(variables)
     app = _checked(read_app(name, root, wanted, context), context) if documents else None
     suggested = {} if app is None else note_proxied(app, context)
@@ -165,14 +161,24 @@ def load(
     )
 
 
+def _documents(assembly: Assembly, manifests: Sequence[Path]) -> list[MapNode]:
+    documents = assembly.documents(manifests)
+    if not documents and not assembly.problems.has_errors:
+        assembly.problems.error(Place(str(manifests[0])), "the file is empty")
+    return documents
+
+
 def _warn_of_link(
-    manifest: Path, name: str, environment: Mapping[str, str], problems: Problems
+    folder: Path | None, manifest: Path, environment: Mapping[str, str], problems: Problems
 ) -> None:
-    """Warn if the user has entered the folder of the manifest by a link of another name."""
+    """Warn if the user has entered the *folder* that names the app by a link of another name."""
+    if folder is None:
+        return
+    name = name_of_folder(folder) or FALLBACK_NAME
     entered = Path(environment.get("PWD", ""))
     for each in (entered, *entered.parents) if entered.is_absolute() else ():
         with suppress(OSError, ValueError):
-            is_link = each.is_symlink() and each.samefile(folder_of(manifest))
+            is_link = each.is_symlink() and each.samefile(folder)
             if is_link and name_of_folder(each) != name:
                 message = (
                     f"the app is called {name} after its folder, not after the link {each.name} "
