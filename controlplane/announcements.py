@@ -13,8 +13,10 @@ log = Logger("server")
 async def tell_status(config: ServerConfig, agreement: Log, manager: ServiceManager) -> None:
     """Log the leader and problems whenever they change."""
     told, was_full, was_beginning = "", False, None
+    unlisted: set[str] = set()
     _tell_log(config, agreement.status())
     async for status in agreement.changes():
+        unlisted = _tell_unlisted(config, status, unlisted)
         if status.beginning != was_beginning:
             was_beginning = status.beginning
             _tell_beginning(was_beginning)
@@ -26,6 +28,21 @@ async def tell_status(config: ServerConfig, agreement: Log, manager: ServiceMana
             log.info(now, term=status.term)
             manager.status(now)
             told = now
+
+
+def _tell_unlisted(config: ServerConfig, status: LogStatus, told: set[str]) -> set[str]:
+    """Warn of members that `servers` lacks, unless *told*; returns them. With an empty folder, this
+    server would not ask them before it founds a cluster."""
+    listed = config.members
+    unlisted = {str(one.name) for one in status.members if one.name not in listed}
+    if unlisted - told and not config.join:
+        log.warning(
+            "`servers` lacks members of the cluster: if this server loses its data folder, it may "
+            "start a second, empty cluster",
+            missing=", ".join(sorted(unlisted)),
+            remedy="add them to `servers` of this server; it reads that at its next start",
+        )
+    return unlisted
 
 
 def _tell_disk(config: ServerConfig, *, full: bool) -> None:
