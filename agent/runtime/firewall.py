@@ -51,8 +51,19 @@ class Firewall:
         return code == 0
 
     async def have_forwarding(self, *rule: str) -> None:
-        """Ensure that the rule for forwarded packets is in the chain that the engine reserves for
-        others, and that this chain comes first. It is created again if it was deleted."""
+        """Ensure that forwarded packets pass the rule before those of the engine. A jump without
+        conditions concerns all packets, so it comes after the rules of people. Raises
+        RuntimeFailure."""
+        match rule:
+            case ("-j", chain):
+                await self._have_behind_people(chain)
+                await self.drop_forwarding(*rule)  # older agents put it before them
+            case _:
+                await self._have_before_people(rule)
+
+    async def _have_before_people(self, rule: tuple[str, ...]) -> None:
+        """Ensure that the rule is in the chain that the engine reserves for others, and that this
+        chain comes first. It is created again if it was deleted."""
         try:
             await self.have("filter", FORWARDING, *rule)
         except RuntimeFailure:
@@ -64,7 +75,7 @@ class Firewall:
             jump = f"FORWARD -j {FORWARDING}"
             await self.put(f"*filter\n-D {jump}\n-I {jump}\nCOMMIT\n")
 
-    async def have_behind_people(self, chain: str) -> None:
+    async def _have_behind_people(self, chain: str) -> None:
         """Ensure that forwarded packets pass *chain* before the engine's rules, but after those of
         people, who limit there which clients reach containers. Raises RuntimeFailure."""
         _, said = await _run("iptables", PATIENCE, "-S", "FORWARD")

@@ -135,8 +135,7 @@ class Openings:
             await self._firewall.have("nat", "PREROUTING", *_LOCAL, "-j", chain)
             await self._firewall.have("nat", "OUTPUT", *_LOCAL, "-j", chain)
             await self._firewall.have("nat", "POSTROUTING", "-j", f"{chain}-BACK")
-            await self._firewall.have_behind_people(chain)
-            await self._firewall.drop_forwarding("-j", chain)  # of an older agent
+            await self._firewall.have_forwarding("-j", chain)
         except RuntimeFailure as failure:
             # The next check retries; until then other nodes know ports that do not work.
             log.warning(
