@@ -7,12 +7,19 @@ import click
 from cli.apply import announce, release_option, report_and_wait, wait_for_release
 from cli.completion import complete_name
 from cli.formatting import count
-from cli.naming import app_of_this_folder, find_app, find_service, from_here, split_scale
+from cli.naming import (
+    app_of_this_folder,
+    find_app,
+    find_service,
+    from_here,
+    refuse_other_project,
+    split_scale,
+)
 from cli.other_tools import usual
 from cli.queries import AppliedRelease, Failed, Query
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen, messages_to_stderr, note
-from orb.errors import Conflict, NotFound, OrbError
+from orb.errors import NotFound, OrbError
 from orb.volumes import own_data
 
 if TYPE_CHECKING:
@@ -20,7 +27,6 @@ if TYPE_CHECKING:
 
     from cli.client import Client
     from orb.cluster import ReleaseView, ReplicaView
-    from orb.manifest import Declared
 
 
 @click.command()
@@ -165,7 +171,7 @@ def delete(scope: Scope, *, app: str, yes: bool, detach: bool, timeout: float) -
     environment = scope.environment
     if not app:
         here = app_of_this_folder(environment)
-        scope.run(lambda client: _refuse_other_project(client, environment, here))
+        scope.run(lambda client: refuse_other_project(client, environment, here))
         app = here.app
     services, replicas = scope.run(
         lambda client: _count_services_and_replicas(client, environment, app)
@@ -184,15 +190,6 @@ def delete(scope: Scope, *, app: str, yes: bool, detach: bool, timeout: float) -
             await finish(_until_gone(client, environment, app), timeout, f"{app} is stopping")
 
     scope.run(work)
-
-
-async def _refuse_other_project(client: "Client", environment: str, here: "Declared") -> None:
-    """Raises Conflict if the app belongs to another project whose folder has the same name."""
-    from cli.origin import conflict_with_other_project
-
-    if (found := await conflict_with_other_project(client, environment, here)) is not None:
-        remedy = f"to delete that app anyway, name it: `orbctl delete {here.app}`"
-        raise Conflict(found.message, remedy=remedy)
 
 
 async def _until_gone(client: "Client", environment: str, app: str) -> None:

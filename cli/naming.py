@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cli.queries import Query
-from orb.errors import InvalidInput, NotFound, OrbError
+from orb.errors import Conflict, InvalidInput, NotFound, OrbError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -87,8 +87,11 @@ class Target(NamedTuple):
     service: str = ""
 
 
-async def find_app(client: "Client", environment: str, name: str) -> Target:
-    """The app with that name, or with a service of that name. Raises NotFound, InvalidInput."""
+async def find_app(
+    client: "Client", environment: str, name: str, *, changes: bool = False
+) -> Target:
+    """The app with that name, or with a service of that name. Raises NotFound, InvalidInput. With
+    *changes* and no name, it raises Conflict for the app of another project."""
     name = dotted(name)
     views = await client.services(Query(kind="services", environment=environment))
     apps = sorted({view.app for view in views})
@@ -96,7 +99,10 @@ async def find_app(client: "Client", environment: str, name: str) -> Target:
         _refuse_service_of_here(name, environment)
         return Target(name)
     if not name:
-        return Target(_of_this_folder(apps, environment) or _only_app(apps, environment))
+        here = _of_this_folder(apps, environment)
+        if here is not None and changes:
+            await refuse_other_project(client, environment, here)
+        return Target(_only_app(apps, environment) if here is None else here.app)
     app, _, service = name.rpartition(".")
     found = sorted({v.app for v in views if v.name == service and app in {"", v.app}})
     if found and (meant := found[0] if app else _choose_app(found, service, environment)):
@@ -109,6 +115,17 @@ async def find_app(client: "Client", environment: str, name: str) -> Target:
         f"there is no app or service {name!r} in the environment {environment!r}",
         remedy="`orbctl get services` lists them all",
     )
+
+
+async def refuse_other_project(client: "Client", environment: str, here: "Declared") -> None:
+    """Raises Conflict if the app belongs to another project whose folder has the same name."""
+    from cli.origin import is_of_other_project
+
+    if await is_of_other_project(client, environment, here):
+        raise Conflict(
+            f"{here.app} was applied from another project, whose folder has the same name",
+            remedy=f"if you mean that app, repeat the command with its name: {here.app}",
+        )
 
 
 def app_of_this_folder(environment: str) -> "Declared":
@@ -240,8 +257,8 @@ def _declared_here(environment: str) -> "Declared | None":
     )
 
 
-def _of_this_folder(apps: list[str], environment: str) -> str:
-    """The app of the manifest here; empty if there is none. Raises NotFound if the cluster does not
+def _of_this_folder(apps: list[str], environment: str) -> "Declared | None":
+    """The app of the manifest here; None if there is none. Raises NotFound if the cluster does not
     have it, and ManifestError if it cannot be determined."""
     from orb.manifest import ManifestError
 
@@ -251,14 +268,13 @@ def _of_this_folder(apps: list[str], environment: str) -> str:
         if error.declared is None or error.declared.app not in apps:
             raise
         declared = error.declared
-    here = "" if declared is None else declared.app
-    if here and here not in apps:
+    if declared is not None and declared.app not in apps:
         raise NotFound(
-            f"the app {here!r} of the manifest in this folder is not in the environment "
+            f"the app {declared.app!r} of the manifest in this folder is not in the environment "
             f"{environment!r}",
             remedy=f"name one of these apps: {', '.join(apps[:APPS_SHOWN])}" if apps else "",
         )
-    return here
+    return declared
 
 
 def _only_app(apps: list[str], environment: str) -> str:

@@ -36,26 +36,24 @@ def project_of(loaded: "Loaded", *, takes_over: bool) -> Project:
     return Project(origin, takes_over)
 
 
-async def conflict_with_other_project(
-    client: "Client", environment: str, here: "Declared"
-) -> Conflict | None:
-    """Why this project may not remove the services of the app; None if it may.
+async def is_of_other_project(client: "Client", environment: str, here: "Declared") -> bool:
+    """Whether the app of that name was applied from another project than the one *here*.
 
     Only the servers know the project of an app. They compare it first when they plan, so this asks
     for a plan without these services. It expects a new app, which spares them the rest of the work.
     """
     if here.named_after is None:
-        return None
+        return False
     task = TaskSpec(container=ContainerSpec(image="none"))
     spec = AppSpec(name=here.app, services=(ServiceSpec(name="none", task=task, replicas=0),))
     project = Project(origin_of(here.named_after, gethostname()))
     try:
         await client.plan(apply_request(environment, spec, expected=0, project=project))
     except Conflict as error:
-        return None if is_outdated(error) else error
+        return not is_outdated(error)
     except InvalidInput:  # servers of another version may have other rules
-        return None
-    return None
+        return False
+    return False
 
 
 def origin_of(folder: Path, machine: str) -> str:

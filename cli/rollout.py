@@ -121,7 +121,7 @@ def promote(scope: Scope, *, name: str, whole: bool) -> None:
 
 def _change_rollout(scope: Scope, name: str, wish: str, done: str, already: str) -> AppliedRelease:
     async def work(client: "Client") -> AppliedRelease:
-        app = (await find_app(client, scope.environment, name)).app
+        app = (await find_app(client, scope.environment, name, changes=True)).app
         return await client.steer(scope.environment, app, wish)
 
     applied = scope.run(work)
@@ -150,7 +150,7 @@ def restart(
     environment = scope.environment
 
     async def work(client: "Client") -> None:
-        found = [await find_app(client, environment, name) for name in names or ("",)]
+        found = [await find_app(client, environment, name, changes=True) for name in names or ("",)]
         apps = {each.app for each in found}
         if len(apps) > 1:
             raise InvalidInput(f"these services belong to several apps: {', '.join(sorted(apps))}")

@@ -145,7 +145,7 @@ async def _find_app_and_services(
 ) -> tuple[str, tuple[str, ...]]:
     """The app, and its services that are named after it: `shop web api`, or `web api`. A single
     name means a whole app. Raises NotFound, InvalidInput."""
-    first = await find_app(client, environment, names[0] if names else "")
+    first = await find_app(client, environment, names[0] if names else "", changes=True)
     if len(names) < 2:
         if first.service:
             note(

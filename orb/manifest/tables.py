@@ -158,7 +158,7 @@ _PROJECT: Final = (
     "repository, which is the same for all clones and CI jobs, else the machine and path. `apply`",
     "and `plan` refuse to remove or change services of another project. Write `name:` into one of",
     "the manifests, or replace the app with `--take-over`. An app with a name of its own can be",
-    "applied from anywhere. `delete` removes the app of another project only if you name it.",
+    "applied from anywhere. `delete`, `undo` and `rollout` need the name of another project's app.",
     "",
     "**Profiles.** A service that no enabled profile selects stays in the cluster as it runs,",
     "until the manifest no longer contains it. `orbctl config` omits it, as Compose does, and",

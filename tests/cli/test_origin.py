@@ -98,6 +98,12 @@ def test_a_password_in_an_address_is_told_to_nobody(tmp_path: Path, url: str, to
     assert origin_of(a_checkout(tmp_path, url).parent, "m") == told
 
 
+OF_ANOTHER = (
+    "error: project was applied from another project, whose folder has the same name\n"
+    "  → if you mean that app, repeat the command with its name: project\n"
+)
+
+
 def a_refused_plan(error: str, details: str) -> Refusal:
     code = grpc.StatusCode.FAILED_PRECONDITION
     return Refusal(code=code, error=error, details=details, method="Plan")
@@ -112,10 +118,7 @@ def test_the_app_of_another_project_is_deleted_only_by_its_name(
     cluster.refusals.append(a_refused_plan("Conflict", "project is the app of another project"))
     refused = orbctl("down", "-y")
     assert (refused.exit_code, cluster.asked("Delete")) == (1, [])
-    assert refused.stderr == (
-        "error: project is the app of another project\n"
-        "  → to delete that app anyway, name it: `orbctl delete project`\n"
-    )
+    assert refused.stderr == OF_ANOTHER
     assert orbctl("down", "project", "-y").exit_code == 0
     plans = cast("list[PlanRequest]", cluster.asked("Plan"))
     assert [one.apply.origin for one in plans] == [f"{gethostname()}:{home}/project"]
@@ -129,3 +132,14 @@ def test_the_app_of_this_project_is_deleted_without_its_name(
     (home / "project/compose.yaml").write_text("services: {web: {image: i}}\n")
     cluster.refusals.append(a_refused_plan(error, "it exists"))
     assert orbctl("down", "-y").stdout == "project is deleted; 0 tasks told to stop\n"
+
+
+@pytest.mark.parametrize("command", ["undo -y", "restart", "rollout pause", "rollout promote"])
+def test_a_command_without_a_name_leaves_the_app_of_another_project_alone(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, command: str
+) -> None:
+    cluster.services = [a_service_view(app="project")]
+    (home / "project/compose.yaml").write_text("services: {web: {image: i}}\n")
+    cluster.refusals.append(a_refused_plan("Conflict", "project is the app of another project"))
+    refused = orbctl(*command.split())
+    assert (refused.exit_code, refused.stdout, refused.stderr) == (1, "", OF_ANOTHER)
