@@ -14,7 +14,7 @@ from agent.probing import Prober
 from agent.reporter import Reporter, log_change
 from agent.runtime.base import Running, Runtime, RuntimeFailure
 from agent.store import Kept, Store
-from agent.task_reports import explained, fitting, run_of, with_facts, with_hint, with_lacks
+from agent.task_reports import Lacks, explained, fitting, run_of, with_facts, with_hint
 from orb import telemetry
 from orb.clock import Clock
 from orb.concurrency import run_until_first_ends, run_until_set
@@ -47,6 +47,7 @@ class Tools:
     store: Store
     files: Files
     images: Images
+    lacks: Lacks
     request_listing: Callable[[], None]
     """Requests a listing of the containers soon; the result is passed to `Runner.observe`."""
     are_volumes_free: Callable[[Assignment], Awaitable[bool]]
@@ -358,7 +359,7 @@ class Runner:
         is_wanted = self._wanted is Desired.RUN
         if is_wanted and not failure.temporary and step in {Step.PREPARE, Step.START}:
             failed = replace(self._report, state=TaskState.FAILED, message=message)
-            self._publish(with_lacks(failed, failure, self._assignment.spec.container))
+            self._publish(await self._tools.lacks.told(failed, failure, self._assignment))
             return
         self._publish(replace(self._report, message=message))
         wait = min(RETRY_MAX_MS, RETRY_FIRST_MS * 2 ** min(self._failures, 10))

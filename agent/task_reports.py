@@ -5,17 +5,21 @@ If a task that has ended shows only a symptom, the report names the cause and th
 
 import asyncio
 import contextlib
+import os
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from agent.lifecycle import EXIT_KILLED, Container
 from agent.runtime.base import Running, Runtime, RuntimeFailure
+from agent.runtime.lookups import Lookups
+from agent.runtime.placeholders import with_placeholders
 from agent.runtime.task_files import is_needless
 from orb.lifecycle import Desired, TaskState
-from orb.spec import ContainerSpec, MountKind, Port
+from orb.spec import MountKind, Port
 from orb.work import (
     MESSAGE_CHARACTERS_MAX,
     REPORT_FOLDERS_MAX,
@@ -32,6 +36,8 @@ READ_SECONDS: Final = 2.0
 EXIT_NOT_EXECUTABLE: Final = 126
 """The exit code of a shell that may not execute a program. With another code, the same message is
 about reading or writing a file."""
+OF_EACH_NODE: Final = "{{.Node.ID}}"
+"""Stays in paths with the name of the node: another node has its own, which hides nothing."""
 
 WINDOWS: Final = (
     "a script has Windows line ends: save it with Unix ones, as `dos2unix` does, and build its"
@@ -115,26 +121,46 @@ def with_facts(report: Report, seen: Running | None) -> Report:
     )
 
 
-def with_lacks(report: Report, failure: RuntimeFailure, container: ContainerSpec) -> Report:
-    """The report of a task that this machine cannot start, with what it lacks."""
-    binds = [one for one in container.mounts if one.kind is MountKind.BIND]
-    bound = [Path(one.source) for one in binds if not is_needless(one)]
-    return replace(
-        report,
-        image_missing=failure.image_missing,
-        path_missing=failure.path_missing,
-        has_paths=failure.no_room
-        and all(map(Path.exists, bound))
-        and any(map(_has_content, bound)),
-    )
-
-
-def _has_content(path: Path) -> bool:
-    """Whether it is a file or a folder with files; one that cannot be read may have some."""
+def has_files(bound: Sequence[str]) -> bool:
+    """Whether all paths exist, and one is a file or a folder with files. One that cannot be read
+    may have some."""
     try:
-        return not path.is_dir() or any(path.iterdir())
+        return all(Path(path).exists() for path in bound) and any(map(_has_content, bound))
     except OSError:
         return True
+
+
+def _has_content(path: str) -> bool:
+    if not Path(path).is_dir():
+        return True
+    with os.scandir(path) as entries:
+        return any(entries)
+
+
+class Lacks:
+    """Reports what this machine lacks for a task that it cannot start."""
+
+    def __init__(self, look: Callable[[Sequence[str]], bool] = has_files) -> None:
+        self._look = look
+        self._lookups: Lookups[bool] = Lookups()
+
+    async def told(self, report: Report, failure: RuntimeFailure, made: Assignment) -> Report:
+        """The report with the cause of the failure."""
+        return replace(
+            report,
+            image_missing=failure.image_missing,
+            path_missing=failure.path_missing,
+            has_paths=failure.no_room and await self._has_paths(made),
+        )
+
+    async def _has_paths(self, made: Assignment) -> bool:
+        mounts = with_placeholders(made, OF_EACH_NODE).spec.container.mounts
+        binds = (one for one in mounts if one.kind is MountKind.BIND and not is_needless(one))
+        bound = tuple(one.source for one in binds)
+        try:
+            return bool(bound) and await self._lookups.result(bound, partial(self._look, bound))
+        except TimeoutError:
+            return True
 
 
 def hint(line: str) -> str:

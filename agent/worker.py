@@ -13,6 +13,7 @@ from agent.reporter import Reporter
 from agent.runner import RETRY_FIRST_MS, RETRY_MAX_MS, Runner, Tools
 from agent.runtime.base import Running, Runtime, RuntimeFailure
 from agent.store import Kept, Store
+from agent.task_reports import Lacks
 from orb.clock import Clock
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.concurrency import run_until_set
@@ -54,6 +55,7 @@ class Worker:
             store=store,
             files=files,
             images=images,
+            lacks=Lacks(),
             request_listing=self._wake.set,
             are_volumes_free=self._are_volumes_free,
             missing_joined_service=self._missing_joined_service,

@@ -1,21 +1,28 @@
 """A task with more to tell than servers take must not cost its node the session."""
 
+import asyncio
+from dataclasses import replace
 from pathlib import Path
+from threading import Event
 
 from agent.runtime.base import RuntimeFailure, missing_path, without_room
 from agent.runtime.containers.host_config import EXPOSED_MAX, known_ports
-from agent.task_reports import fitting, with_lacks
+from agent.task_reports import Lacks, fitting
 from controlplane.dispatcher.checks import checked_report
 from orb.ids import TaskId
 from orb.lifecycle import TaskState
-from orb.spec import ContainerSpec, Mount, MountKind, Port, Protocol
+from orb.spec import Mount, MountKind, Port, Protocol
 from orb.work import (
     MESSAGE_CHARACTERS_MAX,
     REPORT_FOLDERS_MAX,
     REPORT_PORTS_MAX,
+    Assignment,
     BoundPort,
     Report,
 )
+from tests.agent.builders import an_assignment
+from tests.factories import a_task_spec
+from tests.virtual_time import run
 
 
 def test_a_report_is_cut_to_what_servers_take_and_keeps_the_ports_that_are_named() -> None:
@@ -54,18 +61,41 @@ def test_of_an_image_that_exposes_thousands_of_ports_those_for_connections_come_
     )
 
 
+BEGAN = Report(task=TaskId(1), state=TaskState.FAILED)
+FULL = without_room(RuntimeFailure("full"))
+
+
+def binding(*paths: Path) -> Assignment:
+    mounts = (Mount(kind=MountKind.BIND, source=str(path), target="/data") for path in paths)
+    return an_assignment(spec=a_task_spec(mounts=tuple(mounts)))
+
+
+def reported(failure: RuntimeFailure, *paths: Path) -> Report:
+    return asyncio.run(Lacks().told(BEGAN, failure, binding(*paths)))
+
+
 def test_a_full_disk_is_reported_with_whether_the_bound_paths_are_there(tmp_path: Path) -> None:
-    began = Report(task=TaskId(1), state=TaskState.FAILED)
-    full, gone = without_room(RuntimeFailure("full")), missing_path("/nowhere")
-    here, nowhere = (
-        ContainerSpec(
-            image="x", mounts=(Mount(kind=MountKind.BIND, source=str(path), target="/data"),)
-        )
-        for path in (tmp_path, tmp_path / "nowhere")
-    )
-    told = [with_lacks(began, full, here)]  # an empty folder hides nothing elsewhere
+    told = [reported(FULL, tmp_path)]  # an empty folder hides nothing elsewhere
     (tmp_path / "file").touch()
-    told += [with_lacks(began, full, one) for one in (here, nowhere, ContainerSpec(image="x"))]
-    told.append(with_lacks(began, gone, here))
+    told += [reported(FULL, tmp_path), reported(FULL, tmp_path / "nowhere"), reported(FULL)]
+    told.append(reported(missing_path("/nowhere"), tmp_path))
     assert [one.path_missing for one in told] == [True] * 5
     assert [one.has_paths for one in told] == [False, True, False, False, False]
+
+
+def test_the_bound_path_of_a_replica_is_found_by_its_number(tmp_path: Path) -> None:
+    (tmp_path / "db-1").touch()
+    assert reported(FULL, tmp_path / "db-{{.Task.Slot}}").has_paths
+    assert not reported(FULL, tmp_path / "{{.Node.Hostname}}").has_paths
+
+
+def test_a_bound_path_that_answers_with_an_error_may_have_files(tmp_path: Path) -> None:
+    told = reported(FULL, tmp_path / ("x" * 300))
+    assert told == replace(BEGAN, path_missing=True, has_paths=True)
+
+
+def test_a_bound_path_that_does_not_answer_stops_neither_the_agent_nor_the_report() -> None:
+    answers = Event()
+    told = run(Lacks(lambda _: not answers.wait()).told(BEGAN, FULL, binding(Path("/nfs"))))
+    answers.set()
+    assert told == replace(BEGAN, path_missing=True, has_paths=True)

@@ -1,0 +1,45 @@
+"""Looks at paths of tasks outside of the event loop: a network file system may never respond."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Hashable
+from functools import partial
+from threading import Thread
+from typing import Final, Generic, TypeVar
+
+SECONDS_MAX: Final = 10.0
+"""A path that takes longer is on a file system that does not respond."""
+
+_T = TypeVar("_T")
+
+
+class Lookups(Generic[_T]):
+    """Runs lookups in daemon threads, so that the agent can end meanwhile. One that hangs blocks
+    only one thread, however often it is repeated."""
+
+    def __init__(self) -> None:
+        self._looking: dict[Hashable, asyncio.Future[_T]] = {}
+
+    async def result(self, key: Hashable, work: Callable[[], _T]) -> _T:
+        """The result of *work*, or of a running lookup with the same *key*. Raises TimeoutError."""
+        if key not in self._looking:
+            self._looking[key] = _in_thread(work)
+            self._looking[key].add_done_callback(lambda _: self._looking.pop(key, None))
+        async with asyncio.timeout(SECONDS_MAX):
+            return await asyncio.shield(self._looking[key])
+
+
+def _in_thread(work: Callable[[], _T]) -> asyncio.Future[_T]:
+    loop = asyncio.get_running_loop()
+    result: asyncio.Future[_T] = loop.create_future()
+
+    def run() -> None:
+        try:
+            tell = partial(result.set_result, work())
+        except Exception as error:  # noqa: BLE001 - it is raised where the result is awaited
+            tell = partial(result.set_exception, error)
+        with contextlib.suppress(RuntimeError):  # the agent has ended meanwhile
+            loop.call_soon_threadsafe(tell)
+
+    Thread(target=run, name="paths", daemon=True).start()
+    return result
