@@ -1,19 +1,22 @@
 """A database starts only after its container by `docker compose up` has ended."""
 
+import asyncio
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import docker.errors
 import pytest
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import LABEL_CLUSTER, Owner
-from agent.runtime.containers.other_writers import refuse_second_writer
+from agent.runtime.containers.images import Images
+from agent.runtime.containers.other_writers import OtherWriters
 from orb.spec import Mount, MountKind, VolumeSpec
 from tests.agent.builders import an_assignment
 from tests.agent.test_docker_volumes import Left
 from tests.factories import a_task_spec, a_volume
-from tests.virtual_time import run
 
 OWNER = Owner("cluster", "n1")
 NAMED = replace(a_volume(), volume=VolumeSpec(name="data", outside_name="shop_data"))
@@ -21,20 +24,54 @@ EXTERNAL = replace(a_volume(), volume=VolumeSpec(name="shop_data", external=True
 BIND = Mount(kind=MountKind.BIND, source="/srv/db/", target="/data")
 BOUND = {"Type": "bind", "Source": "/srv/db", "Destination": "/data", "RW": True}
 MOUNTED = {"Type": "volume", "Name": "shop_data", "Source": "/x", "Destination": "/data"}
-COMPOSE = {"com.docker.compose.service": "web"}
+WRITTEN = MOUNTED | {"RW": True}
+COMPOSE = {"com.docker.compose.service": "web", "com.docker.compose.oneoff": "False"}
+IMAGE = {"Entrypoint": ["entry.sh"], "Cmd": ["db"]}
+FOLDER = {"type": "none", "o": "bind", "device": "/srv/db"}
+SHARE = {"type": "nfs", "o": "addr=192.0.2.1,rw", "device": ":/db"}
+MEMORY = {"type": "tmpfs", "device": "tmpfs"}
 
 
-def refused(mount: Mount, data: str = "/data", **changes: Any) -> str:
+class Beside(Left):
+    """An engine with one container, and the volume shop_data with these *options*."""
+
+    def __init__(self, container: Mapping[str, Any], options: Mapping[str, str] | None) -> None:
+        super().__init__(Path("nowhere"))
+        self.containers = [{**container, "Id": "1", "Image": "sha256:1"}]
+        self.answers = {
+            "inspect_container": {**container, "Config": container, "Name": "/shop-db-1"},
+            "inspect_image": {"Config": IMAGE},
+            "inspect_volume": {"Driver": "local", "Mountpoint": "/x", "Options": options},
+        }
+
+    async def read(self, call: Callable[..., Any], *given: Any, **_: Any) -> Any:
+        if call.__name__ == "inspect_volume" and given != ("shop_data",):
+            raise docker.errors.NotFound("no such volume")
+        return self.answers.get(call.__name__) or await super().read(call)
+
+
+def refused(
+    mount: Mount,
+    data: str = "/data",
+    options: Mapping[str, str] | None = None,
+    command: tuple[str, ...] | None = None,
+    **changes: Any,
+) -> str:
     """Why a task does not start beside a container with both mounts; empty if it does."""
-    engine = Left(Path("nowhere"))
-    found = {"Names": ["/shop-db-1"], "Image": "app:v0", "Labels": {}}
-    engine.containers = [found | {"Mounts": [MOUNTED | {"RW": True}, BOUND]} | changes]
-    task = an_assignment(spec=a_task_spec(image="app:v1", mounts=(mount,)))
+    found = {"Image": "app:v0", "Labels": {}, "Mounts": [WRITTEN, BOUND], "HostConfig": {}}
+    engine = Beside(IMAGE | found | changes, options)
+    spec = a_task_spec(image="app:v1", mounts=(mount,))
+    task = an_assignment(spec=replace(spec, container=replace(spec.container, command=command)))
     try:
-        run(refuse_second_writer(engine, OWNER, task, (data,)))
+        asyncio.run(OtherWriters(engine, OWNER, Images(engine)).refuse(task, (data,)))
     except RuntimeFailure as failure:
         return str(failure) if failure.temporary else f"for good: {failure}"
     return ""
+
+
+def with_options(options: Mapping[str, str], name: str = "") -> Mount:
+    volume = VolumeSpec(name="data", driver_opts=options, outside_name=name)
+    return replace(a_volume(), volume=volume)
 
 
 @pytest.mark.parametrize("mount", [NAMED, EXTERNAL, BIND])
@@ -46,10 +83,66 @@ def test_two_of_one_program_do_not_write_to_one_folder(mount: Mount) -> None:
     )
     assert refused(mount) == why
     assert refused(mount, Image="built-by-compose", Labels=COMPOSE) == why
+    assert refused(mount, Image="docker.io/library/app") == why
 
     assert not refused(mount, Image="backup")
+    assert not refused(mount, Mounts=[BOUND | {"Source": "/srv/other"}])
     assert not refused(mount, Mounts=[MOUNTED | {"RW": False}])
     assert not refused(mount, Labels={LABEL_CLUSTER: "cluster"})
     assert not refused(mount, data="/other"), "files that programs may share"
     assert not refused(replace(mount, read_only=True))
     assert not refused(a_volume()), "nobody else has a volume of the app"
+
+
+def test_another_program_of_the_image_does_not_keep_the_database_down() -> None:
+    by_run = COMPOSE | {"com.docker.compose.oneoff": "True"}
+    assert not refused(NAMED, Cmd=["backup", "--daily"])
+    assert not refused(NAMED, Cmd=["sh"], Labels=by_run)
+    assert not refused(NAMED, Entrypoint=["/cron.sh"], Cmd=None)
+    assert not refused(NAMED, command=("backup",)), "nor does the database keep the backup down"
+
+    assert refused(NAMED, Cmd=["--config=/etc/db"], command=("/bin/db", "--fast"))
+    assert refused(NAMED, Entrypoint=["db"], Cmd=None, Labels=by_run)
+    assert refused(NAMED, Cmd=["sh", "-c", "db"], command=("sh", "-c", "db -v"))
+    assert refused(NAMED, Cmd=["sh", "-c", "db"], Labels=COMPOSE)
+
+
+def test_folders_for_temporary_files_and_logs_may_be_shared() -> None:
+    logs = replace(BIND, target="/var/log")
+    assert not refused(logs, data="/var/log", Mounts=[BOUND | {"Destination": "/var/log"}])
+
+
+def test_different_folders_of_one_volume_are_different_data() -> None:
+    theirs = {"Mounts": [{"Target": "/data", "VolumeOptions": {"Subpath": "old"}}]}
+    assert not refused(replace(NAMED, subpath="new"), HostConfig=theirs)
+    assert refused(replace(NAMED, subpath="old"), HostConfig=theirs)
+
+
+@pytest.mark.parametrize("name", ["", "another"])
+def test_volumes_with_different_names_may_lead_to_the_same_data(name: str) -> None:
+    assert refused(with_options(FOLDER, name), options=FOLDER, Mounts=[WRITTEN])
+    assert refused(with_options(FOLDER, name), Mounts=[BOUND])
+    assert refused(with_options(SHARE, name), options=SHARE)
+
+    assert not refused(with_options(FOLDER | {"device": "/srv/new"}, name), options=FOLDER)
+    assert not refused(with_options(SHARE | {"o": "addr=192.0.2.2,rw"}, name), options=SHARE)
+    assert not refused(with_options(MEMORY, name), options=MEMORY)
+
+
+def test_a_volume_of_a_plugin_is_known_by_its_name() -> None:
+    assert refused(EXTERNAL, Mounts=[WRITTEN | {"Driver": "cloud"}])
+    assert not refused(EXTERNAL, Mounts=[WRITTEN | {"Driver": "cloud", "Name": "other"}])
+
+
+def test_a_bind_may_lead_to_the_data_of_a_volume_or_through_a_link(tmp_path: Path) -> None:
+    (tmp_path / "link").symlink_to("/srv")
+    assert refused(BIND, options=FOLDER, Mounts=[WRITTEN])
+    assert refused(replace(BIND, source="/x"), Mounts=[WRITTEN])
+    assert refused(replace(BIND, source=f"{tmp_path}/link/db"), Mounts=[BOUND])
+
+
+def test_a_service_of_swarm_must_be_removed_because_its_container_would_return() -> None:
+    assert refused(NAMED, Labels={"com.docker.swarm.service.name": "shop_db"}) == (
+        "the container shop-db-1 on this node still writes to shop_data, and two would damage the "
+        "data; `docker service rm shop_db` on a manager ends it, the data stays"
+    )

@@ -2,68 +2,151 @@
 as one that `docker compose up` has left running.
 
 Databases do not notice that: their locks hold only inside of a container, and both would damage the
-data. Only folders count that the image declares as its data: other files may well be shared.
+data. Only folders count that the image declares as its data: other files may well be shared. Other
+programs of the same image do not count, such as a backup or a shell.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+import contextlib
+from collections.abc import Collection, Mapping, Sequence
+from os.path import realpath
+from posixpath import basename
 from typing import Any, Final
 
+import docker.errors
+
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_CLUSTER, Owner
 from agent.runtime.containers.engine import Engine
-from orb.images import repository_of
-from orb.spec import MountKind, VolumeSpec
+from agent.runtime.containers.images import Images, OfImage
+from agent.runtime.lookups import Lookups
+from orb.images import full_name
+from orb.spec import Mount, MountKind, VolumeSpec
 from orb.trust import normal
+from orb.volumes import is_on_one_node, keeps_data
 from orb.work import Assignment
 
 _COMPOSE_SERVICE: Final = "com.docker.compose.service"
-
-_Place = tuple[str, str]
-"""The volume's name or the bound path, and where the container sees it."""
-
-
-async def refuse_second_writer(
-    engine: Engine, owner: Owner, assignment: Assignment, data: Collection[str]
-) -> None:
-    """Raise RuntimeFailure if a container that is not of this cluster runs the task's program on
-    its data. *data* are the folders that the image declares as volumes."""
-    wanted = set(_written_by(assignment, data))
-    if not wanted:
-        return
-    api = await engine.connect()
-    for container in await engine.read(api.containers):
-        labels = container.get("Labels") or {}
-        if labels.get(LABEL_CLUSTER) == owner.cluster or not _is_same(container, assignment):
-            continue
-        for place, _ in sorted(wanted & set(_mounted(container.get("Mounts") or ()))):
-            name = container["Names"][0].removeprefix("/")
-            raise RuntimeFailure(
-                f"the container {name} on this node still writes to {place}, and two would damage "
-                f"the data; `docker stop {name} && docker rm {name}` there ends it, the data stays",
-                temporary=True,
-            )
+_COMPOSE_RUN: Final = "com.docker.compose.oneoff"
+"""`False` on containers of `docker compose up`. The service's label may also come from an image."""
+_SWARM_SERVICE: Final = "com.docker.swarm.service.name"
 
 
-def _written_by(assignment: Assignment, data: Collection[str]) -> Iterator[_Place]:
-    """The data of a task that containers of others can have too."""
-    for mount in assignment.spec.container.mounts:
-        volume = mount.volume or VolumeSpec(name=mount.source)
-        if mount.read_only or mount.target not in data:
-            continue
+class OtherWriters:
+    """The running containers of an engine that are not of this cluster."""
+
+    def __init__(self, engine: Engine, owner: Owner, images: Images) -> None:
+        self._engine = engine
+        self._owner = owner
+        self._images = images
+        self._links: Lookups[str] = Lookups()
+
+    async def refuse(self, assignment: Assignment, declared: Collection[str]) -> None:
+        """Raise RuntimeFailure if one runs the task's program on its data. *declared* are the
+        volumes of its image."""
+        mounts = assignment.spec.container.mounts
+        wanted = {one.target: one for one in mounts if one.target in declared and _is_shared(one)}
+        if not wanted:
+            return
+        api = await self._engine.connect()
+        for listed in await self._engine.read(api.containers):
+            is_ours = (listed.get("Labels") or {}).get(LABEL_CLUSTER) == self._owner.cluster
+            for theirs in () if is_ours else listed.get("Mounts") or ():
+                mount = wanted.get(theirs["Destination"])
+                if not (mount and theirs.get("RW") and await self._is_one_place(theirs, mount)):
+                    continue
+                with contextlib.suppress(docker.errors.NotFound):  # it has just been removed
+                    other = await self._engine.read(api.inspect_container, listed["Id"])
+                    is_same = _subpath(other, mount.target) == normal(mount.subpath)
+                    if is_same and await self._runs_the_same(other, assignment):
+                        raise _refusal(other, theirs.get("Name") or normal(theirs["Source"]))
+
+    async def _runs_the_same(self, other: Container, assignment: Assignment) -> bool:
+        """Whether an inspected container runs the program of a task, perhaps in another version."""
+        config, ours = other["Config"], assignment.spec.container
+        labels = config.get("Labels") or {}
+        is_namesake = labels.get(_COMPOSE_SERVICE) == assignment.replica.service
+        if is_namesake and labels.get(_COMPOSE_RUN) == "False":
+            return True
+        if not is_namesake and full_name(config["Image"]) != full_name(ours.image):
+            return False
+        image = await self._images.brings(other["Image"])
+        theirs = _program(image, config.get("Entrypoint") or (), config.get("Cmd") or ())
+        entrypoint = image.program[0] if ours.entrypoint is None else ours.entrypoint
+        return theirs == _program(image, entrypoint, ours.command or ())
+
+    async def _is_one_place(self, theirs: Mapping[str, Any], mount: Mount) -> bool:
+        """Whether the mount of a listed container leads to the data of *mount*."""
+        name, volume = theirs.get("Name"), mount.volume or VolumeSpec(name=mount.source)
+        outside = volume.outside_name or (volume.name if volume.external else "")
+        if name and theirs.get("Driver") not in {None, "", "local"}:  # a plugin may not answer
+            return bool(name == outside)
+        taken = await (self._of_volume(name) if name else self._of_path(theirs["Source"]))
         if mount.kind is MountKind.BIND:
-            yield normal(mount.source), mount.target
-        if mount.kind is MountKind.VOLUME and (volume.external or volume.outside_name):
-            yield volume.outside_name or volume.name, mount.target
+            wanted = await self._of_path(mount.source)
+        elif outside:
+            wanted = await self._of_volume(outside, volume)
+        else:
+            wanted = await self._of_options(volume.driver, volume.driver_opts)
+        return bool(wanted) and wanted == taken
+
+    async def _of_volume(self, name: str, declared: VolumeSpec | None = None) -> str:
+        """The place of a volume's data; of a new one, the *declared* place. Empty: none yet."""
+        api = await self._engine.connect()
+        try:
+            found = await self._engine.read(api.inspect_volume, name)
+        except docker.errors.NotFound:
+            return await self._of_options(declared.driver, declared.driver_opts) if declared else ""
+        place = await self._of_options(found["Driver"], found.get("Options") or {})
+        return place or await self._of_path(found["Mountpoint"])
+
+    async def _of_options(self, driver: str, options: Mapping[str, str]) -> str:
+        """The folder, disk or share that the options of a volume name; empty: none. Volumes with
+        different names have the same data there."""
+        device = options.get("device", "")
+        if driver not in {"", "local"} or "/" not in device:
+            return ""
+        if is_on_one_node(driver, options):
+            return await self._of_path(device)
+        server = (each for each in options.get("o", "").split(",") if each.startswith("addr="))
+        return f"{next(server, '')} {device}"
+
+    async def _of_path(self, path: str) -> str:
+        """The path without links; as it is written if its file system does not respond."""
+        with contextlib.suppress(TimeoutError, OSError):
+            return await self._links.result(path, lambda: realpath(normal(path)))
+        return normal(path)
 
 
-def _mounted(mounts: Iterable[Mapping[str, Any]]) -> Iterator[_Place]:
-    for mount in mounts:
-        if mount.get("RW"):
-            yield mount.get("Name") or normal(mount["Source"]), mount["Destination"]
+def _is_shared(mount: Mount) -> bool:
+    """Whether a task writes data there that containers of others can have too."""
+    volume = mount.volume or VolumeSpec(name=mount.source)
+    is_outside = volume.external or volume.outside_name or volume.driver_opts
+    is_open = mount.kind is MountKind.BIND or (mount.kind is MountKind.VOLUME and bool(is_outside))
+    return is_open and not mount.read_only and keeps_data(mount.target)
 
 
-def _is_same(container: Mapping[str, Any], assignment: Assignment) -> bool:
-    """Whether a container runs the program of a task, perhaps in another version."""
-    service = (container.get("Labels") or {}).get(_COMPOSE_SERVICE)
-    image = repository_of(assignment.spec.container.image)
-    return service == assignment.replica.service or repository_of(container["Image"]) == image
+def _program(image: OfImage, entrypoint: Sequence[str], command: Sequence[str]) -> str:
+    """The name of the program that a container starts; empty: that of its image."""
+    usual = [*image.program[0][:1], *image.program[1][:1]]
+    words = (basename(word) for word in (*entrypoint[:1], *command[:1]) if word[:1] != "-")
+    return next((word for word in words if word and word not in map(basename, usual)), "")
+
+
+def _subpath(other: Container, target: str) -> str:
+    """The folder within the volume that an inspected container has at *target*."""
+    asked = (one for one in other["HostConfig"].get("Mounts") or () if one["Target"] == target)
+    return normal(next(((one.get("VolumeOptions") or {}).get("Subpath", "") for one in asked), ""))
+
+
+def _refusal(other: Container, place: str) -> RuntimeFailure:
+    name = other["Name"].removeprefix("/")
+    # Swarm replaces a container that has stopped.
+    service = (other["Config"].get("Labels") or {}).get(_SWARM_SERVICE)
+    stop = f"docker stop {name} && docker rm {name}"
+    remedy = f"`docker service rm {service}` on a manager" if service else f"`{stop}` there"
+    return RuntimeFailure(
+        f"the container {name} on this node still writes to {place}, and two would damage the "
+        f"data; {remedy} ends it, the data stays",
+        temporary=True,
+    )

@@ -35,7 +35,7 @@ from agent.runtime.containers.observed import (
     seen_of,
 )
 from agent.runtime.containers.open_ports import Openings
-from agent.runtime.containers.other_writers import refuse_second_writer
+from agent.runtime.containers.other_writers import OtherWriters
 from agent.runtime.containers.streams import Command, tcp_answers
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
 from agent.runtime.containers.volumes import Volumes
@@ -86,7 +86,7 @@ class DockerRuntime:
         self._images = Images(self._engine)
         self.images: ImageStore = self._images
         self._volumes = Volumes(self._engine, owner, places.volumes if places else None)
-        self._reach = HiddenReach()
+        self._reach, self._writers = HiddenReach(), OtherWriters(self._engine, owner, self._images)
         self._address = address
         self._containers = TaskContainers(self._engine, owner, self._images)
         self.callers = Callers(self._engine, owner, self._images, has.blocks.zones)
@@ -304,7 +304,7 @@ class DockerRuntime:
         declared = await self._images.volumes(container)
         assignment = await self._volumes.with_nameless(assignment, declared, mounted)
         assignment = await self._volumes.have(assignment)
-        await refuse_second_writer(self._engine, self._owner, assignment, declared)
+        await self._writers.refuse(assignment, declared)
         known = (api.api_version, self._owner, assignment, self._address, networks)
         body = container_body(*known, self._volumes.of(assignment.replica.owner.owner))
         body = with_files(body, assignment, self._places)
