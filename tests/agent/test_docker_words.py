@@ -24,12 +24,21 @@ def test_why_a_process_does_not_start_is_told_without_who_passed_it_on(passed_on
     [
         "listen tcp4 127.0.0.1:8097: bind: address already in use",
         "Bind for 0.0.0.0:8097 failed: port is already allocated",
+        "failed to bind host port for 0.0.0.0:8097:172.18.0.2:80/tcp: address already in use",
+        "failed to bind host port for [::1]:8097:[fd00::2]:80/tcp: address already in use",
+        "failed to bind host port 192.0.2.1:8097/udp: address already in use",
     ],
 )
 def test_a_port_that_is_taken_is_told_by_its_number(why: str) -> None:
     passed_on = "driver failed programming external connectivity on endpoint a (46aef5)"
     assert in_short(f"{passed_on}: {why}") == "port 8097 is taken on this machine"
     assert refusal(f"{passed_on}: {why}", 500).no_room  # other nodes are tried at once
+
+
+def test_a_port_that_is_taken_counts_also_without_its_number() -> None:
+    assert refusal("failed to listen on TCP socket: address already in use", 500).no_room
+    lost = "failed to bind host port 192.0.2.1:80/tcp: cannot assign requested address"
+    assert (in_short(lost), refusal(lost, 500).no_room) == (lost, False)
 
 
 def test_anything_else_is_told_as_it_is_said() -> None:

@@ -63,8 +63,11 @@ _NOT_STARTED: Final = re.compile(
 itself."""
 _PORT_TAKEN: Final = re.compile(
     r":(\d+)(?:: bind: address already in use| failed: port is already allocated)"
+    r"|bind host port (?:for )?(?:[\d.]+|\[\S*?\]):(\d+)\S*: address already in use"
 )
-"""Another program, or another container, uses the port."""
+"""Another program, or another container, uses the port. The second line is of Docker 28 and
+later."""
+_SOME_PORT_TAKEN: Final = "socket: address already in use"
 
 _DISK_FULL: Final = "no space left on device"
 
@@ -82,7 +85,7 @@ GATEWAY_PRIORITY: Final = "1.48"
 def in_short(explanation: str) -> str:
     """The engine's error message without the names of the programs that passed it on."""
     if taken := _PORT_TAKEN.search(explanation):
-        return f"port {taken[1]} is taken on this machine"
+        return f"port {taken[1] or taken[2]} is taken on this machine"
     found = _NOT_STARTED.fullmatch(explanation.strip())
     return f"cannot start it: {found['why']}" if found else explanation
 
@@ -91,8 +94,8 @@ def refusal(explanation: str, status: int = 0, *, temporary: bool = False) -> Ru
     """The failure for an engine's error message. If a disk is full, or a port is taken, another
     node may have room."""
     failure = RuntimeFailure(in_short(explanation), status=status, temporary=temporary)
-    has_no_room = _DISK_FULL in explanation or _PORT_TAKEN.search(explanation)
-    return without_room(failure) if has_no_room else failure
+    is_taken = _SOME_PORT_TAKEN in explanation or _PORT_TAKEN.search(explanation)
+    return without_room(failure) if is_taken or _DISK_FULL in explanation else failure
 
 
 class Engine:
