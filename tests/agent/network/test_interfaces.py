@@ -1,0 +1,28 @@
+"""The interfaces of a machine at which ports are published."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.required import required
+
+OWN = ("br-lan", "br0", "br-wan.10", "br-cafe")
+OF_CONTAINERS = ("br-e77f0a3c51d2", "orb-1")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="a network of its own needs root")
+def test_bridges_of_the_machine_count_and_those_of_containers_do_not() -> None:
+    ip = required("ip")
+    steps = [
+        f"{ip} link add {name} type bridge && {ip} address add 192.0.2.{number} dev {name}"
+        for number, name in enumerate((*OWN, *OF_CONTAINERS), start=1)
+    ]
+    show = "from agent.network.addresses import own_ipv4; print(*own_ipv4())"
+    script = " && ".join([*steps, f'"$0" -c "{show}"'])
+    command = [required("unshare"), "--net", "sh", "-c", script, sys.executable]
+
+    done = subprocess.run(command, capture_output=True, text=True, check=True)
+
+    assert done.stdout.split() == ["192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4"]
