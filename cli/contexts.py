@@ -99,6 +99,8 @@ def all_contexts(environ: Mapping[str, str] = os.environ) -> list[Context]:
             found.append(_parse(path.stem, path, _text(path)))
         except InvalidInput as error:
             note(f"{error.message}; it is left out")
+        except FileNotFoundError:  # a link that leads nowhere, or removed meanwhile
+            note(f"the context file {path} leads nowhere; it is left out")
     return found
 
 
@@ -151,7 +153,7 @@ def checked_address(address: str) -> str:
         not colon
         or not host
         or (":" in host and not (host.startswith("[") and host.endswith("]")))
-        or not (port.isascii() and port.isdecimal())
+        or not (port.isascii() and port.isdecimal() and len(port) <= 5)
         or not 0 < int(port) < 65_536
     ):
         raise InvalidInput(
@@ -183,7 +185,8 @@ def _of_folder(known: list[Context], standing_in: Path) -> Context | None:
     bound = [
         (folder, context)
         for context in known
-        if context.folder is not None and (folder := context.folder.resolve()) in above
+        if context.folder is not None
+        and (folder := Path(os.path.realpath(context.folder))) in above  # `resolve` fails at a loop
     ]
     return max(bound, key=lambda each: len(str(each[0])), default=(None, None))[1]
 
@@ -223,9 +226,15 @@ def _parse(name: str, path: Path, text: str) -> Context:
         raise _damaged(path, f"`servers` must be a list of 1 to {SERVERS_PER_CONTEXT_MAX}")
     if not isinstance(certificates, str) or not isinstance(environment, str):
         raise _damaged(path, "`certificates` must be a folder")
+    if "\0" in f"{certificates}{folder}":
+        raise _damaged(path, "a path contains a zero byte")
+    try:
+        addresses = tuple(checked_address(str(server)) for server in servers)
+    except InvalidInput as error:
+        raise _damaged(path, error.message) from None
     return Context(
         name=name,
-        servers=tuple(checked_address(str(server)) for server in servers),
+        servers=addresses,
         certificates=Path(certificates),
         environment=environment,
         folder=Path(folder) if isinstance(folder, str) else None,

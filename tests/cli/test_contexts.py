@@ -348,3 +348,20 @@ def test_a_deleted_folder_is_named(home: Path, monkeypatch: pytest.MonkeyPatch) 
         1,
         "error: the current folder was deleted: change to another one\n",
     )
+
+
+def test_no_kind_of_broken_context_holds_up_another_one(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    environ, folder = {"XDG_CONFIG_HOME": str(tmp_path)}, tmp_path / "orb/contexts"
+    save(a_context("good"), environ)
+    (tmp_path / "orb/current").write_text("good")
+    (tmp_path / "loop").symlink_to(tmp_path / "loop")
+    (folder / "link.toml").symlink_to(tmp_path / "gone")
+    start = 'certificates = "/c"\nservers = '
+    (folder / "port.toml").write_text(f'{start}["a:{"1" * 5_000}"]')
+    (folder / "zero.toml").write_text(f'{start}["a:1"]\nfolder = "/\\u0000"')
+    (folder / "loop.toml").write_text(f'{start}["a:1"]\nfolder = "{tmp_path}/loop"')
+    assert resolve(None, environ, tmp_path) == a_context("good")
+    named = [Path(line.split()[3]).stem for line in capsys.readouterr().err.splitlines()]
+    assert named == ["link", "port", "zero"]
