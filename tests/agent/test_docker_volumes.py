@@ -46,8 +46,8 @@ class Left(Engine):
                 return {"Volumes": self.volumes}
             case "containers":
                 return self.containers
-            case "inspect_volume":
-                raise docker.errors.NotFound("no such volume")
+            case "inspect_volume" | "inspect_image":
+                raise docker.errors.NotFound("there is none")
         assert call.__name__ == "info"
         return {"DockerRootDir": str(self.root)}
 
@@ -95,7 +95,7 @@ def a_container(identity: str, created: int, data: Path) -> Mapping[str, Any]:
         "Destination": "/var/lib/db",
     }
     labels = {LABEL_REPLICA: "default/shop/db/1"}
-    return {"Id": identity, "Created": created, "Labels": labels, "Mounts": [mount]}
+    return {"Id": identity, "ImageID": "i", "Created": created, "Labels": labels, "Mounts": [mount]}
 
 
 @pytest.mark.parametrize("is_on_another_disk", [False, True])

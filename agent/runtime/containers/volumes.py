@@ -28,7 +28,6 @@ from agent.runtime.containers.anonymous_volumes import (
 from agent.runtime.containers.body import (
     LABEL_ONE_APP,
     LABEL_OWNER,
-    LABEL_REPLICA,
     LABEL_VOLUME,
     Owner,
     own_volumes,
@@ -37,6 +36,7 @@ from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.mounts import OwnVolumes
 from agent.runtime.containers.moving import moved
 from agent.runtime.containers.plugin_volumes import with_folders_only_here
+from agent.runtime.containers.replica_containers import containers_of
 from agent.runtime.containers.volume_options import with_fitting_volumes
 from agent.runtime.containers.volume_places import (
     Volume,
@@ -326,7 +326,7 @@ class Volumes:
         mounts = nameless_data(assignment, declared, joined)
         if not mounts:
             return assignment
-        older = await self._containers(assignment.replica)
+        older = await containers_of(self._engine, self._owner, assignment.replica)
         running = [each for each in older if each["State"] in {"running", "paused"}]
         free = [m for m in mounts if not any(data_at(each, m.target) for each in running)]
         if len(free) < len(mounts):
@@ -342,27 +342,17 @@ class Volumes:
         """Keep the data of a listed container that is about to be removed if the engine would
         delete them. Data of older containers of the replica are outdated and are not kept."""
         self._note_shared(container)
-        replica, left = replica_of(container), kept_by_engine(container)
-        if replica is None or not left:
+        replica = replica_of(container)
+        if replica is None or not kept_by_engine(container):
             return
-        newest, *_ = (*await self._containers(replica), container)
+        newest, *_ = (*await containers_of(self._engine, self._owner, replica), container)
         if newest["Id"] != container["Id"]:
             return
         names = self.of(replica.owner.owner)
-        for folder, data in left.items():
+        for folder, data in kept_by_engine(newest).items():
             if await self._take_over(replica, folder, data):
                 source = nameless(replica, folder)
                 await self._have(names.name(source), names.labels(source))
-
-    async def _containers(self, replica: ReplicaKey) -> Sequence[Container]:
-        """The containers of a replica, newest first."""
-        api = await self._engine.connect()
-        labels = [
-            f"{LABEL_OWNER}={self._owner.label}",
-            f"{LABEL_REPLICA}={replica.environment}/{replica.app}/{replica.name}",
-        ]
-        found = await self._engine.read(api.containers, all=True, filters={"label": labels})
-        return sorted(found, key=lambda each: -int(each["Created"]))
 
     async def _take_over(self, replica: ReplicaKey, folder: str, data: str) -> bool:
         """Fill a new volume with data that an older agent stored in the engine; return whether
