@@ -10,7 +10,7 @@ import docker.errors
 import pytest
 
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.containers.body import LABEL_CLUSTER, Owner
+from agent.runtime.containers.body import LABEL_CLUSTER, LABEL_OWNER, LABEL_TASK, Owner
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.other_writers import OtherWriters
 from orb.spec import Mount, MountKind, VolumeSpec
@@ -37,10 +37,10 @@ class Beside(Left):
 
     def __init__(self, container: Mapping[str, Any], options: Mapping[str, str] | None) -> None:
         super().__init__(Path("nowhere"))
-        self.containers = [{**container, "Id": "1", "Image": "sha256:1"}]
+        self.containers = [{**container, "Id": "1", "Image": "sha256:1", "ImageID": "sha256:1"}]
         self.answers = {
             "inspect_container": {**container, "Config": container, "Name": "/shop-db-1"},
-            "inspect_image": {"Config": IMAGE},
+            "inspect_image": {"Config": IMAGE | {"Labels": container.get("LabelsOfImage")}},
             "inspect_volume": {"Driver": "local", "Mountpoint": "/x", "Options": options},
         }
 
@@ -146,3 +146,12 @@ def test_a_service_of_swarm_must_be_removed_because_its_container_would_return()
         "the container shop-db-1 on this node still writes to shop_data, and two would damage the "
         "data; `docker service rm shop_db` on a manager ends it, the data stays"
     )
+
+
+def test_a_committed_copy_of_a_task_is_another_writer() -> None:
+    labels = {LABEL_CLUSTER: OWNER.cluster, LABEL_OWNER: OWNER.label, LABEL_TASK: "1"}
+    assert refused(BIND, Image="app:debug", Labels=labels, LabelsOfImage=labels) == (
+        "the container shop-db-1 on this node still writes to /srv/db, and two would damage the "
+        "data; `docker stop shop-db-1 && docker rm shop-db-1` there ends it, the data stays"
+    )
+    assert not refused(BIND, Image="app:debug", Labels=labels)

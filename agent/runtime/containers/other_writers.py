@@ -19,6 +19,7 @@ from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_CLUSTER, Owner
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images, OfImage
+from agent.runtime.containers.tasks import has_labels_of_image
 from agent.runtime.lookups import Lookups
 from orb.images import full_name
 from orb.spec import Mount, MountKind, VolumeSpec
@@ -50,8 +51,7 @@ class OtherWriters:
             return
         api = await self._engine.connect()
         for listed in await self._engine.read(api.containers):
-            is_ours = (listed.get("Labels") or {}).get(LABEL_CLUSTER) == self._owner.cluster
-            for theirs in () if is_ours else listed.get("Mounts") or ():
+            for theirs in () if await self._is_task(listed) else listed.get("Mounts") or ():
                 mount = wanted.get(theirs["Destination"])
                 if not (mount and theirs.get("RW") and await self._is_one_place(theirs, mount)):
                     continue
@@ -60,6 +60,11 @@ class OtherWriters:
                     is_same = _subpath(other, mount.target) == normal(mount.subpath)
                     if is_same and await self._runs_the_same(other, assignment):
                         raise _refusal(other, theirs.get("Name") or normal(theirs["Source"]))
+
+    async def _is_task(self, listed: Container) -> bool:
+        """Whether a listed container is a task of this cluster, and not a committed copy of one."""
+        has_label = (listed.get("Labels") or {}).get(LABEL_CLUSTER) == self._owner.cluster
+        return has_label and not await has_labels_of_image(listed, self._images)
 
     async def _runs_the_same(self, other: Container, assignment: Assignment) -> bool:
         """Whether an inspected container runs the program of a task, perhaps in another version."""
