@@ -25,6 +25,9 @@ AGAIN_SECONDS: Final = 0.5
 """The interval while it is unclear whether the machine drops packets."""
 MISSED_MAX: Final = 2
 """A machine with more missing answers in a row drops the packets."""
+KEEP_SECONDS: Final = 30.0
+"""The state of a machine without containers to check is kept this long: its only task may just be
+being replaced. Later it says nothing: the machine may have been off, or have been repaired."""
 AT_ONCE_MAX: Final = 100
 
 
@@ -34,6 +37,12 @@ class _Machine:
     missed: int = 0
     """Checks since the last answer."""
     next_at: float = 0.0
+    kept_until: float = 0.0
+    """When it is forgotten if it has no containers."""
+
+    @property
+    def due_at(self) -> float:
+        return self.next_at if self.containers else self.kept_until
 
     @property
     def is_blocked(self) -> bool:
@@ -52,10 +61,11 @@ class Delivery:
 
     def ask(self, containers: Mapping[IPv4Address, Sequence[IPv4Address]]) -> None:
         """Set the containers to check, by the address of their machine. The state of a machine
-        without any stays as it is."""
+        without any stays as it is for KEEP_SECONDS."""
         for at in {**self._machines, **containers}:
             machine, found = self._machines.setdefault(at, _Machine()), containers.get(at, ())
-            if found and not machine.containers:
+            if bool(found) != bool(machine.containers):
+                machine.kept_until = self._now() + KEEP_SECONDS
                 self._is_new.set()
             machine.containers = found
 
@@ -68,17 +78,25 @@ class Delivery:
         """Check until cancelled."""
         while True:
             self._is_new.clear()
-            asked, now = [one for one in self._machines.values() if one.containers], self._now()
-            due = [one for one in asked if one.next_at <= now]
+            now = self._now()
+            self._forget_unused(now)
+            due = [one for one in self._machines.values() if one.due_at <= now]
             for first in range(0, len(due), AT_ONCE_MAX):
                 found = await asyncio.gather(*map(self._check, due[first : first + AT_ONCE_MAX]))
                 if any(found):
                     self._changed()
-            if asked:
-                pause = max(0.0, min(one.next_at for one in asked) - self._now())
+            if self._machines:
+                pause = max(0.0, min(one.due_at for one in self._machines.values()) - self._now())
                 await run_until_set(self._is_new, self._clock.sleep(pause))
             else:
                 await self._is_new.wait()
+
+    def _forget_unused(self, now: float) -> None:
+        known = self._machines.items()
+        unused = [at for at, one in known if not one.containers and one.kept_until <= now]
+        forgotten = [self._machines.pop(at) for at in unused]
+        if any(one.is_blocked for one in forgotten):
+            self._changed()
 
     def _now(self) -> float:
         return self._clock.monotonic()

@@ -48,5 +48,35 @@ def test_a_machine_is_blocked_until_one_of_its_containers_answers(
     run(work())
 
 
+def test_a_machine_without_containers_does_not_stay_blocked(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """It was off, and its tasks have moved. A member of a database that starts there must be
+    reached before it is ready."""
+    changes = list[tuple[int, bool]]()
+
+    async def receives(_: IPv4Address) -> bool:
+        return False
+
+    async def work() -> None:
+        clock = LoopClock()
+        checked = Delivery(
+            clock, lambda: changes.append((round(clock.monotonic()), checked.is_blocked(MACHINE)))
+        )
+
+        async def story() -> None:
+            checked.ask({MACHINE: (DB,)})
+            await asyncio.sleep(100)
+            for _ in range(10):
+                checked.ask({})
+                await asyncio.sleep(10)
+
+        await run_until_first_ends(checked.run(), story())
+
+    monkeypatch.setattr(delivery, "receives", receives)
+    run(work())
+    assert changes == [(1, True), (130, False)]
+
+
 async def test_a_refused_connection_has_arrived() -> None:
     assert await delivery.receives(IPv4Address("127.0.0.1"))
