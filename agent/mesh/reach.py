@@ -76,7 +76,8 @@ class Reach:
         """Send requests until cancelled. Raises MeshFailure if this machine does not permit it."""
         loop = asyncio.get_running_loop()
         while True:
-            await self._is_new.wait()
+            if not self._source:
+                await self._is_new.wait()
             source = self._source
             try:
                 link = _socket(source)

@@ -37,3 +37,29 @@ def test_a_machine_without_others_sleeps_until_there_is_one(
     monkeypatch.setattr(reach, "_socket", lambda _: socket.socket(type=socket.SOCK_DGRAM))
     run(work())
     assert asked == [(OTHER, 100.0), (OTHER, 100.0 + NEW_SECONDS)]
+
+
+def test_a_machine_goes_on_asking_when_it_gets_another_address_and_a_new_peer(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    moved, third = IPv4Address("127.0.0.3"), IPv4Address("127.0.0.4")
+    sources: list[str] = []
+
+    def opened(source: str) -> socket.socket:
+        sources.append(source)
+        return socket.socket(type=socket.SOCK_DGRAM)
+
+    async def work() -> None:
+        machines = Reach(LoopClock(), lambda: None)
+        machines.ask(HERE, [OTHER], 1420)
+
+        async def story() -> None:
+            await asyncio.sleep(NEW_SECONDS / 2)
+            machines.ask(moved, [OTHER, third], 1420)
+            await asyncio.sleep(100)
+
+        await run_until_first_ends(machines.run(), story())
+
+    monkeypatch.setattr(reach, "_socket", opened)
+    run(work())
+    assert sources == [str(HERE), str(moved)]
