@@ -28,6 +28,9 @@ LINGER_SECONDS: Final = 5.0
 TOO_LONG: Final = (
     f"the search took longer than {SEARCH_S:.0f} s: name a service, or search for a fixed text"
 )
+TOO_MUCH: Final = (
+    f"only its newest {log_search.KEPT_BYTES_MAX >> 20} MiB of matches are shown; there may be more"
+)
 
 
 async def search_logs(
@@ -58,10 +61,13 @@ async def _search_and_send(
             "files": [file._asdict() for file in files],
         }
         if files:
-            found = _found(json.dumps(request).encode())
+            found, size = _found(json.dumps(request).encode()), 0
             async with asyncio.timeout(SEARCH_S), aclosing(found):
                 async for chunk in found:
+                    size += sum(len(line.text) for line in chunk.lines)
                     await exchange.send(chunk)
+            if size >= log_search.KEPT_BYTES_MAX:
+                why.append(TOO_MUCH)
     except RuntimeFailure as failure:
         why.append(str(failure))
     except TimeoutError:

@@ -41,7 +41,7 @@ STORED_BYTES_MAX: Final = 8 * LINE_BYTES_MAX
 PIECE_BYTES: Final = 16 * 1024
 """The engine stores longer lines in pieces; only the last one ends with a line break."""
 KEPT_BYTES_MAX: Final = 16 * 1024 * 1024
-"""The size of all matching lines; beyond it the oldest are left out."""
+"""Once the matching lines have this size, older ones are left out."""
 MEMORY_BYTES_MAX: Final = 512 * 1024 * 1024
 """The memory limit of a process."""
 CPU_SECONDS_MAX: Final = 60
@@ -199,8 +199,12 @@ class _Newest:
     def add(self, line: Line) -> None:
         heapq.heappush(self.lines, line)
         self._bytes += len(line.text)
-        while len(self.lines) > self._limit or self._bytes > KEPT_BYTES_MAX:
+        while len(self.lines) > self._limit or self._is_full_without_oldest():
             self._bytes -= len(heapq.heappop(self.lines).text)
+
+    def _is_full_without_oldest(self) -> bool:
+        """The result stays full: else shorter, older lines would fit in behind a gap."""
+        return bool(self.lines) and self._bytes - len(self.lines[0].text) >= KEPT_BYTES_MAX
 
 
 def _search_file(file: File, sought: _Sought, newest: _Newest) -> None:

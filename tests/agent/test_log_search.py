@@ -273,7 +273,7 @@ def answer(runtime: FakeRuntime, **fields: object) -> list[pb.LogChunk]:
 
     async def story() -> list[pb.LogChunk]:
         exchange: FakeExchange[pb.LogChunk, pb.SendLogsReply] = FakeExchange()
-        request = pb.StartSearch(stream=1, tasks=[7], limit=10, **fields)  # type: ignore[arg-type]
+        request = pb.StartSearch(stream=1, tasks=[7], limit=100, **fields)  # type: ignore[arg-type]
         async with asyncio.TaskGroup() as group:
             group.create_task(search_logs(runtime, exchange, request))
             while not exchange.finished:  # noqa: ASYNC110 - a real process answers
@@ -295,6 +295,18 @@ def test_an_agent_answers_with_lines_and_their_tasks(tmp_path: Path) -> None:
             ]
         )
     ]
+
+
+def test_an_agent_sends_the_newest_of_too_large_matches_without_a_gap_and_says_so(
+    tmp_path: Path,
+) -> None:
+    large = ((at, "x" * 1_000_000) for at in range(2, 22))
+    (tmp_path / "log").write_bytes(of_supervisor((1, "x"), *large))
+
+    sent = answer(OnDisk(tmp_path / "log"), pattern="x")
+
+    assert [line.at for chunk in sent for line in chunk.lines] == list(range(5, 22))
+    assert sent[-1].error == "only its newest 16 MiB of matches are shown; there may be more"
 
 
 def test_an_agent_says_why_it_cannot_search(tmp_path: Path) -> None:
