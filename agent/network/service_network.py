@@ -23,6 +23,7 @@ from agent.network.proxy.left_proxies import close_left, is_served
 from agent.network.route_table import Table
 from agent.network.service_firewall import close_to, open_to, shifted
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.blocks import ROUTE_PREFIX_MIN
 from agent.runtime.firewall import Firewall
 from agent.runtime.names import Callers, NoCallers, Resolver
 from agent.runtime.programs import kill_program
@@ -245,7 +246,7 @@ class ServiceNetwork:
 
     async def _route(self, network: str) -> bool:
         """Make every address of the network local. Returns whether they are."""
-        others = (*_overlaps(network), *_other_clusters(network, self._mark))
+        others = (*overlaps(network), *_other_clusters(network, self._mark))
         if other := next(iter(others), "") or await self._server_in(network):
             self._trouble = (
                 f"containers here do not find services: their network {network} is in use "
@@ -347,17 +348,17 @@ def _other_clusters(text: str, mark: str) -> Iterator[str]:
                 yield "another cluster on this machine"
 
 
-def _overlaps(text: str) -> Iterator[str]:
+def overlaps(text: str, routes: Path = Path("/proc/net/route")) -> Iterator[str]:
     """The addresses and routes of this machine within the network; ours is in another routing
-    table."""
+    table. Default routes do not count, nor their halves, which VPNs add."""
     network = ipaddress.IPv4Network(text)
     for address in own_ipv4():
         if ipaddress.IPv4Address(address) in network:
             yield address
     with contextlib.suppress(OSError):
-        for line in Path("/proc/net/route").read_text().splitlines()[1:]:
+        for line in routes.read_text().splitlines()[1:]:
             words = line.split()
             target, mask = (int(words[place], 16).to_bytes(4, "little") for place in (1, 7))
             route = ipaddress.IPv4Network((target, str(ipaddress.IPv4Address(mask))), strict=False)
-            if route.prefixlen and route.overlaps(network):
+            if route.prefixlen >= ROUTE_PREFIX_MIN and route.overlaps(network):
                 yield f"{route} on {words[0]}"
