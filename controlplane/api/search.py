@@ -18,7 +18,7 @@ LINES: Final = 1_000
 LINES_MAX: Final = 10_000
 """Lines in one answer; more are refused."""
 BYTES_MAX: Final = 32 * 1024 * 1024
-"""Text in one answer; the oldest lines are dropped at the limit."""
+"""Once an answer has this much text, older lines are dropped."""
 PATTERN_CHARACTERS_MAX: Final = 1_000
 NODES_AT_ONCE: Final = 100
 """Nodes that search at the same time."""
@@ -154,13 +154,17 @@ class _Newest:
         self._count += 1
         self._bytes += len(line.text)
         heapq.heappush(self._lines, (line.time, self._count, line))
-        while len(self._lines) > self._limit or self._bytes > BYTES_MAX:
+        while len(self._lines) > self._limit or self._is_full_without_oldest():
             self._bytes -= len(heapq.heappop(self._lines)[2].text)
+
+    def _is_full_without_oldest(self) -> bool:
+        """The answer stays full: else shorter, older lines would fit in behind a gap."""
+        return self._bytes - len(self._lines[0][2].text) >= BYTES_MAX
 
     @property
     def is_cut(self) -> bool:
         """Whether older matches may be missing."""
-        return self._count >= self._limit
+        return self._count >= self._limit or self._bytes >= BYTES_MAX
 
     def in_order(self) -> Iterator[LogLine]:
         """The lines, oldest first."""

@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
+from controlplane.api.search import BYTES_MAX
 from orb.v1 import agent_pb2
 from orb.v1 import control_pb2 as pb
 from tests.api.test_service import apply_request
@@ -21,14 +22,14 @@ async def running(served: Serving) -> Agent:
     return agent
 
 
+async def lines_of(served: Serving, **question: Any) -> list[Any]:
+    request = pb.SearchLogsRequest(**question)
+    return [line async for line in served.control().SearchLogs(request, timeout=20)]
+
+
 async def search(served: Serving, agent: Agent, **question: Any) -> tuple[Any, list[Any]]:
     """What the agent is asked, and what the person gets; each task has written two lines."""
-
-    async def ask() -> list[Any]:
-        request = pb.SearchLogsRequest(**question)
-        return [line async for line in served.control().SearchLogs(request, timeout=20)]
-
-    asking = asyncio.ensure_future(ask())
+    asking = asyncio.create_task(lines_of(served, **question))
     wish = (await agent.hear("start_search")).start_search
     lines = [
         agent_pb2.OutputLine(task=task, at=at * 10 + place, stream="stdout", text=f"line {at}")
@@ -69,3 +70,25 @@ def test_a_search_can_be_limited_to_one_replica(tmp_path: Path) -> None:
     wish, found = serve(tmp_path, story)
     assert len(wish.tasks) == 1
     assert [line.replica for line in found] == ["web/2", "web/2", ""]
+
+
+def test_an_answer_that_is_too_large_has_no_gap_and_says_that_it_is_cut(tmp_path: Path) -> None:
+    long = "x" * (BYTES_MAX // 64)
+
+    async def story(served: Serving) -> list[Any]:
+        agent = await running(served)
+        asking = asyncio.create_task(lines_of(served, pattern="x"))
+        wish = (await agent.hear("start_search")).start_search
+
+        async def chunks() -> Any:
+            for at in range(70, 0, -1):
+                text = long if at > 1 else "x"
+                line = agent_pb2.OutputLine(task=wish.tasks[0], at=at, stream="stdout", text=text)
+                yield agent_pb2.LogChunk(lines=[line])
+
+        await agent.stub.SendLogs(chunks(), metadata=(("orb-stream", str(wish.stream)),))
+        return await asking
+
+    *lines, last = serve(tmp_path, story)
+    assert [line.time for line in lines] == list(range(7, 71))
+    assert last.text == "only the newest lines are shown; there may be more"
