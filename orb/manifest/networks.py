@@ -65,6 +65,13 @@ def _network(name: str, node: Node, context: Context) -> NetworkSpec:
             "cannot be reached through it",
             "Remove `name` to connect all nodes.",
         )
+    has_ipv6 = flag("enable_ipv6")
+    if internal and has_ipv6 and not external:
+        context.problems.warn(
+            entries["enable_ipv6"].key_place,
+            "`internal` applies only to IPv4: containers may reach other machines over IPv6",
+            "Remove `enable_ipv6` to prevent that.",
+        )
     return NetworkSpec(
         name=name,
         outside_name=outside,
@@ -73,7 +80,7 @@ def _network(name: str, node: Node, context: Context) -> NetworkSpec:
         driver_opts=read_labels(entries.get("driver_opts"), None, context),
         internal=internal,
         attachable=flag("attachable"),
-        enable_ipv6=flag("enable_ipv6"),
+        enable_ipv6=has_ipv6,
         labels=read_labels(entries.get("labels"), None, context),
         ipam=_ipam(entries, context),
     )

@@ -403,6 +403,16 @@ def test_only_an_internal_network_that_is_named_is_said_to_end_at_its_node(
     assert [each for each in notes if "internal" in each] == [said] * count
 
 
+def test_an_internal_network_with_ipv6_is_said_to_be_open(tmp_path: Path) -> None:
+    text = "services: {a: {image: a, networks: [x]}}\nnetworks: {x: {internal: true, %s}}\n"
+    said = (
+        "compose.yaml:2:32: warning: `internal` applies only to IPv4: containers may reach other "
+        "machines over IPv6\n  Remove `enable_ipv6` to prevent that."
+    )
+    assert warnings_of(tmp_path, text % "enable_ipv6: true") == [said]
+    assert warnings_of(tmp_path, text % "enable_ipv6: false") == []
+
+
 def test_services_that_say_how_much_cpu_they_reserve_are_known(tmp_path: Path) -> None:
     text = """
 services:
