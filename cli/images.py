@@ -72,10 +72,10 @@ async def resolve_images(
         note(f"`apply` will build {', '.join(sorted(names))}: the plan cannot show the result")
     built = {} if options.only_look else await _build_cancellable(loaded, options, at)
     if not any(node.runtime == "docker" for node in nodes):
-        if built:
+        if built and not options.push:
             note("no node of this cluster runs images: the built images stay on this machine")
         return loaded.app
-    here = _Here(at, loaded, options)
+    here = _Here(at, loaded, options, built)
     found = await _find(client, environment, loaded, here)
     for question, pin in found.items():
         if pin.local is not None and not options.only_look:
@@ -101,7 +101,6 @@ def _build_and_push(
     built = build.build_all(work, at, given_up)
     if options.push:
         build.push_all(work, at, given_up)
-        return {}
     return built
 
 
@@ -130,7 +129,8 @@ async def _find(
         if (pin := await asyncio.to_thread(here.find, question)) is not None:
             found[question] = pin
     runs = await _running(client, environment, loaded.app.name) if found else {}
-    found |= await _pins_of_registries(client, environment, found, runs)
+    older = {question: pin for question, pin in found.items() if not here.has_built(pin)}
+    found |= await _pins_of_registries(client, environment, older, runs)
     asked = [question for question in services if question not in found]
     answers = await _ask(client, environment, asked) if asked else ()
     missing = {}
@@ -208,8 +208,12 @@ async def _ask(
 class _Here:
     """The engine of this machine."""
 
-    def __init__(self, at: str, loaded: "Loaded", options: ImageOptions) -> None:
+    def __init__(
+        self, at: str, loaded: "Loaded", options: ImageOptions, built: Mapping[str, str]
+    ) -> None:
         self._at = at
+        self._built = built
+        """The identities of the images that this command has built, by name."""
         self._own = {
             service.task.container.image
             for service in loaded.app.services
@@ -225,6 +229,10 @@ class _Here:
     def why(self) -> str:
         """Why nothing was found here."""
         return self._silent or "this machine's engine does not have it"
+
+    def has_built(self, pin: _Pin) -> bool:
+        """Whether this command has built the image, so that no registry has a newer one."""
+        return pin.digest in self._built.values()
 
     def find(self, question: ImageQuestion) -> _Pin | None:
         """Resolve the name here; None if it is missing or must not be resolved here."""

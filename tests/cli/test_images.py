@@ -312,6 +312,24 @@ def test_what_can_be_built_is_built_and_brought(
     assert cluster.received == ARCHIVE
 
 
+@pytest.mark.parametrize("pin", [f"app@sha256:{HEX}", ""])
+def test_what_was_just_built_replaces_the_image_of_the_registry(  # noqa: PLR0917 - fixtures
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    engine: FakeEngine,
+    home: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    pin: str,
+) -> None:
+    program(home, monkeypatch)
+    identity = engine.add("app:latest", ARCHIVE)
+    runs(cluster, "app:latest", f"app@sha256:{HEX}")
+    cluster.images["app:latest"] = pb.ImageAnswer(pin=pin)
+    write(home, "image: app:latest", "build: .")
+    assert orbctl("apply", "--build").exit_code == 0
+    assert pinned(cluster) == (identity, "linux/amd64")
+
+
 def test_a_build_reads_a_secret_that_stands_in_the_file_of_variables(
     orbctl: Orbctl, engine: FakeEngine, home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
