@@ -99,7 +99,9 @@ def _build_and_push(
     """Build, and push if requested; returns the identities of the built images by name."""
     work = build.jobs(loaded, everything=options.build)
     built = build.build_all(work, at, given_up)
-    if options.push:
+    if options.push and not work:
+        note("warning: nothing is pushed: --push pushes only what --build builds")
+    elif options.push:
         build.push_all(work, at, given_up)
     return built
 
@@ -220,7 +222,7 @@ class _Here:
             if service.name in loaded.builds
         }
         """The images that can be built here."""
-        self._pushed = self._own if options.push else set()
+        self._pushed = set(built) if options.push else set()
         self._from_here = options.from_here
         self._silent = ""
         """Why the engine does not answer."""

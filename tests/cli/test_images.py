@@ -408,6 +408,17 @@ def test_what_is_pushed_is_pulled_from_its_registry(
     assert cluster.asked("PushImage") == []
 
 
+def test_what_was_not_pushed_is_not_looked_for_in_a_registry(
+    orbctl: Orbctl, cluster: FakeCluster, engine: FakeEngine, home: Path
+) -> None:
+    """Some engines give a digest also to an image that was never pushed."""
+    identity = engine.add("reg.example/web:1", ARCHIVE, f"reg.example/web@sha256:{HEX}")
+    write(home, "image: reg.example/web:1", "build: .")
+    result = orbctl("apply", "--push")
+    assert pinned(cluster) == (identity, "linux/amd64")
+    assert "warning: nothing is pushed: --push pushes only what --build builds\n" in result.stderr
+
+
 @pytest.mark.parametrize(
     ("lines", "docker", "says"),
     [
