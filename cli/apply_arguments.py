@@ -81,7 +81,7 @@ def selected(loaded: "Loaded", names: Sequence[str], *, with_needs: bool) -> "Lo
         wanted = list(needed_by(wanted, known))
     app = limited(loaded.app, [known[name] for name in sorted(set(wanted))])
     builds = {name: one for name, one in loaded.builds.items() if name in wanted}
-    return replace(loaded, app=app, builds=builds, unselected=())
+    return replace(loaded, app=app, builds=builds, unselected=(), whole=loaded)
 
 
 def without_missing_dependencies(spec: AppSpec) -> AppSpec:

@@ -66,13 +66,20 @@ _LACKS: Final[Mapping[Builder, Sequence[str]]] = {
 
 def jobs(loaded: Loaded, *, everything: bool) -> list[Job]:
     """The images to build, each after those that it uses: with *everything* all that can be built,
-    else those that always are."""
-    wanted = {
-        service.name: _job(service, loaded.builds[service.name])
-        for service in loaded.app.services
-        if service.name in loaded.builds and (everything or loaded.builds[service.name].always)
-    }
-    return list(_in_order(wanted))
+    else those that always are. Raises InvalidInput."""
+    whole = loaded.whole or loaded
+    services, builds = {service.name: service for service in whole.app.services}, whole.builds
+    names = sorted(name for name, build in loaded.builds.items() if everything or build.always)
+    for name in names:  # the list grows
+        for base in sorted(_bases(builds[name]).difference(names)):
+            if base not in builds:  # a builder would pull a stranger's image of that name
+                raise InvalidInput(
+                    f"{builds[name].place}: {name} is built from the service {base!r}, but no "
+                    "enabled service of that name has `build`",
+                    remedy="enable its profile, or name an image: `docker-image://NAME`",
+                )
+            names.append(base)
+    return list(_in_order({name: _job(services[name], builds[name]) for name in names}))
 
 
 def build_all(work: Sequence[Job], at: str, given_up: Event | None = None) -> Mapping[str, str]:

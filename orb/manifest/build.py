@@ -5,12 +5,14 @@ from collections.abc import Mapping
 from orb.contents import FileKind
 from orb.manifest.build_spec import (
     DEFAULT_CONTEXT,
+    SERVICE_CONTEXT,
     BuildSecret,
     BuildSpec,
     is_fetched,
 )
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import excerpt
+from orb.manifest.dotted_names import plain_name
 from orb.manifest.kernel import read_ulimits
 from orb.manifest.nodes import Entry, MapNode, Node, Scalar, is_null, pairs
 from orb.manifest.other_keys import BUILD, BUILD_SECRET
@@ -166,5 +168,6 @@ def _contexts(keys: Entries, context: Context) -> Mapping[str, str]:
     found = {}
     for word in _named(keys, "additional_contexts", context):
         name, _, where = word.partition("=")
-        found[name] = _context(where, context)
+        is_service = where.startswith(SERVICE_CONTEXT)
+        found[name] = plain_name(where) if is_service else _context(where, context)
     return found

@@ -27,7 +27,7 @@ def without_dots(root: MapNode, problems: Problems) -> MapNode:
     if section is None or not isinstance(section.node, MapNode):
         return root
     services = section.node
-    names = {name: _plain(name) for name in services.entries if "." in name}
+    names = {name: plain_name(name) for name in services.entries if "." in name}
     if not names:
         return root
     renamed: dict[str, Entry] = {}
@@ -41,12 +41,13 @@ def without_dots(root: MapNode, problems: Problems) -> MapNode:
     return replace(root, entries={**root.entries, "services": inner})
 
 
-def _plain(name: str) -> str:
+def plain_name(name: str) -> str:
+    """The name that Orb gives to a service."""
     return name.replace(".", "-")
 
 
 def _note_new_name(name: str, other: str, place: Place, known: Entries, problems: Problems) -> None:
-    twins = [each for each in known if each != name and _plain(each) == other]
+    twins = [each for each in known if each != name and plain_name(each) == other]
     if twins:
         message = f"{excerpt(name)} and {excerpt(twins[0])} would both get the name {other}"
         problems.error(place, message, "Rename one: a dot ends the app's name, as in `shop.web`.")

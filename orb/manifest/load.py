@@ -87,6 +87,8 @@ class Loaded:
     """The profiles by service, also of unselected ones."""
     listed_profiles: tuple[str, ...] = ()
     """The profiles of COMPOSE_PROFILES."""
+    whole: "Loaded | None" = None
+    """The manifest with all services, if this one is limited to some."""
 
     @property
     def remarks(self) -> tuple[Diagnostic, ...]:

@@ -313,7 +313,7 @@ def test_what_can_be_built_is_built_and_brought(
 
 
 @pytest.mark.parametrize("pin", [f"app@sha256:{HEX}", ""])
-def test_what_was_just_built_replaces_the_image_of_the_registry(  # noqa: PLR0917 - fixtures
+def test_what_was_just_built_replaces_the_image_of_the_registry(
     orbctl: Orbctl,
     cluster: FakeCluster,
     engine: FakeEngine,
@@ -366,6 +366,31 @@ def test_what_is_always_built_is_built_unasked(
     assert orbctl("apply").exit_code == 0
     assert (home / "project/.dockerignore").read_text() == ".orb/dev\n"
     assert notes.read_text() == f" --host {engine.host} build --tag shop-web {home}/project\n"
+
+
+@pytest.mark.parametrize("words", [("--build",), ("--build", "web"), ()])
+def test_an_image_is_built_after_that_of_a_service_in_its_contexts(
+    orbctl: Orbctl,
+    engine: FakeEngine,
+    home: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    words: tuple[str, ...],
+) -> None:
+    notes = program(home, monkeypatch)
+    for name in ("shop-web:latest", "shop-node:latest", "shop-o-s:latest"):
+        engine.add(name, ARCHIVE)
+    write(home, "build: {additional_contexts: {base: 'service:node'}}", "pull_policy: build")
+    with (home / "project" / "compose.yaml").open("a") as file:
+        file.write(
+            "  node: {build: {additional_contexts: [base=service:o.s]}}\n  o.s: {build: .}\n"
+        )
+    orbctl("apply", "-d", *words)
+    calls = [line.partition("--tag ")[2].split()[:-1] for line in notes.read_text().splitlines()]
+    assert calls == [
+        ["shop-o-s"],
+        ["shop-node", "--build-context", "base=docker-image://shop-o-s"],
+        ["shop-web", "--build-context", "base=docker-image://shop-node"],
+    ]
 
 
 def test_a_plan_says_what_is_built_only_by_the_apply(
@@ -433,6 +458,11 @@ def test_what_was_not_pushed_is_not_looked_for_in_a_registry(
             ["build: {context: ., additional_contexts: {base: 'service:web'}}"],
             "buildx",
             "the images of web depend on each other in a circle",
+        ),
+        (
+            ["build: {context: ., additional_contexts: {base: 'service:node'}}"],
+            "buildx",
+            "web is built from the service 'node', but no enabled service of that name has `build`",
         ),
     ],
 )
