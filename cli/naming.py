@@ -91,7 +91,7 @@ async def find_app(
     client: "Client", environment: str, name: str, *, changes: bool = False
 ) -> Target:
     """The app with that name, or with a service of that name. Raises NotFound, InvalidInput. With
-    *changes* and no name, it raises Conflict for the app of another project."""
+    *changes* it raises Conflict for the app of another project, unless that app is named."""
     name = dotted(name)
     views = await client.services(Query(kind="services", environment=environment))
     apps = sorted({view.app for view in views})
@@ -106,6 +106,8 @@ async def find_app(
     app, _, service = name.rpartition(".")
     found = sorted({v.app for v in views if v.name == service and app in {"", v.app}})
     if found and (meant := found[0] if app else _choose_app(found, service, environment)):
+        if changes and not app:
+            await _refuse_service_of_other_project(client, environment, Target(meant, service))
         return Target(meant, service)
     if found:
         names = ", ".join(f"{each}.{service}" for each in found)
@@ -117,15 +119,27 @@ async def find_app(
     )
 
 
-async def refuse_other_project(client: "Client", environment: str, here: "Declared") -> None:
+async def refuse_other_project(
+    client: "Client", environment: str, here: "Declared", service: str = ""
+) -> None:
     """Raises Conflict if the app belongs to another project whose folder has the same name."""
     from cli.origin import is_of_other_project
 
     if await is_of_other_project(client, environment, here):
+        name = f"{here.app}.{service}" if service else here.app
         raise Conflict(
             f"{here.app} was applied from another project, whose folder has the same name",
-            remedy=f"if you mean that app, repeat the command with its name: {here.app}",
+            remedy=f"if you mean that app, repeat the command with its name: {name}",
         )
+
+
+async def _refuse_service_of_other_project(
+    client: "Client", environment: str, meant: Target
+) -> None:
+    """Raises Conflict if only the name of this folder leads to the app of the service."""
+    here = _of_manifest(environment)
+    if here is not None and here.app == meant.app:
+        await refuse_other_project(client, environment, here, meant.service)
 
 
 def app_of_this_folder(environment: str) -> "Declared":
@@ -176,7 +190,7 @@ async def from_here(client: "Client", environment: str, name: str, *, changes: b
     """The name with its app, such as `shop.web` for `web`, if several apps have such a service and
     the manifest in this folder is that of shop. Raises NotFound if the manifest here declares the
     service, but only other apps in the cluster have it. With *changes*, an unreadable manifest
-    raises InvalidInput."""
+    raises InvalidInput, and the app of another project Conflict."""
     if _CONTAINER.fullmatch(name):
         name = await _replica_of_container(client, environment, name)
     name = dotted(name)
@@ -186,6 +200,8 @@ async def from_here(client: "Client", environment: str, name: str, *, changes: b
     query = Query(kind="services", environment=environment, service=service)
     apps = sorted({view.app for view in await client.services(query) if view.name == service})
     meant = _choose_app(apps, service, environment, changes=changes) if apps else ""
+    if meant and changes:
+        await _refuse_service_of_other_project(client, environment, Target(meant, service))
     return f"{meant}.{name}" if meant and len(apps) > 1 else name
 
 

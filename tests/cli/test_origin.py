@@ -143,3 +143,24 @@ def test_a_command_without_a_name_leaves_the_app_of_another_project_alone(
     cluster.refusals.append(a_refused_plan("Conflict", "project is the app of another project"))
     refused = orbctl(*command.split())
     assert (refused.exit_code, refused.stdout, refused.stderr) == (1, "", OF_ANOTHER)
+
+
+@pytest.mark.parametrize("command", ["undo web -y", "restart web", "scale web=0", "exec web/1 ls"])
+def test_the_name_of_a_service_does_not_mean_that_of_another_project(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, command: str
+) -> None:
+    cluster.services = [a_service_view(app="project")]
+    (home / "project/compose.yaml").write_text("services: {web: {image: i}}\n")
+    cluster.refusals.append(a_refused_plan("Conflict", "project is the app of another project"))
+    refused = orbctl(*command.split())
+    said = OF_ANOTHER.replace("name: project", "name: project.web")
+    assert (refused.exit_code, refused.stdout, refused.stderr) == (1, "", said)
+
+
+def test_a_service_of_another_project_is_changed_by_its_full_name(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path
+) -> None:
+    cluster.services = [a_service_view(app="project")]
+    (home / "project/compose.yaml").write_text("services: {web: {image: i}}\n")
+    orbctl("scale", "project.web=0", "-d")
+    assert (len(cluster.asked("Scale")), cluster.asked("Plan")) == (1, [])
