@@ -10,8 +10,8 @@ from orb.manifest.diagnostics import Place, Problems, did_you_mean, excerpt
 from orb.manifest.dotenv import parse_dotenv
 from orb.manifest.files import STANDARD_INPUT, Files, is_file
 from orb.manifest.interpolate import Substitution, interpolate
-from orb.manifest.merge import merge
-from orb.manifest.nodes import Entry, MapNode, Node, Scalar, describe, is_null, same
+from orb.manifest.merge import merge, without_directives
+from orb.manifest.nodes import Directive, Entry, MapNode, Node, Scalar, describe, is_null, same
 from orb.manifest.other_keys import INCLUDE
 from orb.manifest.relative_paths import Anchor, variable_places, with_variables
 from orb.manifest.service_keys import EXTENDS
@@ -245,8 +245,9 @@ class Assembly:
             return node
         base_name, base, others, base_origin = found
         base = self._extended(base_name, base, others, base_origin, (*stack, here))
-        base = Anchor(base_origin.folder, origin.folder).service(base)
-        return merge(base, own, ("services", name), self.problems)
+        base = Anchor(base_origin.folder, origin.folder).service(without_directives(base) or base)
+        plain = replace(own, directive=Directive.NONE)
+        return _with_directives(merge(base, plain, ("services", name), self.problems), own)
 
     def _recursion_error(self, here: _Step, stack: tuple[_Step, ...]) -> str | None:
         if here in stack:
@@ -295,6 +296,20 @@ class Assembly:
             filled = self._interpolated(document, origin)
             root = filled if root is None else merge(root, filled, (), self.problems)
         return None if root is None else (services_in(root), inner)
+
+
+def _with_directives(merged: Node, own: Node) -> Node:
+    """A merged service with its *own* `!reset` and `!override`, which apply to earlier files
+    too."""
+    if own.directive is Directive.RESET:
+        return own
+    if not (isinstance(merged, MapNode) and isinstance(own, MapNode)):
+        return merged
+    entries = dict(merged.entries)
+    for key, entry in own.entries.items():
+        found = entries.get(key, entry)
+        entries[key] = Entry(found.key_place, _with_directives(found.node, entry.node))
+    return replace(merged, entries=entries, directive=own.directive)
 
 
 def services_in(root: Node | None) -> Mapping[str, Entry]:

@@ -322,3 +322,26 @@ def test_variables_of_a_file_see_the_environment_of_their_service(tmp_path: Path
     )
     environment = found.app.services[0].task.container.environment
     assert environment == {"HOST": "db", "URL": "postgres://db/shop"}
+
+
+@pytest.mark.parametrize(
+    ("base", "web", "ports", "variables"),
+    [
+        ("ports: ['2']", "{extends: base, ports: !reset []}", [], {"A": "1", "B": "1"}),
+        ("environment: [A=2]", "{extends: base, environment: {A: !reset null}}", [1], {"B": "1"}),
+        ("ports: ['2']", "{extends: base, ports: !override ['3']}", [3], {"A": "1", "B": "1"}),
+        ("ports: ['2']", "!override {extends: base}", [2], {}),
+        ("ports: !reset [], environment: !override {B: 2}", "{extends: base}", [1],
+         {"A": "1", "B": "2"}),
+    ],
+)  # fmt: skip
+def test_only_the_own_tags_of_a_service_that_extends_another_apply_to_earlier_files(
+    tmp_path: Path, base: str, web: str, ports: list[int], variables: dict[str, str]
+) -> None:
+    files = {
+        "compose.yaml": "services: {web: {image: i, ports: ['1'], environment: {A: 1, B: 1}}}\n",
+        "more.yaml": f"services: {{base: {{image: i, {base}}}, web: {web}}}\n",
+    }
+    found = load([written(tmp_path, files), tmp_path / "more.yaml"], environment={})
+    task = found.app.services[1].task
+    assert ([port.target for port in task.ports], task.container.environment) == (ports, variables)
