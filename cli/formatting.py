@@ -168,3 +168,11 @@ def parse_moment(text: str, at: Millis) -> Millis:
 def count(number: int, noun: str) -> str:
     """`1 node`, `3 nodes`; `0 replicas`."""
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+
+
+def system_error(error: OSError) -> str:
+    """Describes an error of the operating system, with the file."""
+    if isinstance(error, FileNotFoundError) and not error.filename:
+        return "the current folder was deleted: change to another one"
+    where = f"{error.filename}: " if error.filename else ""
+    return f"{where}{error.strerror or error}"

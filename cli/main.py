@@ -18,6 +18,7 @@ from cli.describe import describe
 from cli.dev import dev
 from cli.environment_commands import env, secret
 from cli.exec import exec_
+from cli.formatting import system_error
 from cli.get import events, get
 from cli.graph import graph
 from cli.init import init
@@ -147,7 +148,7 @@ def _shown_errors() -> Iterator[None]:
     except OSError as error:
         if error.errno == errno.EPIPE:  # `orbctl … | head`: click ends quietly
             raise
-        raise ShownError(OrbError(_of_the_machine(error))) from error
+        raise ShownError(OrbError(system_error(error))) from error
     except UnicodeEncodeError as error:
         if not _is_no_character(error.object[error.start]):
             raise
@@ -185,14 +186,6 @@ def _blocking_streams() -> Iterator[None]:
 def _is_no_character(character: str) -> bool:
     """Whether the character is a surrogate escape: an invalid UTF-8 byte in the command line."""
     return "\ud800" <= character <= "\udfff"
-
-
-def _of_the_machine(error: OSError) -> str:
-    """Describes an error of the operating system, with the file."""
-    if isinstance(error, FileNotFoundError) and not error.filename:
-        return "the current folder was deleted: change to another one"
-    where = f"{error.filename}: " if error.filename else ""
-    return f"{where}{error.strerror or error}"
 
 
 def _version(context: click.Context, _parameter: click.Parameter, wanted: bool) -> None:  # noqa: FBT001 - click calls it so

@@ -1,6 +1,7 @@
 """`orbctl plan`: shows what an apply would do."""
 
 from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -24,7 +25,7 @@ from cli.apply_release import (
     with_changes_since,
     with_other_services,
 )
-from cli.formatting import count, cpus, memory, plain
+from cli.formatting import count, cpus, memory, plain, system_error
 from cli.output import FORMATS, print_document, single
 from cli.queries import PlanFailed
 from cli.read_notes import unread
@@ -100,10 +101,10 @@ def plan(
     """
     from cli.planfile import read, write
 
-    written = None if output in _FORMATS else _place(output)
-    arguments = read_arguments(words, files)
-    known = plan_file_in(arguments, beside=("output", "by_exit_code", *SCOPE))
-    try:
+    with _errors_apart() if by_exit_code else nullcontext():
+        written = None if output in _FORMATS else _place(output)
+        arguments = read_arguments(words, files)
+        known = plan_file_in(arguments, beside=("output", "by_exit_code", *SCOPE))
         if known is not None:
             planned = read(known, scope)
             view = scope.run(lambda client: _preview_again(client, planned))
@@ -121,17 +122,26 @@ def plan(
                 reason, keep, take_over, only=bool(arguments.services), only_look=written is None
             )
             view, planned = _planned(scope, loaded, wishes)
-    except OrbError as error:
-        if not by_exit_code or isinstance(error, InvalidInput):
-            raise
-        raise PlanFailed(error.message, remedy=error.remedy) from error
-    if written is not None:
-        write(written, scope, planned, view)
+        if written is not None:
+            write(written, scope, planned, view)
     show(view, output if written is None else "table")
     if written is not None:
         note(f"saved as {written}; run it with `orbctl apply {written}`")
     if by_exit_code and view.changed:
         raise SystemExit(EXIT_CHANGES)
+
+
+@contextmanager
+def _errors_apart() -> Iterator[None]:
+    """Give all errors another exit code than that for changes. Raises PlanFailed, InvalidInput."""
+    try:
+        yield
+    except InvalidInput:
+        raise
+    except OrbError as error:
+        raise PlanFailed(error.message, remedy=error.remedy) from error
+    except OSError as error:
+        raise PlanFailed(system_error(error)) from error
 
 
 class _Wishes(NamedTuple):

@@ -111,6 +111,13 @@ def test_the_exit_code_tells_changes_from_errors(orbctl: Orbctl, cluster: FakeCl
     assert orbctl("plan", "--exit-code").exit_code == 2
 
 
+def test_a_plan_that_cannot_be_saved_is_not_taken_for_a_change(orbctl: Orbctl) -> None:
+    Path("my.plan").symlink_to("missing/my.plan")
+    result = orbctl("plan", "--exit-code", "-o", "my.plan")
+    assert result.exit_code == 2
+    assert result.stderr.endswith("error: my.plan: No such file or directory\n")
+
+
 @pytest.mark.parametrize("output", ["table", "json", "yaml"])
 def test_no_output_shows_the_passwords_of_commands(
     orbctl: Orbctl, cluster: FakeCluster, output: str
