@@ -13,7 +13,7 @@ from cli.output import JSON_VERSION, document_option, print_document
 from cli.scope import ENVIRONMENT, Scope
 from cli.screen import note
 from cli.tables import table
-from orb.errors import NotFound, OrbError
+from orb.errors import InvalidInput, NotFound, OrbError
 
 
 @click.group()
@@ -105,17 +105,22 @@ def _why_not_used(name: str) -> str:
     default=None,
     help="The default environment.",
 )
-def add(name: str, *, servers: tuple[str, ...], certs: Path, environment: str | None) -> None:
+@click.pass_obj
+def add(
+    scope: Scope, name: str, *, servers: tuple[str, ...], certs: Path, environment: str | None
+) -> None:
     """Add or change a context.
 
     A changed context keeps its folder, and its environment unless you pass -e.
     """
+    if len(servers) > (most := contexts.SERVERS_PER_CONTEXT_MAX):
+        raise InvalidInput(f"a context has at most {most} servers", remedy="name fewer of them")
     known = next((each for each in contexts.all_contexts() if each.name == name), None)
     made = Context(
         name=name,
         servers=tuple(contexts.checked_address(server) for server in servers),
         certificates=certs.absolute(),
-        environment=environment or (known.environment if known else ""),
+        environment=environment or scope.environment_name or (known.environment if known else ""),
         folder=known.folder if known else None,
     )
     contexts.save(made)

@@ -84,6 +84,18 @@ def test_a_context_that_is_changed_keeps_its_environment_and_folder(home: Path) 
     assert load("prod") == replace(changed, servers=("new:7400",), certificates=home)
 
 
+def test_the_environment_of_a_context_may_stand_before_the_command(home: Path) -> None:
+    words = ("-e", "live", "context", "add", "prod", "--server", "a:7400", "--certs", str(home))
+    assert CliRunner().invoke(main, words).stdout == "prod is saved for the environment live\n"
+
+
+def test_a_context_with_too_many_servers_is_not_saved(home: Path) -> None:
+    save(a_context("prod"))
+    servers = [f"--server=s{number}:7400" for number in range(10)]
+    result = CliRunner().invoke(main, ["context", "add", "prod", *servers, "--certs", str(home)])
+    assert (result.exit_code, load("prod")) == (2, a_context("prod"))
+
+
 def test_a_folder_is_known_by_any_of_its_names(tmp_path: Path) -> None:
     environ = {"XDG_CONFIG_HOME": str(tmp_path)}
     (tmp_path / "real/deep").mkdir(parents=True)
