@@ -210,6 +210,15 @@ def warn_of_shared_addresses(app: AppSpec, context: Context) -> None:
                     context.problems.warn(context.place(steps), message, remedy)
 
 
+def warn_of_unreachable(app: AppSpec, context: Context) -> None:
+    """Warn of an `ingress` that leads to a service without a network."""
+    for service in app.services:
+        if service.ingress and service.task.container.networking.mode == "none":
+            place = context.place(("services", service.name, "x-orb", "ingress"))
+            message = f"requests do not reach {service.name}: it has an `ingress`, but no network"
+            context.problems.warn(place, message, "Remove `network_mode: none`, or the `ingress`.")
+
+
 def note_defaults(app: AppSpec, context: Context) -> None:
     """Note each default that the manifest does not mention, once."""
     unsaid = [s.name for s in app.services if s.task.reservations == IDLE_RESERVATION]

@@ -16,6 +16,7 @@ from orb.manifest.app import (
     note_own_data,
     read_app,
     warn_of_shared_addresses,
+    warn_of_unreachable,
 )
 from orb.manifest.assemble import Assembly, Origin, folder_of, services_in
 from orb.manifest.build_spec import BuildSpec
@@ -242,7 +243,17 @@ def _manifests(
             problems.warn(Place(str(other)), message, "Keep one of them, or name all with -f.")
     if target_environment == DEFAULT_ENVIRONMENT:
         _note_ignored(called_default(found[0]), found, "-f", problems)
-    return tuple(dict.fromkeys((*found, *more)))
+    return (*found, *_unnamed(more, found, problems))
+
+
+def _unnamed(more: Sequence[Path], found: Sequence[Path], problems: Problems) -> list[Path]:
+    """The overrides that are not among the *found* files, and so come after all of them."""
+    named = {path.absolute() for path in found}
+    unnamed = [path for path in more if path.absolute() not in named]
+    for path in unnamed if len(found) > 1 else ():
+        message = f"this file is merged last: it overrides {found[-1]}"
+        problems.warn(Place(str(path)), message, "Name it with -f to choose the order.")
+    return unnamed
 
 
 def _note_ignored(
@@ -276,7 +287,8 @@ def _variables(
     named = environment.get("COMPOSE_ENV_FILES", "")
     # `--env-file` writes one path a line.
     listed = [Path(name) for name in named.split("\n" if "\n" in named else ",") if name]
-    usual = [] if listed else [folder / ".env" for folder in folders]
+    is_disabled = environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in {"1", "t", "true"}
+    usual = [] if listed or is_disabled else [folder / ".env" for folder in folders]
     own = [folder / f".env.{target_environment}" for folder in folders]
     if target_environment == DEFAULT_ENVIRONMENT:  # `.env.default` is usually a template
         _note_ignored(own, listed, "--env-file", problems)
@@ -341,6 +353,7 @@ def _checked(app: AppSpec, context: Context) -> AppSpec:
         context.problems.error(context.place(finding.steps), finding.message, finding.remedy)
     note_own_data(app, context)
     warn_of_shared_addresses(app, context)
+    warn_of_unreachable(app, context)
     before = context.problems.of(Severity.NOTE)
     note_defaults(app, context)
     notes = context.problems.of(Severity.NOTE)

@@ -18,10 +18,11 @@ _FILES: Final = {
     "`docker-compose.yml` in this folder or the nearest one above it",
     "Overrides": "Further files of `-f`, merged by the rules of Compose. Without `-f`, "
     "`compose.override.yaml` next to the manifest. With `-e prod`, `compose.prod.yaml` instead, "
-    "also with `-f`",
+    "also with `-f`: it is merged last, unless you name it",
     "Variables": "`.env` next to the manifest. Without `-f`, `.env` in the current folder "
     "overrides it. The files of `--env-file`, else those in COMPOSE_ENV_FILES, replace both. With "
-    "`-e prod`, `.env.prod` overrides them. Variables of the shell override all files",
+    "`-e prod`, `.env.prod` overrides them. Variables of the shell override all files. "
+    "COMPOSE_DISABLE_ENV_FILE=1 skips `.env`",
     "Name of the app": "`-p`; else COMPOSE_PROJECT_NAME; else `name`; else the name of the folder",
     "Profiles": "`--profile`; else COMPOSE_PROFILES",
     "`~` in a path": "HOME; else the home folder in the user database",
@@ -165,6 +166,16 @@ _PROJECT: Final = (
     "until the manifest no longer contains it. `orbctl config` omits it, as Compose does, and",
     "lists it under `x-orb`, so that applying this output does not remove it.",
 )
+_DIFFERENCES: Final = (
+    "**Differences from Compose.**",
+    "",
+    "* A `build` without `context` that is extended from another folder uses that folder, not the",
+    "  folder of the app.",
+    "* A file that is listed twice in `env_file` is read twice, so its last position counts.",
+    "* A volume with `:ro,rw` is read-only.",
+    "* An override cannot repeat single ports of a range. Replace the list with `!override`.",
+    "* If you entered the folder by a symbolic link, `..` is the parent of the real folder.",
+)
 _BINDS: Final = (
     "**Read-only binds**, such as `./conf:/etc/app:ro`: Orb sends a small file, or a folder with",
     "at most 100 files and 1 MiB, with the app as configs. Files that usually contain passwords",
@@ -267,6 +278,8 @@ def _lines() -> Iterator[str]:
     yield from _table(("What", "Source"), _FILES.items())
     yield ""
     yield from _PROJECT
+    yield ""
+    yield from _DIFFERENCES
     yield from _chapter("Binds", *_BINDS)
     yield from _chapter("Volumes", *_VOLUMES)
     yield from _chapter("Permissions", *_PERMITTED, "")

@@ -208,6 +208,40 @@ def test_an_environment_has_its_own_override_and_variables(tmp_path: Path) -> No
     assert outside.task.container.image == "i:3"
 
 
+def test_the_override_of_an_environment_is_last_unless_it_is_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name in ("a", "a.prod", "tag"):
+        (tmp_path / f"{name}.yaml").write_text(f"services: {{web: {{image: {name}}}}}\n")
+
+    def result(*names: str) -> tuple[str, list[str]]:
+        paths = [Path(f"{name}.yaml") for name in names]
+        found = load(paths, environment={}, target_environment="prod")
+        return found.app.services[0].task.container.image, [one.message for one in found.warnings]
+
+    assert result("a") == ("a.prod", [])
+    assert result("a", "tag") == ("a.prod", ["this file is merged last: it overrides tag.yaml"])
+    assert result("a", "a.prod", "tag") == ("tag", [])
+    assert result("a", f"{tmp_path}/a.prod", "tag") == ("tag", [])
+
+
+def test_a_file_that_is_named_again_is_merged_again(tmp_path: Path) -> None:
+    a, b = tmp_path / "a.yaml", tmp_path / "b.yaml"
+    a.write_text("services: {web: {image: a, ports: ['80:80']}}\n")
+    b.write_text("services: {web: {image: b}}\n")
+    (web,) = load([a, b, a], environment={}).app.services
+    assert (web.task.container.image, len(web.task.ports)) == ("a", 1)
+
+
+@pytest.mark.parametrize(("value", "tag"), [("1", "x"), ("true", "x"), ("0", "1"), ("", "1")])
+def test_the_usual_file_of_variables_can_be_disabled(tmp_path: Path, value: str, tag: str) -> None:
+    (tmp_path / ".env").write_text("TAG=1\n")
+    text = "services: {web: {image: 'i:${TAG:-x}'}}\n"
+    (web,) = loaded(tmp_path, text, {"COMPOSE_DISABLE_ENV_FILE": value}).app.services
+    assert web.task.container.image == f"i:{tag}"
+
+
 def test_an_override_in_the_short_form_needs_no_name(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text("application: a\nimage: i:1\nreplicas: 3\nport: 80\n")
     (tmp_path / "a.prod.yaml").write_text("replicas: 9\n")

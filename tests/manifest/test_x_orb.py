@@ -114,3 +114,11 @@ def test_a_deadline_before_a_slow_start_is_over_is_a_contradiction(tmp_path: Pat
         " 60 s: the longer time applies"
     )
     assert said("1m", "5m") == []
+
+
+def test_an_ingress_of_a_service_without_a_network_gets_a_warning(tmp_path: Path) -> None:
+    ingress = "x-orb: {ingress: {host: a.example, port: 80}}"
+    found = loaded(tmp_path, f"services: {{web: {{image: i, network_mode: none, {ingress}}}}}")
+    assert [each.message for each in found.warnings] == [
+        "requests do not reach web: it has an `ingress`, but no network"
+    ]
