@@ -150,7 +150,7 @@ class LineFilter:
         self._ignore_case = ignore_case
         try:
             self._pattern = re.compile(pattern, re.IGNORECASE if ignore_case else 0)
-        except re.error as error:
+        except (re.error, OverflowError, RecursionError) as error:
             raise InvalidInput(
                 f"--grep {pattern!r} is not a valid regular expression: {error}",
                 remedy="write a backslash before ( [ * and ? to match these characters",

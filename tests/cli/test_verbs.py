@@ -469,6 +469,7 @@ def test_followed_lines_are_filtered_here(orbctl: Orbctl, cluster: FakeCluster) 
     ("words", "said"),
     [
         (("--grep", "("), "is not a valid regular expression"),
+        (("--grep", "a{99999999999}"), "is not a valid regular expression"),
         (("-f", "--grep", "x"), "name a service"),
     ],
 )
