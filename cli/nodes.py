@@ -90,6 +90,9 @@ def drain(
     confirm(scope.run(lambda client: _consequence(client, nodes)), yes=yes)
 
     async def work(client: "Client") -> None:
+        for view in await client.nodes():  # or tasks of the first node would leave for these
+            if view.name in nodes[1:] and view.availability == "active":
+                await client.set_availability(view.name, Availability.CORDONED)
         for node in nodes:
             await client.set_availability(node, Availability.DRAINING, job_timeout_ms=limit)
         if detach:

@@ -13,6 +13,7 @@ import pytest
 
 from cli.terminal import has_input
 from orb.contents import FileKind
+from orb.lifecycle import Availability
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
@@ -340,6 +341,23 @@ def test_a_drain_stays_until_the_node_is_empty(orbctl: Orbctl, cluster: FakeClus
     result = orbctl("drain", "n1", "-y")
     assert result.exit_code == 0
     assert result.stdout.splitlines()[-1].startswith("done: n1 empty")
+
+
+def test_a_drain_of_several_nodes_moves_no_task_from_one_to_another(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.nodes = [
+        a_node_view("n1"),
+        a_node_view("n2"),
+        a_node_view("n3", availability="draining"),
+    ]
+    orbctl("drain", "n1", "n2", "n3", "-y", "-d")
+    assert [(one.node, one.availability) for one in cluster.asked("SetAvailability")] == [
+        ("n2", Availability.CORDONED),
+        ("n1", Availability.DRAINING),
+        ("n2", Availability.DRAINING),
+        ("n3", Availability.DRAINING),
+    ]
 
 
 def test_a_drain_names_the_jobs_that_it_waits_for_and_takes_a_time_limit(
