@@ -119,7 +119,10 @@ def _services_here(files: Sequence[Path]) -> list[str]:
     import os
 
     from orb import manifest
+    from orb.manifest.files import STANDARD_INPUT
 
+    if STANDARD_INPUT in files:  # it is the user's terminal
+        return []
     try:
         loaded = manifest.load(files, environment=os.environ, profiles=("*",))
     except (InvalidInput, OSError):

@@ -128,7 +128,7 @@ class CommandGroup(click.Group):
         words = ALIASES.get(args[0])
         if words is not None:
             return super().resolve_command(ctx, [*words, *args[1:]])
-        if (instead := INSTEAD.get(args[0])) is not None:
+        if (instead := INSTEAD.get(args[0])) is not None and not ctx.resilient_parsing:
             raise InvalidInput(f"there is no command `orbctl {args[0]}`", remedy=instead)
         return super().resolve_command(ctx, args)
 

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from click.shell_completion import ShellComplete
+from click.testing import CliRunner
 
 from cli.contexts import Context, save
 from cli.main import main
@@ -91,3 +92,12 @@ def test_the_cluster_named_before_the_verb_is_asked(orbctl: Orbctl, cluster: Fak
 def test_without_a_cluster_nothing_is_offered(home: object) -> None:
     del home
     assert offered("drain", "") == []
+
+
+def test_a_command_of_another_tool_is_no_error_while_it_is_typed() -> None:
+    assert offered("run", "de") == offered("unknown", "de")
+
+
+def test_the_input_of_the_terminal_is_not_read_as_a_manifest() -> None:
+    with CliRunner().isolation("services: {web: {image: i}}"):
+        assert offered("apply", "-f", "-", "w") == ["w"]
