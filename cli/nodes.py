@@ -238,8 +238,10 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
     screen = Screen()
     most: dict[str, int] = {}
     told: set[str] = set()
+    begun: set[str] = set()
     async for views in client.watch(Query(kind="nodes")):
         draining = [view for view in views if isinstance(view, NodeView) and view.name in nodes]
+        _check_not_ended(draining, begun)
         for view in draining:
             most[view.name] = max(most.get(view.name, 0), view.tasks)
         lines = [_line(view, most[view.name], bars=screen.live) for view in draining]
@@ -266,6 +268,18 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
             screen.keep()
             click.echo(f"done: {', '.join(nodes)} empty; `orbctl uncordon` allows tasks again")
             return
+
+
+def _check_not_ended(views: list[NodeView], begun: set[str]) -> None:
+    """Raises Failed if a node with tasks no longer drains. Adds those that drain to *begun*."""
+    for view in views:
+        if view.availability == "draining":
+            begun.add(view.name)
+        elif view.name in begun and view.tasks:
+            raise Failed(
+                f"another command has ended the drain of {view.name}: tasks still run there",
+                remedy="`orbctl events` shows who did it",
+            )
 
 
 def _line(view: NodeView, most: int, *, bars: bool) -> str:

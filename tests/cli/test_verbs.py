@@ -360,6 +360,21 @@ def test_a_drain_of_several_nodes_moves_no_task_from_one_to_another(
     ]
 
 
+def test_a_drain_fails_when_another_command_ends_it(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    def uncordon(cluster: FakeCluster) -> None:
+        cluster.nodes = [a_node_view("n1", tasks=1)]
+
+    cluster.nodes = [a_node_view("n1", tasks=1, availability="draining")]
+    cluster.delivered = dict.fromkeys(("releases", "services", "replicas"), cluster.version)
+    cluster.steps.append(uncordon)
+    result = orbctl("drain", "n1", "-y", "--timeout", "10s")
+    assert result.exit_code == 1
+    assert result.stderr == (
+        "error: another command has ended the drain of n1: tasks still run there\n"
+        "  → `orbctl events` shows who did it\n"
+    )
+
+
 def test_a_drain_names_the_jobs_that_it_waits_for_and_takes_a_time_limit(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
