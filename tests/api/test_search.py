@@ -29,7 +29,7 @@ async def lines_of(served: Serving, **question: Any) -> list[Any]:
 
 async def search(served: Serving, agent: Agent, **question: Any) -> tuple[Any, list[Any]]:
     """What the agent is asked, and what the person gets; each task has written two lines."""
-    asking = asyncio.create_task(lines_of(served, **question))
+    asking = asyncio.ensure_future(lines_of(served, **question))
     wish = (await agent.hear("start_search")).start_search
     lines = [
         agent_pb2.OutputLine(task=task, at=at * 10 + place, stream="stdout", text=f"line {at}")
@@ -77,7 +77,7 @@ def test_an_answer_that_is_too_large_has_no_gap_and_says_that_it_is_cut(tmp_path
 
     async def story(served: Serving) -> list[Any]:
         agent = await running(served)
-        asking = asyncio.create_task(lines_of(served, pattern="x"))
+        asking = asyncio.ensure_future(lines_of(served, pattern="x"))
         wish = (await agent.hear("start_search")).start_search
 
         async def chunks() -> Any:
