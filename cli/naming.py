@@ -101,7 +101,7 @@ async def find_app(
     if not name:
         here = _of_this_folder(apps, environment)
         if here is not None and changes:
-            await refuse_other_project(client, environment, here)
+            await _refuse_unless_copy(client, environment, here)
         return Target(_only_app(apps, environment) if here is None else here.app)
     app, _, service = name.rpartition(".")
     found = sorted({v.app for v in views if v.name == service and app in {"", v.app}})
@@ -139,7 +139,17 @@ async def _refuse_service_of_other_project(
     """Raises Conflict if only the name of this folder leads to the app of the service."""
     here = _of_manifest(environment)
     if here is not None and here.app == meant.app:
-        await refuse_other_project(client, environment, here, meant.service)
+        await _refuse_unless_copy(client, environment, here, meant.service)
+
+
+async def _refuse_unless_copy(
+    client: "Client", environment: str, here: "Declared", service: str = ""
+) -> None:
+    """Like `refuse_other_project`, but a manifest with all services of the app counts as a copy of
+    its project, such as one on a server from which a script makes backups."""
+    views = await client.services(Query(kind="services", environment=environment, app=here.app))
+    if not here.services.issuperset(view.name for view in views):
+        await refuse_other_project(client, environment, here, service)
 
 
 def app_of_this_folder(environment: str) -> "Declared":

@@ -138,7 +138,7 @@ def test_the_app_of_this_project_is_deleted_without_its_name(
 def test_a_command_without_a_name_leaves_the_app_of_another_project_alone(
     orbctl: Orbctl, cluster: FakeCluster, home: Path, command: str
 ) -> None:
-    cluster.services = [a_service_view(app="project")]
+    cluster.services = [a_service_view(app="project", name=name) for name in ("web", "db")]
     (home / "project/compose.yaml").write_text("services: {web: {image: i}}\n")
     cluster.refusals.append(a_refused_plan("Conflict", "project is the app of another project"))
     refused = orbctl(*command.split())
@@ -149,7 +149,7 @@ def test_a_command_without_a_name_leaves_the_app_of_another_project_alone(
 def test_the_name_of_a_service_does_not_mean_that_of_another_project(
     orbctl: Orbctl, cluster: FakeCluster, home: Path, command: str
 ) -> None:
-    cluster.services = [a_service_view(app="project")]
+    cluster.services = [a_service_view(app="project", name=name) for name in ("web", "db")]
     (home / "project/compose.yaml").write_text("services: {web: {image: i}}\n")
     cluster.refusals.append(a_refused_plan("Conflict", "project is the app of another project"))
     refused = orbctl(*command.split())
@@ -160,7 +160,17 @@ def test_the_name_of_a_service_does_not_mean_that_of_another_project(
 def test_a_service_of_another_project_is_changed_by_its_full_name(
     orbctl: Orbctl, cluster: FakeCluster, home: Path
 ) -> None:
-    cluster.services = [a_service_view(app="project")]
+    cluster.services = [a_service_view(app="project", name=name) for name in ("web", "db")]
     (home / "project/compose.yaml").write_text("services: {web: {image: i}}\n")
     orbctl("scale", "project.web=0", "-d")
+    assert (len(cluster.asked("Scale")), cluster.asked("Plan")) == (1, [])
+
+
+def test_a_copy_of_the_project_on_another_machine_needs_no_full_name(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path
+) -> None:
+    cluster.services = [a_service_view(app="project")]
+    (home / "project/compose.yaml").write_text("services: {web: {image: i}}\n")
+    cluster.refusals.append(a_refused_plan("Conflict", "project is the app of another project"))
+    orbctl("scale", "web=0", "-d")
     assert (len(cluster.asked("Scale")), cluster.asked("Plan")) == (1, [])
