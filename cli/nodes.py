@@ -79,10 +79,11 @@ def drain(
     job_timeout: float | None,
     timeout: float,
 ) -> None:
-    """Move all tasks off nodes; each new task is ready before the old one stops.
+    """Move all tasks off nodes, and wait until these are empty.
 
-    Waits until the nodes are empty. Running jobs are not interrupted: they finish first, or stop
-    after --job-timeout. If only tasks are left whose volumes lie there, it fails and names them.
+    Each new task is ready before the old one stops, unless its service stops first. Running jobs
+    are not interrupted: they finish first, or stop after --job-timeout. If only tasks are left
+    whose volumes lie there, it fails and names them.
     """
     import asyncio
 
