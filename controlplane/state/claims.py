@@ -14,6 +14,10 @@ CHOSEN_PORTS: Final = range(30_000, 32_768)
 """The range for published ports without a number; if none is left, the release is refused."""
 COUNTS_NEW_PORTS_RULES: Final = 2
 """Since these rules, an already chosen port does not count as a new one."""
+TAKES_NOTHING_BACK_RULES: Final = 2
+"""Since these rules, a removed service takes back no port or host name that another app has now."""
+COUNTS_REMOVED_RULES: Final = 3
+"""Since these rules, a removed service takes back a chosen port only if enough are free."""
 HTTP_PORT: Final = 80
 HTTPS_PORT: Final = 443
 """The port for requests by host and path on every node."""
@@ -101,6 +105,22 @@ def objection(state: State, app: AppKey, spec: AppSpec) -> str | None:
                 return f"{told}: `x-orb.ingress` needs another host or path"
             named[one.where] = service.name
     return None
+
+
+def staying(
+    state: State, app: AppKey, spec: AppSpec, removed: Mapping[str, ServiceSpec]
+) -> Mapping[str, ServiceSpec]:
+    """The specs that serve until the release of *spec* is done, for the services that it removes.
+    One stays as it is now if its spec in *removed* needs a port or host name that is not free."""
+    together = replace(spec, services=(*spec.services, *removed.values()))
+    is_short = removed and state.rules >= COUNTS_REMOVED_RULES and lack(state, app, together)
+    found: dict[str, ServiceSpec] = {}
+    for name, good in removed.items():
+        is_taken = state.rules >= TAKES_NOTHING_BACK_RULES and objection(
+            state, app, replace(spec, services=(good,))
+        )
+        found[name] = state.services[ServiceKey(*app, name)].spec if is_taken or is_short else good
+    return found
 
 
 def choose(state: State, service: Service, spec: AppSpec) -> Mapping[str, int]:

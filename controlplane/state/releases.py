@@ -1,6 +1,6 @@
 """Creates releases, which change all services at once, and sets their status."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
@@ -54,8 +54,6 @@ NAMES_PARTS_RULES: Final = 3
 OPEN: Final = frozenset({ReleaseStatus.ROLLING, ReleaseStatus.PAUSED})
 """The statuses of an unfinished release."""
 
-TAKES_NOTHING_BACK_RULES: Final = 2
-"""Since these rules, a removed service takes back no port or host name that another app has now."""
 SECRETS_CURE_RULES: Final = 3
 """Since these rules, a new stored secret continues a release that its service has paused by a
 failure."""
@@ -113,7 +111,7 @@ def release(
     if before is not None and before.status in OPEN:
         set_status(state, stamp, before, ReleaseStatus.SUPERSEDED, f"by release {number}")
     environments.have(state, stamp, key.environment)
-    going = dict(_staying(state, key, number, spec))
+    going = claims.staying(state, key, spec, outgoing(state, key, number, spec))
     state.apps[key] = App(
         key=key,
         release=number,
@@ -150,18 +148,6 @@ def release(
     signed = certificates.told(state, hosts, certificates.hosts_in(state, key))
     ports, chosen = _chosen(had, claims.chosen_in(state, key)), scaling.that_stay(state, made)
     return Applied(number=number, details=(*lines, *ports, *signed, *chosen))
-
-
-def _staying(
-    state: State, key: AppKey, number: int, spec: AppSpec
-) -> Iterator[tuple[str, ServiceSpec]]:
-    """The services that the release removes, with the specs that serve until it is done. They take
-    back no port or host name that another app got since."""
-    for name, good in outgoing(state, key, number, spec).items():
-        is_taken = state.rules >= TAKES_NOTHING_BACK_RULES and claims.objection(
-            state, key, replace(spec, services=(good,))
-        )
-        yield name, state.services[ServiceKey(*key, name)].spec if is_taken else good
 
 
 def _may_cure(state: State, origin: Origin, spec: AppSpec, before: Release | None) -> bool:

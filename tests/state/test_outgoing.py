@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from controlplane.scheduler import schedule
 from controlplane.state import invariants
+from controlplane.state.claims import CHOSEN_PORTS
 from controlplane.state.commands import (
     Applied,
     ApplyApp,
@@ -255,3 +256,19 @@ def test_a_new_secret_stays_with_a_service_that_the_next_release_removes() -> No
     do(state, ApplyApp(environment="default", spec=an_app_spec(front)))
     assert state.apps[SHOP].outgoing == ("web",)
     assert state.services[WEB] == before
+
+
+def test_it_takes_back_no_chosen_port_if_none_is_free() -> None:
+    def publishing(targets: range) -> ServiceSpec:
+        ports = tuple(Port(target=target, published=0) for target in targets)
+        return a_service_spec("web", task=a_task_spec(ports=ports))
+
+    state = good(a_service_spec("front"), publishing(range(80, 81)))
+    do(state, declare(an_app_spec(a_service_spec("front"), a_service_spec("web"))))
+    do(state, declare(an_app_spec(publishing(range(1, len(CHOSEN_PORTS))), name="blog")))
+    front = replace(publishing(range(80, 81)), name="front")
+    assert isinstance(do(state, declare(an_app_spec(front))), Applied)
+    assert state.apps[SHOP].outgoing == ("web",)
+    chosen = {key.service: one.chosen for key, one in state.services.items() if key.owner == SHOP}
+    assert chosen == {"front": {"80/tcp": CHOSEN_PORTS[-1]}, "web": {}}
+    assert invariants.check(state) == []
