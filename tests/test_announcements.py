@@ -1,11 +1,11 @@
-"""What a server logs about its state."""
+"""What a server logs about its state and its addresses."""
 
 from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
 
-from controlplane.announcements import tell_status
+from controlplane.announcements import tell_status, warn_of_loopback
 from controlplane.config import read_config
 from controlplane.raft.log import LogStatus
 from orb.systemd import ServiceManager
@@ -45,3 +45,21 @@ def test_a_server_warns_if_it_would_start_a_second_cluster_without_its_data(
     assert [one.getMessage() for one in caplog.records if one.levelname == "WARNING"] == (
         [told] * times
     )
+
+
+@pytest.mark.parametrize(
+    ("arguments", "count"),
+    [
+        (["--servers=s1=127.0.1.1,s2=10.0.0.2"], 2),
+        (["--servers=s1=127.0.1.1,s2=10.0.0.2", "--listen=0.0.0.0:7400"], 1),
+        (["--servers=s1=10.0.0.1,s2=10.0.0.2"], 0),
+        (["--servers=s1=127.0.0.1,s2=127.0.0.2"], 0),
+        ([], 0),
+    ],
+)
+def test_each_port_that_the_other_servers_cannot_reach_is_a_warning(
+    arguments: list[str], count: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    with caplog.at_level("WARNING"):
+        warn_of_loopback(read_config(["--name=s1", *arguments], {}))
+    assert caplog.text.count("other machines cannot reach this server") == count

@@ -8,7 +8,7 @@ from controlplane.state.commands import ApplyApp, ScaleService
 from controlplane.state.tables import Task
 from orb.ids import Millis
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import AppSpec, RestartPolicy, ServiceSpec, UpdateConfig
+from orb.spec import AppSpec, RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig
 from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.factories import a_service_spec, a_task_spec, an_app_spec
@@ -170,3 +170,16 @@ def test_a_release_that_is_tried_again_has_as_long_as_a_new_one() -> None:
     assert toy.release()[1] is ReleaseStatus.ROLLING
     toy.run(15)
     assert toy.release()[1] is ReleaseStatus.DONE
+
+
+def test_scaling_up_is_not_undone_for_a_replica_that_failed_for_good_before() -> None:
+    spec = a_service_spec(replicas=2, restart=RestartPolicy(condition=RestartCondition.NONE))
+    toy = Toy()
+    toy.apply_app(spec)
+    toy.run(60, step_ms=2_000)
+    toy.behaviour = lambda task: failed(task) if task.replica.number == 1 else None
+    toy.run(60, step_ms=2_000)
+    toy.behaviour = lambda _: None
+    toy.do(ScaleService(service=WEB, replicas=4))
+    toy.run(900, step_ms=10_000)
+    assert (toy.release(), len(toy.living())) == ((2, S.DONE, ""), 4)

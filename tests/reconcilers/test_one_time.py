@@ -18,7 +18,7 @@ from controlplane.state.records import Cause
 from controlplane.state.tables import RULES, Task
 from orb.contents import FileKind
 from orb.ids import Millis, TaskId
-from orb.lifecycle import ReleaseStatus, TaskState
+from orb.lifecycle import Availability, ReleaseStatus, TaskState
 from orb.spec import (
     Condition,
     Dependency,
@@ -433,3 +433,16 @@ def test_a_version_that_was_left_again_keeps_its_policy() -> None:
     service = toy.state.services[a_service_key("tool")]
     left = earlier_spec(toy.state, service, 2)
     assert (service.revision, left and left.restart) == (1, ONCE)
+
+
+@pytest.mark.parametrize("mode", [Mode.GLOBAL_JOB, Mode.GLOBAL])
+def test_work_on_a_node_is_not_repeated_when_its_drain_ends(mode: Mode) -> None:
+    toy = Toy()
+    ends(toy, 1)
+    toy.apply_app(replace(tool(1), mode=mode))
+    toy.run(30)
+    done = made(toy)
+    for wish in (Availability.DRAINING, Availability.ACTIVE):
+        toy.set_availability("n1", wish)
+        toy.run(30)
+    assert (len(done), made(toy)) == (3, done)

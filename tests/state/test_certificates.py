@@ -11,6 +11,7 @@ from controlplane.state.commands import (
     DeleteApp,
     Entry,
     Refused,
+    SetSecret,
     Single,
 )
 from controlplane.state.own_commands import (
@@ -299,3 +300,16 @@ def test_a_certificate_is_late_in_its_last_fourteen_days_or_its_last_sixth() -> 
     assert not short.is_late(Millis(NOW + 5 * DAY_MS - 1))
     assert short.is_late(Millis(NOW + 5 * DAY_MS))
     assert not Certificate(host=HOST).is_late(NOW)
+
+
+def test_apps_that_fill_the_store_leave_room_for_a_new_certificate() -> None:
+    state = a_state(HOST)
+    for size in (CONTENT_BYTES_MAX, 65_536, 4_096):
+        answer: Answer = Applied()
+        while isinstance(answer, Applied):
+            name = f"s{len(state.secrets)}"
+            secret = SetSecret(environment="default", name=name, content=name.encode().ljust(size))
+            answer = apply(state, Entry(command=secret, now=NOW), state.index + 1)
+    assert certificates.lacks_room(state, HOST) is None
+    put = PutCertificate(host=HOST, source="", pem=b"1" * 5_000, span=SPAN)
+    assert do(state, put) == Applied(number=1)
