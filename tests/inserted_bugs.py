@@ -31,6 +31,7 @@ class Bug(NamedTuple):
 
 
 SIMULATION = "tests/simulation/test_seeds.py tests/simulation/test_mixed.py"
+MIXED = "tests/simulation/test_mixed.py"
 BUGS = (
     Bug(
         "data-twice",
@@ -136,6 +137,48 @@ BUGS = (
         "    if condemned:\n        return Step.STOP\n",
         "    if condemned:\n        return step\n",
         "tests/agent/test_lifecycle.py",
+    ),
+    Bug(
+        "work-again-after-a-drain",
+        "controlplane/reconcilers/reap.py",
+        " or (spec.is_global and _has_done_its_work(survey, place))",
+        "",
+        MIXED,
+    ),
+    Bug(
+        "a-stand-in-for-one-time-work",
+        "controlplane/reconcilers/silent_nodes.py",
+        "spec.is_global or runs_once(spec))",
+        "spec.is_global or spec.is_job)",
+        MIXED,
+    ),
+    Bug(
+        "an-old-failure-undoes-scaling",
+        "controlplane/reconcilers/failing.py",
+        "return tries > 0 and is_over(place, survey.now)",
+        "return is_over(place, survey.now)",
+        MIXED,
+    ),
+    Bug(
+        "an-undo-restores-a-password",
+        "controlplane/state/restored.py",
+        "return externals.as_stored(state, release.app.environment, release.spec)",
+        "return release.spec",
+        MIXED,
+    ),
+    Bug(
+        "a-network-volume-ties-to-a-node",
+        "orb/task_spec.py",
+        " and is_on_one_node(volume.driver, volume.driver_opts)",
+        "",
+        MIXED,
+    ),
+    Bug(
+        "many-attempts-count-for-life",
+        "controlplane/reconcilers/replica_tasks.py",
+        "return sum(at >= since for at in replica.failures) > allowed",
+        "return replica.restarts >= allowed >= 20",
+        MIXED,
     ),
 )
 

@@ -12,6 +12,7 @@ from orb.lifecycle import Availability, NodeStatus, ReleaseStatus
 from tests.simulation.checks import Violated, still_there, unfinished
 from tests.simulation.combining import Combining
 from tests.simulation.faults import MachineFaults
+from tests.simulation.histories import go_through
 from tests.simulation.inherited import Inherited
 from tests.simulation.life import QUIET_TICK_MS, ROOMY, Outcome, live_through, outcome_of
 from tests.simulation.outages import NODES_MIN, Outages
@@ -82,6 +83,7 @@ def simulate_mixed(seed: int, nodes: int = 0, seconds: int = 40) -> Outcome:
         _live(world, faults, seconds)
         meet(world, people, SITUATIONS)
         _come_to_rest(world)
+        go_through(world, people)
         one, other = (b"".join(machine.snapshot()) for machine in world.control.machines)
         if one != other:
             raise Violated("the servers hold different states")
