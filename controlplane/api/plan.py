@@ -21,6 +21,7 @@ from controlplane.rehearse.play import fork, play
 from controlplane.state.commands import ApplyApp, Refused, UndoRelease
 from controlplane.state.tables import State
 from orb.cluster import PlanView
+from orb.concurrency import run_to_its_end
 from orb.errors import InvalidInput
 from orb.ids import AppKey, Millis
 from orb.v1 import control_pb2 as pb
@@ -53,7 +54,8 @@ class Plans:
                 check_undo(look.state, command)
             check_understood(look, command)
             copy = fork(look.state)  # before any await: the thread must not see later changes
-            view = await asyncio.to_thread(_rehearse, copy, command, app, look.now)
+            # A thread cannot be cancelled, so the turn lasts until it has ended.
+            view = await run_to_its_end(asyncio.to_thread(_rehearse, copy, command, app, look.now))
             if view.lacking and (why := idle_though_full(look)):
                 view = replace(view, notes=(*view.notes, why))
             view = replace(view, notes=(*view.notes, *notes))

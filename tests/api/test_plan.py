@@ -1,0 +1,62 @@
+"""Plans whose caller has gone away."""
+
+import asyncio
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any
+
+from controlplane.api.look import Look
+from controlplane.api.plan import PLANS_AT_ONCE, Plans
+from orb.v1 import control_pb2 as pb
+from orb.v1 import types_pb2
+from orb.wire import to_message
+from tests.api.looks import a_look
+from tests.factories import a_node, a_state_with, an_app_spec
+
+REQUEST = pb.PlanRequest(apply=pb.ApplyRequest(spec=to_message(an_app_spec(), types_pb2.AppSpec)))
+
+
+class Cluster:
+    """Counts the plans that have got their turn."""
+
+    looks = 0
+
+    async def look(self, *, stale: bool) -> Look:
+        assert not stale
+        self.looks += 1
+        return a_look(a_state_with(a_node("n1")))
+
+
+class Threads(ThreadPoolExecutor):
+    """Holds each simulation until `go` is set."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.go = threading.Event()
+        self.begun = asyncio.Semaphore(0)
+
+    def submit(self, work: Callable[..., Any], /, *given: Any, **named: Any) -> Future[Any]:
+        if "_rehearse" not in repr(work):
+            return super().submit(work, *given, **named)
+        self.begun.release()
+        return super().submit(lambda: self.go.wait() and work(*given, **named))
+
+
+async def test_a_cancelled_plan_keeps_its_turn_until_its_simulation_has_ended() -> None:
+    cluster, threads = Cluster(), Threads()
+    asyncio.get_running_loop().set_default_executor(threads)
+    plans = Plans(cluster)
+    cancelled = [asyncio.ensure_future(plans.plan(REQUEST)) for _ in range(PLANS_AT_ONCE)]
+    for _ in cancelled:
+        await threads.begun.acquire()
+    for one in cancelled:
+        one.cancel()
+    waiting = asyncio.ensure_future(plans.plan(REQUEST))
+    for _ in range(20):
+        await asyncio.sleep(0)
+    begun = cluster.looks
+    threads.go.set()
+    await waiting
+    await asyncio.wait(cancelled)
+    assert (begun, cluster.looks) == (PLANS_AT_ONCE, PLANS_AT_ONCE + 1)
