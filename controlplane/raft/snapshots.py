@@ -159,9 +159,13 @@ class Snapshots:
 
     def install(self, name: str) -> SnapshotInfo:
         """Verify the file *name*, make it this server's snapshot, and delete the older ones."""
-        self._disk.sync(name)
-        info = self.verify(name)
-        self._disk.rename(name, info.name)
+        try:
+            self._disk.sync(name)  # some file systems only find here that they have no room
+            info = self.verify(name)
+            self._disk.rename(name, info.name)
+        except OSError:
+            self._discard(name)
+            raise
         self._disk.sync_names()
         self.drop_older()
         return info

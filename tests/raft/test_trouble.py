@@ -229,3 +229,22 @@ def test_older_snapshots_that_a_killed_server_has_left_go_when_it_starts() -> No
     lone.disk.create(older)
     assert Snapshots(lone.disk).load() == newest
     assert older not in lone.disk.names()
+
+
+def test_a_snapshot_without_room_at_its_sync_leaves_no_file() -> None:
+    class Late(SimDisk):
+        def sync(self, name: str) -> None:
+            if name == INCOMING:
+                raise OSError(errno.ENOSPC, "no space left")
+            super().sync(name)
+
+    world = World(3, 3)
+    world.run(5.0)
+    away = written_meanwhile(world)
+    away.disk.__class__ = Late
+    away.start()
+    world.run(5.0)
+    assert away.server is not None
+    while not away.server.lacks_room:
+        world.run(0.1)
+    assert INCOMING not in away.disk.names()
