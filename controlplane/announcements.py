@@ -55,7 +55,12 @@ def _tell_disk(config: ServerConfig, *, full: bool) -> None:
 def warn_of_loopback(config: ServerConfig) -> None:
     """Warn if a configured host name resolves to loopback here, where others cannot connect."""
     others = [place.peer.host for name, place in config.members.items() if name != config.name]
-    if all(is_loopback(host) for host in others):
+    if others:
+        is_meant = all(is_loopback(host) for host in others)
+    else:  # agents and later servers must reach it too, unless it is for this machine
+        (mine,) = config.members.values()
+        is_meant = mine.peer.host in {"localhost", "127.0.0.1", "::1"}
+    if is_meant:
         return
     for option, address in {
         "listen": config.client_listener,

@@ -54,6 +54,9 @@ def test_a_server_warns_if_it_would_start_a_second_cluster_without_its_data(
         (["--servers=s1=127.0.1.1,s2=10.0.0.2", "--listen=0.0.0.0:7400"], 1),
         (["--servers=s1=10.0.0.1,s2=10.0.0.2"], 0),
         (["--servers=s1=127.0.0.1,s2=127.0.0.2"], 0),
+        (["--servers=s1=127.0.1.1"], 2),
+        (["--servers=s1=127.0.1.1", "--join"], 2),
+        (["--servers=s1=localhost"], 0),
         ([], 0),
     ],
 )
