@@ -259,15 +259,14 @@ def _consequence(view: StatusView, gone: ServerView) -> str:
 
 
 def _update_context(context: Context, gone: str, new: str) -> None:
-    """Update the addresses in a stored context; other clients must be updated by hand."""
+    """Update the addresses in a stored context; all other lists must be updated by hand."""
     listed = tuple(one for one in context.servers if one != gone)
     if new and new not in listed:
         listed = (*listed, new)
-    if listed == context.servers or not 0 < len(listed) <= SERVERS_PER_CONTEXT_MAX:
-        return
-    if context.name in {one.name for one in contexts.all_contexts()}:
+    is_news = listed != context.servers and 0 < len(listed) <= SERVERS_PER_CONTEXT_MAX
+    if is_news and context.name in {one.name for one in contexts.all_contexts()}:
         from dataclasses import replace as changed
 
         contexts.save(changed(context, servers=listed))
         note(f"the context {context.name} now lists {', '.join(listed)}")
-    note("update `servers` of the agents and of other users' contexts too")
+    note("update `servers` in the files of all servers and agents, and in other users' contexts")

@@ -14,7 +14,7 @@ from orb.config_kinds import Address, ServerAddress
 from orb.errors import InvalidInput
 from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
-from tests.cli.fake_control import FakeCluster, Refusal, a_status
+from tests.cli.fake_control import FakeCluster, Loopback, Refusal, a_status
 
 S4 = "s4=10.0.0.4"
 
@@ -188,6 +188,18 @@ def test_without_a_majority_nothing_is_begun(
     result = orbctl("server", "add", S4)
     assert result.exit_code == 1
     assert "only 1 of 3 servers" in result.stderr
+
+
+def test_the_lists_of_others_are_named_also_if_the_context_has_the_new_server(
+    orbctl: Orbctl, cluster: FakeCluster, server: Loopback
+) -> None:
+    known = replace(a_server("s4"), address=server.address)
+    cluster.status = a_status(servers=(a_server("s1", "leader"), known))
+    result = orbctl("server", "add", f"s4={server.address}")
+    assert (result.exit_code, result.stderr) == (
+        0,
+        "update `servers` in the files of all servers and agents, and in other users' contexts\n",
+    )
 
 
 def test_a_new_server_is_read_with_its_ports() -> None:
