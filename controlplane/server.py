@@ -44,6 +44,7 @@ from controlplane.raft.owner import ClusterLog
 from controlplane.raft.syncobj import open_log
 from controlplane.rejected_connections import RejectedConnections
 from controlplane.scheduler import Scheduler
+from controlplane.second_cluster import stop_if_second
 from controlplane.state.machine import Machine
 from controlplane.state.tables import RULES
 from controlplane.state.vocabulary import SINCE
@@ -200,6 +201,7 @@ class Server:
                         "lag": self._measure_lag(),
                         "watchdog": self._manager.feed_watchdog(self._clock),
                         "status": tell_status(self._config, self._log, self._manager),
+                        "second cluster": stop_if_second(self._log, self._state),
                         "networks": agree_on_networks(
                             self._log, self._state, self._proposer, self._config
                         ),

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from controlplane.raft.log import Beginning, LogStatus, Member, Role, Software
+from controlplane.raft.log import Beginning, LogStatus, Member, NotMember, Role, Software
 from orb.errors import NoQuorum, NotLeader, Unavailable
 
 MAJORITY_LOST = "this server reaches no majority of the servers: nothing can be changed now"
@@ -16,6 +16,9 @@ def problems(agreement: LogStatus) -> Iterator[str]:
     if agreement.beginning is not None:
         yield why_not_begun(agreement.beginning).message
         return
+    if agreement.claimed_by:
+        why = why_claimed(agreement)
+        yield f"{why.message}; {why.remedy}"
     if not agreement.quorum:
         yield MAJORITY_LOST
         yield from _of_data(agreement)
@@ -153,6 +156,21 @@ def _no_majority(status: LogStatus, missing: Sequence[str], there: int) -> NoQuo
             "restore one of these folders; if they are lost for good, stop the server with "
             "the newest data, run `orb-server recover` there, start it, and add the others "
             "again (docs/install.md)"
+        ),
+    )
+
+
+def why_claimed(status: LogStatus) -> NotMember:
+    """The error of a server that is alone in its cluster, and a member of another one."""
+    name, others = status.members[0].name, ", ".join(status.claimed_by)
+    return NotMember(
+        f"server {name} has a cluster of its own, but the cluster of {others} knows it with "
+        "another data folder",
+        remedy=(
+            f"to return to that cluster, stop {name}, move its folder away, start it with `join` "
+            f"and run `orbctl server replace {name} {name}=HOST` (without a majority there, see "
+            f"`orb-server recover` in docs/install.md); to keep the cluster of {name}, stop "
+            f"{others} for good, or run `orbctl server remove {name}` in their cluster"
         ),
     )
 

@@ -117,6 +117,9 @@ class LogStatus:
     last: tuple[int, int] = (0, 0)
     """Term and index of the newest entry in this server's log, committed or not. Of several logs,
     that with the greatest pair is the newest."""
+    claimed_by: tuple[ServerName, ...] = ()
+    """While this server leads a cluster alone: the servers whose cluster has it as a member too,
+    with another data folder."""
 
 
 class StateMachine(Protocol):

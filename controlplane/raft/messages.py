@@ -175,6 +175,9 @@ class Hello(Struct, frozen=True, array_like=True, tag=0):
     directory: Annotated[str, Meta(max_length=64)] | None = None
     """A digest of the ACME directory in the sender's configuration; empty without one; None if the
     sender's program does not report it."""
+    expects: Annotated[str, Meta(max_length=64)] = ""
+    """The identity of the receiver's folder in the sender's log; empty if the receiver is no member
+    there, or if the sender does not know or report it."""
 
 
 _encoder: Final = msgpack.Encoder()

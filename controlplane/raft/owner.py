@@ -76,6 +76,9 @@ class ClusterLog:
             not can_read(transport.greetings.software(name) or FIRST_RELEASE)
         )
         transport.lost = lambda: not self._quorum()
+        transport.folder_of = lambda name: (
+            server.config[name].identity if name in server.config else ""
+        )
         transport.receive = self._receive
         if len(transport.configured) > 1:
             server.listen_first()
@@ -140,6 +143,7 @@ class ClusterLog:
             snapshot_trouble=server.snapshot_trouble,
             beginning=self._beginning(),
             last=(server.journal.last_term, server.journal.last_index),
+            claimed_by=self._claimed_by(),
         )
 
     async def changes(self) -> AsyncIterator[LogStatus]:
@@ -266,6 +270,7 @@ class ClusterLog:
             [name for name, one in server.progress.items() if one.disk_full],
             tuple(self._software(name) for name in server.config),
             self._beginning(),
+            self._claimed_by(),
         )
         if seen != self._seen:
             self._seen = seen
@@ -310,6 +315,11 @@ class ClusterLog:
             return None
         missing = tuple(ServerName(name) for name in server.founders_missing())
         return Beginning(missing, tuple(ServerName(name) for name in server.holders()))
+
+    def _claimed_by(self) -> tuple[ServerName, ...]:
+        if len(self._server.config) > 1 or self._server.state != RaftState.LEADER:
+            return ()
+        return tuple(map(ServerName, self._transport.claims.claimants(self._loop.time())))
 
     def _healthy(self, name: str) -> bool:
         server = self._server

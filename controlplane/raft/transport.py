@@ -7,6 +7,9 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
+from msgspec import structs
+
+from controlplane.raft.claims import Claims
 from controlplane.raft.greetings import Greetings
 from controlplane.raft.links import Link
 from controlplane.raft.messages import (
@@ -60,6 +63,8 @@ class PeerTransport:
         self.moved: dict[str, tuple[str, str]] = {}
         """Members whose real addresses (for servers, for clients) differ from the agreed ones."""
         self._guests: dict[str, str] = {}
+        self._callers: set[Inbound] = set()
+        """Connections that are closed after their greeting."""
         self._impostor_links: dict[str, tuple[Link, asyncio.Task[None]]] = {}
         """Connections to machines that use the name of another member, by identity."""
         self._group: asyncio.TaskGroup | None = None
@@ -67,6 +72,9 @@ class PeerTransport:
         self.hello = Hello("0" * 16, bind)
         """The greeting of this server; set before `run`."""
         self.greetings = Greetings()
+        self.claims = Claims()
+        self.folder_of: Callable[[str], str] = lambda _peer: ""
+        """The identity of a member's folder in the log; empty for other servers."""
         self.too_old: Callable[[str], bool] = lambda _peer: False
         """Whether a member's program cannot read the log; it then gets no messages."""
         self.lost: Callable[[], bool] = lambda: False
@@ -108,6 +116,7 @@ class PeerTransport:
         """Connect to exactly these members, and refuse all others."""
         self._members = config
         self._known = {name: one.address for name, one in config.items() if name != self._me}
+        self.claims.forget(self._known)
         self.greetings.forget_all_but({**self._guests, **self._known})
         self._make_links()
 
@@ -176,7 +185,7 @@ class PeerTransport:
         if self._group is None:
             return
         for name, link in self._links.items():
-            link.hello = self.hello
+            link.hello = structs.replace(self.hello, expects=self.folder_of(name))
             if name not in self._keepers:
                 self._keepers[name] = self._group.create_task(
                     link.keep(partial(self._link_changed, name)), name=f"link to {name}"
@@ -206,15 +215,27 @@ class PeerTransport:
             self._group = None
             for listener in listeners:
                 listener.close()
-            for connection in list(self._inbound):
+            for connection in [*self._inbound, *self._callers]:
                 connection.close()
 
     def _inbound_one(self) -> Inbound:
-        return Inbound(
-            self._admit, self._greeted, self._received, self._gone, self._message_within_s
-        )
+        def greeted(peer: str, said: Hello | Known) -> None:
+            if isinstance(said, Hello) and peer not in self._known:
+                self.claims.greeted(peer, said, self.hello.identity, _now())
+            if connection in self._callers:
+                connection.close()
+            else:
+                self._greeted(peer, said)
+
+        def received(peer: str, identity: str, message: Message) -> None:
+            if connection not in self._callers:
+                self._received(peer, identity, message)
+
+        connection = Inbound(self._admit, greeted, received, self._gone, self._message_within_s)
+        return connection
 
     def _received(self, peer: str, identity: str, message: Message) -> None:
+        self.claims.heard(peer, _now())
         if self._must_ignore(peer):
             return
         if peer in self._known or isinstance(message, FROM_GUESTS):
@@ -226,10 +247,13 @@ class PeerTransport:
 
         While no leader is heard, also other servers with a certificate of this cluster, as guests:
         the members may have changed while this server was away, and only their leader can tell it.
+        The only server of a cluster reads the greetings of those that it refuses (`claims`).
         """
         guest = peer not in self._known
         if guest and (not self.lost() or len(self._guests) >= GUESTS_MAX):
-            return False
+            if not self._known and peer != self._me and len(self._callers) < GUESTS_MAX:
+                self._callers.add(connection)
+            return connection in self._callers
         if len(self._inbound) >= INBOUND_MAX or peer == self._me:
             return False
         for older, name in list(self._inbound.items()):
@@ -287,9 +311,14 @@ class PeerTransport:
             self._impostor_links[said.identity] = (link, keeper)
 
     def _gone(self, connection: Inbound) -> None:
+        self._callers.discard(connection)
         peer = self._inbound.pop(connection, None)
         if connection.hello is not None and connection.hello.identity in self._impostor_links:
             self._impostor_links.pop(connection.hello.identity)[1].cancel()
         if peer in self._guests and peer not in self._inbound.values():
             del self._guests[peer]
             self._make_links()
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()

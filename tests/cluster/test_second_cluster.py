@@ -1,0 +1,60 @@
+"""The first server of a cluster that has grown loses its folder; its file names only itself."""
+
+import asyncio
+import shutil
+from pathlib import Path
+
+import pytest
+
+from controlplane.main import EXIT_NOT_MEMBER
+from tests.cluster.harness import PATIENCE_SECONDS, Cluster, a_cluster, an_app, patiently
+
+pytestmark = pytest.mark.slow
+
+CLAIMED = "server s1 has a cluster of its own, but the cluster of s2"
+
+
+async def grow_and_lose_the_first(cluster: Cluster, *names: str) -> None:
+    await cluster.leader()
+    for name in names:
+        cluster.join(name)
+        code, said = await cluster.orbctl("server", "add", f"{name}={cluster.place(name)}")
+        assert code == 0, said
+    cluster.kill("s1")
+    shutil.rmtree(cluster.folder / "s1")
+
+
+async def problems_of_s1(cluster: Cluster) -> list[str]:
+    async with cluster.client("s1") as client:
+        return [one for one in (await client.status()).problems if one.startswith(CLAIMED)]
+
+
+@pytest.mark.parametrize("others", [("s2",), ("s2", "s3")], ids=["no leader", "a leader"])
+async def test_its_empty_cluster_ends_at_every_start(
+    tmp_path: Path, others: tuple[str, ...]
+) -> None:
+    with a_cluster(tmp_path, ("s1",)) as cluster:
+        await grow_and_lose_the_first(cluster, *others)
+        for _ in range(2):
+            cluster.start("s1")
+            code = await asyncio.to_thread(cluster.processes["s1"].wait, PATIENCE_SECONDS)
+            del cluster.processes["s1"]
+            assert code == EXIT_NOT_MEMBER, cluster.log("s1")
+        assert "orbctl server replace s1 s1=HOST" in cluster.log("s1")
+
+
+async def test_a_cluster_in_use_continues_and_reports_the_other_one(tmp_path: Path) -> None:
+    with a_cluster(tmp_path, ("s1",)) as cluster:
+        await grow_and_lose_the_first(cluster, "s2")
+        cluster.kill("s2")
+        cluster.start("s1")
+        async with cluster.client("s1") as client:
+            await patiently(client.status)
+            await client.apply("default", an_app())
+
+        cluster.start("s2")
+        await patiently(lambda: problems_of_s1(cluster))
+        assert cluster.terminate("s1") == 0
+        cluster.start("s1")
+        await patiently(lambda: problems_of_s1(cluster))
+        assert cluster.terminate("s1") == 0
