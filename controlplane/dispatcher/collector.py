@@ -1,7 +1,7 @@
 """Batches registrations and the newest report of each task into few log entries."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final, Protocol
 
 from controlplane.dispatcher.checks import size_of_facts, size_of_report
@@ -60,6 +60,8 @@ class Collector:
         self._blocks: dict[NodeName, GiveBlocks] = {}
         self._reports: dict[NodeName, dict[TaskId, Report]] = {}
         self._happened: list[Happened] = []
+        self._proposing: set[tuple[NodeName, TaskId | None]] = set()
+        """The reports in the entry that is being proposed; None stands for the facts."""
         self._waiting = 0
         self._has_news = asyncio.Event()
         self._has_room = asyncio.Event()
@@ -74,10 +76,21 @@ class Collector:
             if not commands:
                 continue
             started = self._clock.monotonic()
-            if await self._proposed(commands):
+            self._proposing = set(_subjects(commands))
+            is_done = await self._proposed(commands)
+            self._proposing.clear()
+            if is_done:
                 _WAIT.record(self._clock.monotonic() - started)
             else:
                 await self._clock.sleep(RETRY_AFTER_S)
+
+    def has_facts(self, node: NodeName) -> bool:
+        """Whether facts about the machine are on their way into the state."""
+        return node in self._facts or (node, None) in self._proposing
+
+    def has_report(self, node: NodeName, task: TaskId) -> bool:
+        """Whether a report of the task is on its way into the state."""
+        return task in self._reports.get(node, ()) or (node, task) in self._proposing
 
     def register(self, facts: NodeFacts, certified_at: Millis | None = None) -> None:
         """Queue the facts about a machine; they replace older ones in the queue."""
@@ -195,3 +208,12 @@ class Collector:
                 older = [report for report in command.reports if report.task not in newer]
                 self._put(command.node, older)
         self._has_news.set()
+
+
+def _subjects(commands: Sequence[Single]) -> Iterator[tuple[NodeName, TaskId | None]]:
+    """The nodes and tasks that the commands report on."""
+    for command in commands:
+        if isinstance(command, RegisterNode):
+            yield command.facts.name, None
+        elif isinstance(command, ReportTasks):
+            yield from ((command.node, report.task) for report in command.reports)

@@ -177,7 +177,7 @@ class Dispatcher:
         if session.takes_routes is not bool(facts.proxy):
             session.takes_routes = bool(facts.proxy)
             session.wake.set()
-        if must_register(self.state, facts):
+        if must_register(self.state, facts) or self._collector.has_facts(facts.name):
             self._collector.register(facts, session.certified_at)
 
     async def report(self, session: Session, reports: Sequence[Report]) -> None:
@@ -202,9 +202,14 @@ class Dispatcher:
         session.early = {task: one for task, one in session.early.items() if task in mine}
 
     async def _propose_news(self, session: Session, reports: Iterable[Report]) -> None:
-        news = [report for report in reports if is_news(self.state, session.node, report)]
-        for report in news:
-            self._trace_start(report)
+        """Queue the reports that differ from the state, or follow one that will change it."""
+        news = []
+        for report in reports:
+            if is_news(self.state, session.node, report):
+                self._trace_start(report)
+                news.append(report)
+            elif self._collector.has_report(session.node, report.task):
+                news.append(report)
         if news:
             await self._collector.report(session.node, news)
 
