@@ -1,7 +1,7 @@
 """Batches registrations and the newest report of each task into few log entries."""
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final, Protocol
 
 from controlplane.dispatcher.checks import size_of_facts, size_of_report
@@ -53,7 +53,12 @@ class Propose(Protocol):
 class Collector:
     """Reports that are not yet in the log, at most one per task."""
 
-    def __init__(self, proposer: Propose, clock: Clock) -> None:
+    def __init__(
+        self, proposer: Propose, clock: Clock, leads: Callable[[], bool] = lambda: False
+    ) -> None:
+        """*leads* tells whether this server still leads, although it names another leader: a
+        transfer of leadership may fail, and then no agent repeats its reports."""
+        self._leads = leads
         self._proposer = proposer
         self._clock = clock
         self._facts: dict[NodeName, RegisterNode] = {}
@@ -140,10 +145,10 @@ class Collector:
     async def _proposed(self, commands: Sequence[Single]) -> bool:
         try:
             answer = await self._proposer.propose(Batch(commands=tuple(commands)), author=AGENTS)
-        except NotLeader:
-            self.clear()
-            return True
         except (Unavailable, Unknown) as error:
+            if isinstance(error, NotLeader) and not self._leads():
+                self.clear()
+                return True
             log.warning(
                 "reports could not be stored yet; they will be sent again", why=error.message
             )

@@ -88,7 +88,7 @@ class Dispatcher:
         """The current usage of the machines of connected agents."""
         self.state: Final = state
         self._agreement = agreement
-        self._collector = Collector(proposer, clock)
+        self._collector = Collector(proposer, clock, lambda: agreement.status().role is Role.LEADER)
         self.traffic: Final = Traffic(state, clock, self.sessions, self._collector.happened)
         self.mesh: Final = Mesh(state)
         self.unhealthy: Final = Unhealthy(state, self._collector.happened)

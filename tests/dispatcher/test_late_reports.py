@@ -10,7 +10,7 @@ from controlplane.dispatcher.dispatcher import Dispatcher
 from controlplane.state.apply import apply
 from controlplane.state.commands import Answer, Command, Entry
 from controlplane.state.tables import State
-from orb.errors import OrbError, StorageFull
+from orb.errors import NotLeader, OrbError, StorageFull
 from orb.ids import NodeName, TaskId
 from orb.work import NodeFacts, Report
 from tests.dispatcher.fake_log import FakeLog
@@ -62,3 +62,7 @@ async def stored(
 @pytest.mark.parametrize("error", [None, StorageFull("full")], ids=["slow disk", "full disk"])
 def test_a_recovery_is_stored_after_the_failure_that_still_waits(error: OrbError | None) -> None:
     assert run(stored([ILL, WELL], error)) == (WELL[0], True)
+
+
+def test_reports_outlast_a_transfer_of_leadership_that_fails() -> None:
+    assert run(stored([ILL], NotLeader("s2"))) == (ILL[0], False)
