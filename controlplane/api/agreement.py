@@ -147,7 +147,10 @@ def _no_majority(status: LogStatus, missing: Sequence[str], there: int) -> NoQuo
     if not lost:
         return NoQuorum(
             f"only {there} of {len(status.members)} servers can be reached: nothing can be changed",
-            remedy=f"start the missing servers ({', '.join(missing)}); {STALE_REMEDY}",
+            remedy=(
+                f"start the missing servers ({', '.join(missing)}); {STALE_REMEDY}. If they run, "
+                "the logs of the servers name the cause, such as an expired certificate"
+            ),
         )
     return NoQuorum(
         f"only {there} of {len(status.members)} servers have the cluster's data: "

@@ -14,6 +14,7 @@ from controlplane.raft.messages import Hello
 from controlplane.raft.peer_listener import HANDSHAKE_WITHIN_S, split_address
 from controlplane.raft.settings import MESSAGE_BYTES_MAX
 from controlplane.raft.wire import Outbound
+from orb.clock import SystemClock
 from orb.ids import Millis
 from orb.logs import Logger
 from orb.tls import out_of_date
@@ -98,7 +99,7 @@ class Link:
                     await self._connect(address, changed)
                 except (OSError, TimeoutError, ValueError) as error:
                     self._turn += 1
-                    self._log_failure(address, cause_of(error))
+                    self._log_failure(address, cause_of(error, self._context))
                 self._current, self.reached = None, ""
                 changed()
                 if asyncio.get_running_loop().time() - started > RETRY_MAX_S:
@@ -163,16 +164,31 @@ class Link:
             log.warning(f"server {self._peer} is not reached at {address}: {cause}")
 
 
-def cause_of(error: Exception) -> str:
-    """Explains a failed connection to operators."""
+def _has_expired_ca(context: ssl.SSLContext) -> bool:
+    """Whether all CA certificates in *context* have expired; a renewed one is added to the old."""
+    ends = [ssl.cert_time_to_seconds(str(ca["notAfter"])) for ca in context.get_ca_certs()]
+    return bool(ends) and max(ends) * 1000 <= SystemClock().now()
+
+
+def _why_not_trusted(error: ssl.SSLCertVerificationError, context: ssl.SSLContext | None) -> str:
+    if context is not None and _has_expired_ca(context):
+        return (
+            "`ca.pem` of this server has expired: copy the one of `orbctl init --renew` here, or "
+            "check the clock"
+        )
+    if dates := out_of_date(error):
+        return ": ".join(dates)
+    return (
+        f"its certificate belongs to another cluster ({error.verify_message}): "
+        "create both certificates with the same `orbctl init`"
+    )
+
+
+def cause_of(error: Exception, context: ssl.SSLContext | None = None) -> str:
+    """Explains to operators why a connection with this server's *context* has failed."""
     match error:
         case ssl.SSLCertVerificationError():
-            if dates := out_of_date(error):
-                return ": ".join(dates)
-            return (
-                f"its certificate belongs to another cluster ({error.verify_message}): "
-                "create both certificates with the same `orbctl init`"
-            )
+            return _why_not_trusted(error, context)
         case ssl.SSLError():
             return f"no TLS connection is possible: {error.reason or error}"
         case socket.gaierror():

@@ -97,6 +97,7 @@ def test_a_server_alone_says_which_servers_are_missing() -> None:
     message, remedy = run(story())
     assert message == "only 1 of 3 servers can be reached: nothing can be changed"
     assert remedy.startswith("start the missing servers (s2, s3); `orbctl status --stale`")
+    assert "If they run, the logs of the servers name the cause" in remedy
 
 
 def test_while_an_election_goes_on_it_asks_for_patience() -> None:

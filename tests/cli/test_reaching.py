@@ -387,6 +387,18 @@ def test_an_expired_certificate_of_a_server_is_named_with_the_remedy(
     assert told == f"its certificate has expired: {causes.remedy}"
 
 
+@pytest.mark.slow
+async def test_a_server_does_not_blame_its_peer_for_its_own_expired_ca(tmp_path: Path) -> None:
+    server = Authority.create("late", days=0).issue(Identity("server", "s1"), tmp_path)
+    listening, dialling = tls.peer_contexts(server)
+    async with await asyncio.start_server(
+        lambda _, writer: writer.close(), "127.0.0.1", ssl=listening
+    ) as serving:
+        with pytest.raises(OSError, match="expired") as caught:
+            await asyncio.open_connection(*serving.sockets[0].getsockname(), ssl=dialling)
+    assert cause_of(caught.value, dialling).startswith("`ca.pem` of this server has expired")
+
+
 def test_a_missing_certificate_is_named(
     orbctl: Orbctl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
