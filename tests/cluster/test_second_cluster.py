@@ -36,7 +36,11 @@ async def test_its_empty_cluster_ends_at_every_start(
     with a_cluster(tmp_path, ("s1",)) as cluster:
         await grow_and_lose_the_first(cluster, *others)
         for _ in range(2):
+            cluster.kill(*others)  # until s1 leads: before, it would admit them as guests
             cluster.start("s1")
+            async with cluster.client("s1") as client:
+                await patiently(client.status)
+            cluster.start(*others)
             code = await asyncio.to_thread(cluster.processes["s1"].wait, PATIENCE_SECONDS)
             del cluster.processes["s1"]
             assert code == EXIT_NOT_MEMBER, cluster.log("s1")
