@@ -17,6 +17,7 @@ from controlplane.scheduler.affinity import (
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.room import Room
 from controlplane.state import colocation, homes
+from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.tables import Service, State, Task
 from orb.colocation import Ties
 from orb.ids import NodeName, ReplicaKey, ServiceKey
@@ -137,7 +138,7 @@ def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
     is_global = service.spec.is_global
     if key.number > service.spec.replicas and not is_global:
         return None
-    if any(task.wanted for task in tasks) or _needs_no_task(service, tasks):
+    if any(task.wanted for task in tasks) or _needs_no_task(state, service, tasks):
         return None
     has_failed = tasks[-1].ended and tasks[-1].desired is RUN
     if has_failed and service.spec.restart.attempts_max:
@@ -150,14 +151,15 @@ def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
     return tasks[-1].node if has_failed and has_served else None
 
 
-def _needs_no_task(service: Service, tasks: Sequence[Task]) -> bool:
+def _needs_no_task(state: State, service: Service, tasks: Sequence[Task]) -> bool:
     """Whether the replica has done the work of the newest revision, or of the open one. The newest
     then waits for its dependencies, which may need the room."""
     if has_done_its_work(service, tasks):
         return True
-    if service.is_open:
+    if service.is_open or not tasks:
         return False
-    return has_done_its_work(replace(service, revision=service.opened), tasks)
+    spec = earlier_spec(state, service, service.opened) or service.spec
+    return has_done_its_work(replace(service, revision=service.opened, spec=spec), tasks)
 
 
 def _where_it_comes(
@@ -165,7 +167,7 @@ def _where_it_comes(
 ) -> Iterator[NodeName]:
     tasks = state.tasks_in(key)
     living = [task for task in tasks if not task.ended]
-    if not living and has_done_its_work(service, tasks):
+    if not living and _needs_no_task(state, service, tasks):
         return
     if key.service not in ties.follows:
         if all(task.node is None for task in living):

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.tables import Task
+from orb.container import Networking
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.resources import Resources
 from orb.spec import (
@@ -20,7 +21,7 @@ from orb.spec import (
     UpdateOrder,
 )
 from orb.work import Report
-from tests.factories import a_service_spec, a_volume, some_resources
+from tests.factories import a_service_spec, a_volume, joining, some_resources
 from tests.reconcilers.test_joiners import Real, breaks, newest
 
 ONE_PER_NODE = Placement(max_replicas_per_node=1)
@@ -180,6 +181,35 @@ def test_a_completed_job_leaves_its_room_to_the_service_for_which_its_next_run_w
             depends_on=(Dependency(service="api", condition=Condition.HEALTHY),),
         )
         cluster.apply_app(api, seed)
+        cluster.run(60)
+
+    assert cluster.release() == (2, ReleaseStatus.DONE, "")
+
+
+@pytest.mark.parametrize("kind", ["shares a volume", "joins", "becomes a service"])
+def test_so_does_one_that_is_tied_to_another_service_or_is_no_job_any_more(kind: str) -> None:
+    def completes(task: Task) -> Report | None:
+        is_job = task.revision == 1 or kind != "becomes a service"
+        is_over = task.replica.service == "seed" and task.ready and cluster.now > task.since
+        done = Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+        return done if is_job and is_over else None
+
+    cluster = Real(nodes=1, behaviour=completes)
+    for image in ("v1", "v2"):
+        api = a_service_spec("api", replicas=1, image=image, needs=some_resources(cpus=30))
+        seed = joining("seed", "db", replicas=1, needs=some_resources(cpus=10))
+        container = replace(seed.task.container, image=image)
+        if kind != "joins":
+            mounts = (a_volume("data"),) if kind == "shares a volume" else ()
+            container = replace(container, networking=Networking(), mounts=mounts)
+        is_service = kind == "becomes a service" and image == "v2"
+        seed = replace(
+            seed,
+            task=replace(seed.task, container=container),
+            mode=Mode.REPLICATED if is_service else Mode.REPLICATED_JOB,
+            depends_on=(Dependency(service="api", condition=Condition.HEALTHY),),
+        )
+        cluster.apply_app(api, a_database(1), seed)
         cluster.run(60)
 
     assert cluster.release() == (2, ReleaseStatus.DONE, "")
