@@ -20,9 +20,10 @@ import numpy as np
 
 from controlplane.scheduler import Scheduler
 from controlplane.scheduler.candidates import Candidates
-from controlplane.scheduler.place import Pass, place, placement_requests
+from controlplane.scheduler.pending import placement_requests
+from controlplane.scheduler.place import Pass, place
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
-from controlplane.scheduler.reservations import Held
+from controlplane.scheduler.reservations import Reservations
 from controlplane.scheduler.room import Room
 from controlplane.state.commands import AssignTasks, Single, StopTasks
 from controlplane.state.tables import Node, Service, State, Task
@@ -183,7 +184,7 @@ def decisions(
     """The duration for each group, and the CPU time of all."""
     candidates.refresh(state)
     room = Room(state, candidates, demands)
-    now = Pass(state, room, [], Held(room, {}))
+    now = Pass(state, room, [], Reservations(room, {}))
     groups = sorted(placement_requests(state, demands), key=lambda request: request.sort_key)
     each = []
     began = process_time()

@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 
 from controlplane.scheduler.explain import Refusal, refusal, why_there
-from controlplane.scheduler.place import Pass, Scheduler, place, placement_requests
+from controlplane.scheduler.pending import placement_requests
+from controlplane.scheduler.place import Pass, Scheduler, place
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.state.commands import AssignTasks
 from controlplane.state.tables import State, Task

@@ -1,0 +1,108 @@
+"""Groups the pending tasks by their requirements."""
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from controlplane.scheduler import affinity
+from controlplane.scheduler.placement_request import Demands, PlacementRequest
+from controlplane.scheduler.preempt import room_being_made
+from controlplane.scheduler.split_volumes import why_it_waits
+from controlplane.state import homes
+from controlplane.state.cordons import cordoned_home
+from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.tables import State, Task
+from orb.ids import NodeName, ReplicaKey, TaskId
+
+Siblings = tuple[tuple[NodeName, ...], str]
+"""The nodes of a replica's other wanted tasks, and why its new task must wait for them, if so."""
+NO_SIBLINGS: Final[Siblings] = ((), "")
+
+
+def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]:
+    """The pending tasks, grouped by equal requirements."""
+    found: dict[object, PlacementRequest] = {}
+    tied: list[tuple[Task, PlacementRequest]] = []
+    made = room_being_made(state) if state.unplaced else {}
+    copies: dict[ReplicaKey, int] = {}
+    for name in sorted(state.unplaced):
+        task = state.tasks[name]
+        if task.wanted:
+            spec = (task.replica.owner, task.revision)
+            reserved_node = made.get(name) if made else None
+            siblings, returns = NO_SIBLINGS, False
+            if len(state.tasks_of_replica[task.replica]) > 1:
+                siblings, returns = _siblings(state, task), _has_served(state, task)
+                copies[task.replica] = copies.get(task.replica, 0) + 1
+            home, stays = homes.home_of(state, task), cordoned_home(state, task.replica)
+            if why := why_it_waits(state, task, home):
+                siblings = siblings[0], why
+            claims = (returns, reserved_node and name, stays)
+            key = (spec, task.priority, home, task.avoid, siblings, claims)
+            is_tied = affinity.is_tied(state, task)
+            request = None if is_tied else found.get(key)
+            if request is None:
+                demand = demands.of(spec, state.specs[spec])
+                request = PlacementRequest(spec[0], task.priority, demand)
+                request.home, request.avoid, request.reserved_node = home, task.avoid, reserved_node
+                request.current_nodes, request.blocked = siblings
+                request.cordoned_node, request.returns = stays, returns
+                if is_tied:
+                    tied.append((task, request))
+                else:
+                    found[key] = request
+            request.tasks.append(name)
+    _find_new_services(state, found.values(), copies)
+    return [*found.values(), *(_units(state, demands, tied) if tied else ())]
+
+
+def _units(
+    state: State, demands: Demands, tied: list[tuple[Task, PlacementRequest]]
+) -> list[PlacementRequest]:
+    """The units of pending tasks that must be with others; those that are followed come first, and
+    those that a release removes last: the others must not wait for them."""
+    units = affinity.Units(state, demands)
+
+    def order(each: tuple[Task, PlacementRequest]) -> tuple[bool, int, TaskId]:
+        key = each[0].replica
+        return is_outgoing(state, key.owner), affinity.depth(state, key), each[0].id
+
+    tied.sort(key=order)
+    for task, request in tied:
+        units.add(task, request)
+    return units.finish()
+
+
+def _find_new_services(
+    state: State, groups: Iterable[PlacementRequest], copies: Mapping[ReplicaKey, int]
+) -> None:
+    """Mark groups of services without any placed task, which need no counting. *copies* has the
+    number of pending tasks of replicas that may have several."""
+    waiting = {key.owner: 0 for key in copies}
+    for key, count in copies.items():
+        waiting[key.owner] -= count - 1
+    for request in groups:
+        if not request.current_nodes:
+            waiting[request.service] = waiting.get(request.service, 0) + len(request.tasks)
+    for request in groups:
+        request.alone = waiting.get(request.service) == len(
+            state.replicas_of_service[request.service]
+        )
+
+
+def _has_served(state: State, task: Task) -> bool:
+    """Whether an earlier task of the replica has been ready."""
+    return any(other.served_since is not None for other in state.tasks_in(task.replica))
+
+
+def _siblings(state: State, task: Task) -> Siblings:
+    """The nodes of other wanted tasks of the replica, and whether one of them must end first."""
+    placed = [
+        (other, other.node)
+        for other in state.tasks_in(task.replica)
+        if other.node is not None and not other.ended
+    ]
+    own = tuple(node for other, node in placed if other.wanted)
+    if placed and state.spec_of(task).named_volumes:
+        _, node = placed[0]
+        return own, f"waits until its last task on {node} has ended: its data allows one at a time"
+    return own, ""
