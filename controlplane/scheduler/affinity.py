@@ -6,7 +6,7 @@ tasks, so that the last one finds the room that was planned for it.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from controlplane.scheduler.amounts import listed
 from controlplane.scheduler.placement_request import Demands, HostPort, PlacementRequest
@@ -277,8 +277,28 @@ def request_of_next_task(state: State, demands: Demands, key: ReplicaKey) -> Pla
     demand = demands.of((service.key, service.revision), service.spec.task)
     worth, stays = colocation.priority(state, service.key), cordoned_home(state, key)
     now = tuple(t.node for t in state.tasks_in(key) if t.wanted and t.node is not None)
-    return PlacementRequest(
+    request = PlacementRequest(
         service.key, worth, demand, replica=key, cordoned_node=stays, current_nodes=now
+    )
+    request.returns = has_served(state, key)
+    return request
+
+
+def has_served(state: State, key: ReplicaKey) -> bool:
+    """Whether a task of the replica has been ready."""
+    return any(task.served_since is not None for task in state.tasks_in(key))
+
+
+def without_new_members(unit: PlacementRequest, demands: Demands) -> PlacementRequest:
+    """The unit with only those companions that have served."""
+    companions = [each for each in unit.companions if each.returns]
+    pending = zip(unit.companion_tasks, unit.companions, strict=False)
+    own = unit.own_demand or unit.demand
+    return replace(
+        unit,
+        demand=demands.sum((own, *(each.demand for each in companions))),
+        companions=companions,
+        companion_tasks=[task for task, each in pending if each.returns],
     )
 
 

@@ -31,7 +31,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             reserved_node = made.get(name) if made else None
             siblings, returns = NO_SIBLINGS, False
             if len(state.tasks_of_replica[task.replica]) > 1:
-                siblings, returns = _siblings(state, task), _has_served(state, task)
+                siblings, returns = _siblings(state, task), affinity.has_served(state, task.replica)
                 copies[task.replica] = copies.get(task.replica, 0) + 1
             home, stays = homes.home_of(state, task), cordoned_home(state, task.replica)
             if why := why_it_waits(state, task, home):
@@ -59,12 +59,19 @@ def _units(
     state: State, demands: Demands, tied: list[tuple[Task, PlacementRequest]]
 ) -> list[PlacementRequest]:
     """The units of pending tasks that must be with others; those that are followed come first, and
-    those that a release removes last: the others must not wait for them."""
+    those that a release removes last: the others must not wait for them. A replica that is down
+    leads its unit, because only the first task can be placed alone."""
     units = affinity.Units(state, demands)
 
-    def order(each: tuple[Task, PlacementRequest]) -> tuple[bool, int, TaskId]:
-        key = each[0].replica
-        return is_outgoing(state, key.owner), affinity.depth(state, key), each[0].id
+    def order(each: tuple[Task, PlacementRequest]) -> tuple[bool, int, bool, TaskId]:
+        task, request = each
+        key = task.replica
+        return (
+            is_outgoing(state, key.owner),
+            affinity.depth(state, key),
+            not request.is_down,
+            task.id,
+        )
 
     tied.sort(key=order)
     for task, request in tied:
@@ -87,11 +94,6 @@ def _find_new_services(
         request.alone = waiting.get(request.service) == len(
             state.replicas_of_service[request.service]
         )
-
-
-def _has_served(state: State, task: Task) -> bool:
-    """Whether an earlier task of the replica has been ready."""
-    return any(other.served_since is not None for other in state.tasks_in(task.replica))
 
 
 def _siblings(state: State, task: Task) -> Siblings:

@@ -105,7 +105,7 @@ class Pass:
         heapify(turns)
         while turns:
             _, request = heappop(turns)
-            self.reservations.restore(request.priority)
+            self.reservations.restore(request.rank)
             request.settled += self._settle(request)
             if request.settled < len(request.tasks):
                 heappush(turns, (request.sort_key, request))
@@ -129,8 +129,8 @@ class Pass:
         return 1
 
     def _lift(self, request: PlacementRequest) -> bool:
-        """Release reservations for lower priorities; returns whether there were any."""
-        if not self.reservations.lift_below(request.priority):
+        """Lift reservations for lower ranks; returns whether there were any."""
+        if not self.reservations.lift_below(request.rank):
             return False
         self._full.clear()
         self._refusals.clear()
@@ -147,26 +147,41 @@ class Pass:
         waits = self._wait(request.after_stops, self.state.tasks[request.tasks[0]])
         if waits is None and row is not None and self._place_alone(request, row, mine):
             return 1
+        if waits is None and request.home is None and (went := self._place_as_before(request)):
+            self.reservations.hold(kept for kept in mine if kept.row not in went)
+            return 1
         if waits is None:
             waits = self._refuse(request)
             self.reservations.hold(mine)
         return self._leave(request, waits)
 
+    def _place_as_before(self, request: PlacementRequest) -> list[int]:
+        """Place a replica that is down without the members of its unit that have never served: it
+        has worked without them. Returns its row, if it has one."""
+        if not request.is_down or all(each.returns for each in request.companions):
+            return []
+        former = affinity.without_new_members(request, self.room.demands)
+        went = self._place(former)
+        if went:
+            left = [task for task in request.companion_tasks if task not in former.companion_tasks]
+            self.pending.update(dict.fromkeys(left, str(refusal(self.room, request))))
+        return went
+
     def _place_alone(
         self, request: PlacementRequest, row: int, mine: Sequence[Reservation]
     ) -> bool:
         """Place a task whose unit already has a node without room for all missing tasks: it goes
-        there alone, and ignores reservations. Those for a higher priority stay, also those in
-        *mine*, the released ones of its unit: such a task would preempt it at once."""
+        there alone, and ignores reservations. Those for a higher rank stay, also those in *mine*,
+        the released ones of its unit: such a task would preempt it at once, or stay down."""
         alone = replace(
             request,
             demand=request.own_demand or request.demand,
             companions=[],
             companion_tasks=[],
         )
-        above = [kept for kept in mine if kept.request.priority > request.priority]
+        above = [kept for kept in mine if kept.request.rank > request.rank]
         self.reservations.hold(above)
-        others = self.reservations.release(self.reservations.on(row, request.priority))
+        others = self.reservations.release(self.reservations.on(row, request.rank))
         is_placed = bool(self._place(alone))
         self.reservations.hold(others)
         if not is_placed:

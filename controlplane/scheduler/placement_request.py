@@ -92,13 +92,23 @@ class PlacementRequest:
     """Whether its replicas have served: they come before those that never had room."""
 
     @property
-    def sort_key(self) -> tuple[int, bool, bool, bool, TaskId]:
+    def is_down(self) -> bool:
+        """Whether its replicas have served, and have no task on a node now."""
+        return self.returns and not self.current_nodes
+
+    @property
+    def rank(self) -> int:
+        """Its right to reserved room: by priority, and then replicas that are down come first."""
+        return 2 * self.priority + self.is_down
+
+    @property
+    def sort_key(self) -> tuple[int, bool, bool, bool, bool, TaskId]:
         """The sort key for the order in a pass, lowest first; it advances with *settled*.
 
         A higher priority comes first, then a task for which others are stopping, then one that has
-        only one possible node, then one whose replica has served, then the oldest.
+        only one possible node, then one whose replica is down, or has served, then the oldest.
         """
-        later = (self.reserved_node is None, self.home is None, not self.returns)
+        later = (self.reserved_node is None, self.home is None, not self.is_down, not self.returns)
         return -self.priority, *later, self.tasks[self.settled]
 
     @property

@@ -1,7 +1,8 @@
 """Reserves room for tasks that do not exist yet and have to be on a certain node.
 
-Tasks of the same or a lower priority cannot use that room. Those of a higher priority use it if
-nothing else is free, as they would preempt the tasks if these already ran.
+Tasks of the same or a lower rank cannot use that room. Those of a higher rank use it if nothing
+else is free: with a higher priority they would preempt the tasks if these already ran, and a
+replica that is down had its room before them.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -18,10 +19,13 @@ from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.room import Room
 from controlplane.state import colocation, homes
 from controlplane.state.former_revisions import earlier_spec
+from controlplane.state.indexes import spec_key
 from controlplane.state.tables import Service, State, Task
 from orb.colocation import Ties
 from orb.ids import NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import RUN, TERMINAL
+from orb.resources import Resources
+from orb.spec import TaskSpec
 
 Coming = dict[ReplicaKey, dict[NodeName, PlacementRequest]]
 """The requirements of tasks that do not exist yet, by replica and possible node."""
@@ -36,18 +40,16 @@ class Reservation(NamedTuple):
 
 
 class Reservations:
-    """The reservations of a pass, released for their own tasks or a higher priority."""
+    """The reservations of a pass, released for their own tasks or a higher rank."""
 
     def __init__(self, room: Room, coming: Coming) -> None:
         self._room = room
         self._kept: dict[ReplicaKey, dict[int, Reservation]] = {}
-        """The reservations by replica and row."""
+        """The reservations by replica and row, including those that are lifted."""
         self.lifts = 0
         """How often `lift_below` released room."""
         self._open_to = 0
-        """The priority for which lower reservations are released."""
-        self._lifted: list[Reservation] = []
-        """The reservations that are released for the current task."""
+        """Reservations below this rank are lifted: they use no room."""
         row_of = room.candidates.row_of
         self.hold(
             Reservation(replica, row_of[name], request)
@@ -60,20 +62,21 @@ class Reservations:
         """Reserve room."""
         for kept in several:
             self._kept.setdefault(kept.replica, {})[kept.row] = kept
-            self._room.hold(kept.request, kept.row)
+            if kept.request.rank >= self._open_to:
+                self._room.hold(kept.request, kept.row)
 
     def release(self, several: Iterable[Reservation]) -> list[Reservation]:
         """Release reservations; returns them."""
         released = list(several)
         for kept in released:
             del self._kept[kept.replica][kept.row]
-            self._room.release(kept.request, kept.row)
+            if kept.request.rank >= self._open_to:
+                self._room.release(kept.request, kept.row)
         return released
 
-    def on(self, row: int, priority: int) -> list[Reservation]:
-        """The reservations on a node for tasks up to this priority."""
-        there = (kept for kept in self._all() if kept.row == row)
-        return [kept for kept in there if kept.request.priority <= priority]
+    def on(self, row: int, rank: int) -> list[Reservation]:
+        """The reservations on a node for tasks up to this rank."""
+        return [kept for kept in self._all() if kept.row == row and kept.request.rank <= rank]
 
     def of(self, replicas: Iterable[ReplicaKey | None], row: int | None) -> list[Reservation]:
         """The reservations for these replicas on a node, or with None on any."""
@@ -83,27 +86,29 @@ class Reservations:
     def _all(self) -> Iterator[Reservation]:
         return (kept for at in self._kept.values() for kept in at.values())
 
-    def lift_below(self, priority: int) -> bool:
-        """Release the reservations for lower priorities; returns whether there were any."""
-        if priority <= self._open_to:
+    def lift_below(self, rank: int) -> bool:
+        """Lift the reservations for lower ranks; returns whether there were any."""
+        if rank <= self._open_to:
             return False
-        self._open_to = priority
-        less = [kept for kept in self._all() if kept.request.priority < priority]
-        self._lifted += self.release(less)
+        less = [kept for kept in self._all() if self._open_to <= kept.request.rank < rank]
+        for kept in less:
+            self._room.release(kept.request, kept.row)
+        self._open_to = rank
         self.lifts += bool(less)
         return bool(less)
 
-    def restore(self, priority: int) -> None:
-        """Restore the released reservations before a task of *priority* is placed."""
-        if priority < self._open_to:
+    def restore(self, rank: int) -> None:
+        """Restore the lifted reservations before a task of *rank* is placed."""
+        if rank < self._open_to:
+            for kept in self._all():
+                if kept.request.rank < self._open_to:
+                    self._room.hold(kept.request, kept.row)
             self._open_to = 0
-            back, self._lifted = self._lifted, []
-            self.hold(back)
 
 
 def coming(state: State, demands: Demands) -> Coming:
     """The missing tasks of replicas and units that have a node, with the possible nodes."""
-    found: Coming = dict(_returning(state, demands))
+    found = {key: _kept_on(state, demands, key, [node]) for key, node in _returning(state)}
     for app, ties in state.ties.items():
         for name, count in ties.counts.items():
             service = state.services[ServiceKey(*app, name)]
@@ -111,14 +116,43 @@ def coming(state: State, demands: Demands) -> Coming:
                 key = ReplicaKey(*app, name, number)
                 nodes = list(dict.fromkeys(_where_it_comes(state, ties, service, key)))
                 if nodes:
-                    request = request_of_next_task(state, demands, key)
-                    found[key] = dict.fromkeys(nodes, request)
+                    found[key] = _kept_on(state, demands, key, nodes)
     return found
 
 
-def _returning(
-    state: State, demands: Demands
-) -> Iterator[tuple[ReplicaKey, dict[NodeName, PlacementRequest]]]:
+def _kept_on(
+    state: State, demands: Demands, key: ReplicaKey, nodes: Iterable[NodeName]
+) -> dict[NodeName, PlacementRequest]:
+    """The room to keep for a replica on each node. A task that cannot fit gets none, or it would
+    close the node to all others; a replica that is down then keeps what it had."""
+    request, spec = request_of_next_task(state, demands, key), state.services[key.owner].spec.task
+    served = [task for task in state.tasks_in(key) if task.served_since is not None]
+    found: dict[NodeName, PlacementRequest] = {}
+    for node in nodes:
+        if _may_fit(state, request, spec, node):
+            found[node] = request
+        elif request.is_down and _may_fit(state, request, old := state.spec_of(served[-1]), node):
+            found[node] = replace(request, demand=demands.of(spec_key(served[-1]), old))
+    return found
+
+
+def _may_fit(state: State, request: PlacementRequest, spec: TaskSpec, name: NodeName) -> bool:
+    """Whether the node has room once each other replica has one task left, and those of lower
+    priorities have none."""
+    node = state.nodes.get(name)
+    if node is None:
+        return False
+    if spec.reservations.fits(node.facts.capacity - state.reserved.get(name, Resources())):
+        return True
+    staying = {
+        task.replica: state.spec_of(task).reservations
+        for task in state.tasks_at(name)
+        if task.wanted and task.replica != request.replica and task.priority >= request.priority
+    }
+    return spec.reservations.fits(node.facts.capacity - sum(staying.values(), Resources()))
+
+
+def _returning(state: State) -> Iterator[tuple[ReplicaKey, NodeName]]:
     """Replicas between two tasks, in an update or after a failure, and where they return to. If a
     task that waits took their place meanwhile, a service would end that had served."""
     for key, tasks in state.tasks_of_replica.items():
@@ -127,7 +161,7 @@ def _returning(
             continue  # nearly all; this loop runs in each pass
         node = _node_of_next_task(state, key)
         if node is not None:
-            yield key, {node: request_of_next_task(state, demands, key)}
+            yield key, node
 
 
 def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
