@@ -6,6 +6,7 @@ from functools import cached_property
 from itertools import chain
 from typing import Final, NamedTuple
 
+from controlplane.reconcilers.growing import between_tasks, grows, next_needs
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.split_data import why_data_is_apart
 from controlplane.reconcilers.survey import Survey
@@ -204,8 +205,7 @@ class _Successor:
             return f"{node.name} does not satisfy its constraints or platform"
         if not spec.reservations.fits(node.facts.capacity):
             return f"it reserves more than {node.name} has"
-        free = node.facts.capacity - survey.state.reserved[node.name] - self.promised(node)
-        if not spec.reservations.fits(free) and not spec.reservations.fits(self.room_on(node)):
+        if not self.has_room(node) or self.displaces(node):
             return f"{node.name} has too little room left"
         if taken := next(self.taken_ports(node), None):
             return f"port {taken} of {node.name} is taken"
@@ -234,6 +234,29 @@ class _Successor:
             if task.priority >= mine or not node.schedulable:
                 held += state.spec_of(task).reservations
         return node.facts.capacity - held
+
+    def has_room(self, node: Node) -> bool:
+        """Whether the node has enough resources, now or after the old task has stopped."""
+        needs, reserved = self.spec.reservations, self.survey.state.reserved[node.name]
+        free = node.facts.capacity - reserved - self.promised(node)
+        return needs.fits(free) or needs.fits(self.room_on(node))
+
+    def displaces(self, node: Node) -> bool:
+        """Whether it grows into room that replicas between two tasks need. Those of a lower
+        priority do not count, nor those that would not fit anyway."""
+        survey = self.survey
+        if not grows(survey, self.place, self.revision):
+            return False
+        if not (others := between_tasks(survey, node.name)):
+            return False
+        mine, room = colocation.priority(survey.state, self.key.owner), self.room_on(node)
+        own = (survey.state.spec_of(task) for task in self.place.wanted if task.node == node.name)
+        now = room - sum((spec.reservations for spec in own), Resources())
+        for other in others:
+            needs = next_needs(survey, other)
+            if needs.fits(now) and colocation.priority(survey.state, other.service.key) >= mine:
+                room -= needs
+        return not self.spec.reservations.fits(room)
 
     def taken_ports(self, node: Node) -> Iterator[int]:
         """The ports that the task needs on the node and others use."""

@@ -11,6 +11,7 @@ from controlplane.reconcilers.fitting import (
     fitting_together,
     why_it_fits_nowhere,
 )
+from controlplane.reconcilers.growing import one_per_node
 from controlplane.reconcilers.replica_tasks import (
     Place,
     came_since,
@@ -50,6 +51,12 @@ def rollout(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
 
 def _chosen(survey: Survey) -> Iterator[Place]:
     stuck: list[Place] = []
+    yield from one_per_node(survey, _due(survey, stuck))
+    yield from fitting_together(survey, stuck)
+
+
+def _due(survey: Survey, stuck: list[Place]) -> Iterator[Place]:
+    """The replicas whose turn it is; adds those to *stuck* whose new task would not fit."""
     for key, places in survey.kept.items():
         service = survey.state.services[key]
         if service.opened != service.revision or survey.is_held(service):
@@ -71,7 +78,6 @@ def _chosen(survey: Survey) -> Iterator[Place]:
             yield from islice(fresh, room)
         if len(due) < len(ready) and _room(survey, places, service):
             stuck += (place for place in ready if place not in due)
-    yield from fitting_together(survey, stuck)
 
 
 def _waits_in_vain(survey: Survey, place: Place) -> bool:

@@ -55,6 +55,8 @@ class Survey:
     """Caches which revisions have had a ready task for a while."""
     finds_node: dict[SpecKey, bool] = field(default_factory=dict)
     """Caches for which revisions a node has room, if their replicas may run on any node."""
+    between_tasks: dict[NodeName, list[Place]] = field(default_factory=dict)
+    """Caches the replicas that wait for their next task, by the node of their last one."""
     _exchanges: dict[AppKey, Mapping[ServiceKey, int]] = field(default_factory=dict)
     _data_users: dict[AppKey, dict[str, dict[ServiceKey, None]]] = field(default_factory=dict)
     _retained_revisions: dict[ServiceKey, int | None] = field(default_factory=dict)

@@ -213,3 +213,35 @@ def test_so_does_one_that_is_tied_to_another_service_or_is_no_job_any_more(kind:
         cluster.run(60)
 
     assert cluster.release() == (2, ReleaseStatus.DONE, "")
+
+
+def with_own_data(name: str, cpus: int) -> ServiceSpec:
+    needs = some_resources(cpus=cpus)
+    return a_service_spec(name, replicas=1, mounts=(a_volume(name),), needs=needs)
+
+
+@pytest.mark.parametrize("stops_slowly", [False, True])
+@pytest.mark.parametrize(("cpus", "second"), [(30, "r2"), (40, "r1")])
+def test_two_databases_that_grow_do_not_count_on_the_same_free_room(
+    cpus: int, second: str, *, stops_slowly: bool
+) -> None:
+    cluster = Real(nodes=1, stops_slowly=stops_slowly)
+    for each in (20, cpus):
+        cluster.apply_app(with_own_data("a", each), with_own_data("b", each))
+        cluster.run(20)
+
+    assert cluster.living() == ["a/1@n1 r2 RUNNING", f"b/1@n1 {second} RUNNING"]
+
+
+def test_a_database_does_not_grow_into_the_room_of_one_that_crashed() -> None:
+    cluster = Real(nodes=1)
+    for cpus in (20, 60):
+        cluster.apply_app(with_own_data("a", cpus), with_own_data("b", 20))
+        cluster.run(10)
+    crashed = newest(cluster, "b/1")
+
+    cluster.behaviour = breaks(crashed.id)
+    cluster.run(20)
+
+    assert cluster.state.tasks[crashed.id].ended
+    assert cluster.living() == ["a/1@n1 r1 RUNNING", "b/1@n1 r1 RUNNING"]
