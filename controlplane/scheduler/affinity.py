@@ -7,6 +7,7 @@ tasks, so that the last one finds the room that was planned for it.
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import zip_longest
 
 from controlplane.scheduler.amounts import listed
 from controlplane.scheduler.placement_request import Demands, HostPort, PlacementRequest
@@ -14,6 +15,7 @@ from controlplane.state import colocation, homes
 from controlplane.state.cordons import cordoned_home, takes
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.indexes import spec_key
 from controlplane.state.tables import Service, State, Task
 from orb.ids import NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Availability, Desired, NodeStatus, TaskState
@@ -286,20 +288,29 @@ def request_of_next_task(state: State, demands: Demands, key: ReplicaKey) -> Pla
 
 def has_served(state: State, key: ReplicaKey) -> bool:
     """Whether a task of the replica has been ready."""
-    return any(task.served_since is not None for task in state.tasks_in(key))
+    return last_served(state, key) is not None
 
 
-def without_new_members(unit: PlacementRequest, demands: Demands) -> PlacementRequest:
-    """The unit with only those companions that have served."""
-    companions = [each for each in unit.companions if each.returns]
-    pending = zip(unit.companion_tasks, unit.companions, strict=False)
+def last_served(state: State, key: ReplicaKey) -> Task | None:
+    """The newest task of the replica that has been ready."""
+    tasks = reversed(state.tasks_in(key))
+    return next((task for task in tasks if task.served_since is not None), None)
+
+
+def as_it_served(state: State, demands: Demands, unit: PlacementRequest) -> PlacementRequest:
+    """The unit with the room that its companions had when they served. The tasks of those that are
+    new or have changed their needs stay behind."""
+    former = replace(unit, companions=[], companion_tasks=[])
+    for task, companion in zip_longest(unit.companion_tasks, unit.companions):
+        served = None if companion.replica is None else last_served(state, companion.replica)
+        if served is not None:
+            had = demands.of(spec_key(served), state.spec_of(served))
+            former.companions.append(replace(companion, demand=had))
+            if task is not None and companion.demand is had:
+                former.companion_tasks.append(task)
     own = unit.own_demand or unit.demand
-    return replace(
-        unit,
-        demand=demands.sum((own, *(each.demand for each in companions))),
-        companions=companions,
-        companion_tasks=[task for task, each in pending if each.returns],
-    )
+    former.demand = demands.sum((own, *(each.demand for each in former.companions)))
+    return former
 
 
 def _all_followers(state: State, heads: Iterable[ReplicaKey]) -> dict[ReplicaKey, None]:

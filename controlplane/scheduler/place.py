@@ -156,11 +156,11 @@ class Pass:
         return self._leave(request, waits)
 
     def _place_as_before(self, request: PlacementRequest) -> list[int]:
-        """Place a replica that is down without the members of its unit that have never served: it
-        has worked without them. Returns its row, if it has one."""
-        if not request.is_down or all(each.returns for each in request.companions):
+        """Place a replica that is down with its unit as that has served: it must not wait for
+        members that are new or have grown. Returns its row, if it has one."""
+        if not request.is_down or not request.companions:
             return []
-        former = affinity.without_new_members(request, self.room.demands)
+        former = affinity.as_it_served(self.state, self.room.demands, request)
         went = self._place(former)
         if went:
             left = [task for task in request.companion_tasks if task not in former.companion_tasks]

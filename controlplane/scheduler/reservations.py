@@ -13,6 +13,7 @@ from typing import NamedTuple
 from controlplane.scheduler.affinity import (
     data_node,
     has_done_its_work,
+    last_served,
     request_of_next_task,
 )
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
@@ -126,13 +127,13 @@ def _kept_on(
     """The room to keep for a replica on each node. A task that cannot fit gets none, or it would
     close the node to all others; a replica that is down then keeps what it had."""
     request, spec = request_of_next_task(state, demands, key), state.services[key.owner].spec.task
-    served = [task for task in state.tasks_in(key) if task.served_since is not None]
+    served = last_served(state, key) if request.is_down else None
     found: dict[NodeName, PlacementRequest] = {}
     for node in nodes:
         if _may_fit(state, request, spec, node):
             found[node] = request
-        elif request.is_down and _may_fit(state, request, old := state.spec_of(served[-1]), node):
-            found[node] = replace(request, demand=demands.of(spec_key(served[-1]), old))
+        elif served is not None and _may_fit(state, request, old := state.spec_of(served), node):
+            found[node] = replace(request, demand=demands.of(spec_key(served), old))
     return found
 
 
@@ -165,7 +166,8 @@ def _returning(state: State) -> Iterator[tuple[ReplicaKey, NodeName]]:
 
 
 def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
-    """The node with the data of a replica without a task, or where its last task failed."""
+    """The node with the data of a replica without a task, or where its last task failed or was
+    stopped for an update."""
     service, tasks = state.services.get(key.owner), state.tasks_in(key)
     if service is None:
         return None
@@ -182,7 +184,9 @@ def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
     if service.stops_first and not is_global and homes.has_local_data(state, service):
         return homes.data_home(state, key)
     has_served = any(task.served_since is not None for task in tasks)
-    return tasks[-1].node if has_failed and has_served else None
+    was_stopped = service.stops_first and tasks[-1].desired is not RUN
+    is_updated = was_stopped and service.is_open and tasks[-1].revision != service.revision
+    return tasks[-1].node if (has_failed or is_updated) and has_served else None
 
 
 def _needs_no_task(state: State, service: Service, tasks: Sequence[Task]) -> bool:

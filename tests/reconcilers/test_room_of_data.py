@@ -245,3 +245,18 @@ def test_a_database_does_not_grow_into_the_room_of_one_that_crashed() -> None:
 
     assert cluster.state.tasks[crashed.id].ended
     assert cluster.living() == ["a/1@n1 r1 RUNNING", "b/1@n1 r1 RUNNING"]
+
+
+def test_a_new_service_does_not_take_the_room_into_which_one_that_stops_first_grows() -> None:
+    def proxy(cpus: int) -> ServiceSpec:
+        update = UpdateConfig(order=UpdateOrder.STOP_FIRST)
+        return a_service_spec("proxy", replicas=1, needs=some_resources(cpus=cpus), update=update)
+
+    cluster = Real(nodes=1, stops_slowly=True)
+    cluster.apply_app(proxy(10))
+    cluster.run(10)
+
+    cluster.apply_app(proxy(40), a_service_spec("web", replicas=1, needs=some_resources(cpus=30)))
+    cluster.run(20)
+
+    assert cluster.living() == ["proxy/1@n1 r2 RUNNING", "web/1@None r2 NEW"]

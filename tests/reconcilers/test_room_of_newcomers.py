@@ -72,3 +72,14 @@ def test_other_apps_get_the_room_that_is_too_little_for_it(cpus: int) -> None:
     cluster.do(ApplyApp(environment="default", spec=blog))
     cluster.run(5)
     assert cluster.where("web/1") == ["n1"]
+
+
+@TOO_MANY
+def test_a_service_returns_after_a_crash_while_the_update_of_its_sidecar_waits(cpus: int) -> None:
+    web = a_service_spec("web", replicas=1, needs=some_resources(cpus=10))
+    cluster = Real(nodes=1)
+    for each in (1, cpus):
+        cluster.apply_app(web, joining(replicas=1, needs=some_resources(cpus=each)))
+        cluster.run(10)
+    crash(cluster, "web/1")
+    assert (cluster.where("web/1"), cluster.where("side/1")) == (["n1"], ["-", "n1"])
