@@ -27,12 +27,26 @@ def with_volumes(service: Service, has: Callable[[Mount], bool]) -> Service:
 
 def with_volumes_used(state: State, service: Service, key: ReplicaKey) -> Service:
     """The service without the volumes that no task of the replica has had on a node. It has all of
-    them if its tasks are no longer known."""
+    them if its tasks are no longer known, except those whose data is only on other nodes."""
     tasks = [task for task in state.tasks_in(key) if task.node is not None]
-    if state.rules < ONLY_USED_RULES or not tasks:
+    if state.rules < ONLY_USED_RULES:
         return service
+    if not tasks:
+        return with_volumes(service, lambda mount: not _is_elsewhere(state, key, mount))
     specs = {task.revision: state.spec_of(task) for task in tasks}
     used = {volume_of(mount): None for spec in specs.values() for mount in spec.container.mounts}
     return with_volumes(
         service, lambda mount: mount.kind is not MountKind.VOLUME or volume_of(mount) in used
     )
+
+
+def _is_elsewhere(state: State, key: ReplicaKey, mount: Mount) -> bool:
+    """Whether the replica has waited for a volume that its home lacks, and that was left on another
+    node."""
+    replica = state.replicas.get(key)
+    home = None if replica is None or replica.home is None else state.nodes.get(replica.home)
+    if home is None or mount.kind is not MountKind.VOLUME or not state.tasks_in(key):
+        return False
+    name = f"{key.environment}.{key.app}.{mount.source}"
+    left = state.left_on.get(f"{name}/{key.number}", ())
+    return bool(left) and home.name not in left and name not in home.facts.volumes

@@ -168,6 +168,17 @@ def test_a_service_that_does_not_run_waits_if_one_of_its_volumes_would_be_empty(
     assert cluster.where("a/1") == first
 
 
+def test_it_still_waits_after_it_was_removed_and_added_again() -> None:
+    cluster, volumes = Real(), Volumes()
+    first, second = apart(cluster, volumes)
+    for node, volume in zip(first + second, "xy", strict=True):
+        has_volumes(cluster, node, volume)
+    for _ in range(2):
+        live(cluster, volumes, {}, 30)
+        live(cluster, volumes, {"a": "xy"}, 30)
+        assert cluster.living() == ["a/1@None r1 NEW"]
+
+
 def test_services_on_different_nodes_do_not_begin_to_share_a_volume() -> None:
     cluster, volumes = Real(), Volumes()
     apart(cluster, volumes)
