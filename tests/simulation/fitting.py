@@ -49,9 +49,16 @@ def has_data_elsewhere(state: State, service: Service, task: Task, home: NodeNam
         left = {name for name, node in state.nodes.items() if data in node.left}
         users = [one for one in others if volume in state.services[one].spec.task.local_volumes]
         bound = [{each.home for each in state.replicas_in(one)} - {None} for one in users]
-        if any(nodes and home not in nodes for nodes in ([left] if left else bound)):
+        found = [left] if left else [*bound, _where_used(state, task.replica, volume)]
+        if any(nodes and home not in nodes for nodes in found):
             return True
     return False
+
+
+def _where_used(state: State, key: ReplicaKey, volume: str) -> set[NodeName | None]:
+    """The nodes where the replicas that must be with this one have used the volume."""
+    tasks = (task for other in colocation.sharing(state, key) for task in state.tasks_in(other))
+    return {task.node for task in tasks if volume in state.spec_of(task).local_volumes} - {None}
 
 
 def _nodes_of_shared_data(state: State, service: Service) -> float:
