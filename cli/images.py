@@ -1,7 +1,7 @@
 """Resolves the images of an app to exact digests before it is applied."""
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from threading import Event
 from typing import TYPE_CHECKING, Final
@@ -130,7 +130,8 @@ async def _find(
     for question in services:
         if (pin := await asyncio.to_thread(here.find, question)) is not None:
             found[question] = pin
-    runs = await _running(client, environment, loaded.app.name) if found else {}
+    local = {pin.digest for pin in found.values() if pin.local}
+    runs = await _running(client, environment, loaded.app.name, local) if found else {}
     older = {question: pin for question, pin in found.items() if not here.has_built(pin)}
     found |= await _pins_of_registries(client, environment, older, runs)
     asked = [question for question in services if question not in found]
@@ -145,13 +146,17 @@ async def _find(
     return found
 
 
-async def _running(client: "Client", environment: str, app: str) -> dict[str, str]:
-    """The current digests of the app's images, by name; empty for a new app."""
+async def _running(
+    client: "Client", environment: str, app: str, local: Container[str]
+) -> dict[str, str]:
+    """The current digests of the app's images, by name; empty for a new app. If services differ, a
+    digest in *local* counts: that image of this machine was deployed on purpose."""
     try:
         now = (await client.describe(environment, app, "app")).spec
     except NotFound:
         return {}
     containers = [service.task.container for service in now.services] if now else []
+    containers.sort(key=lambda one: one.image_digest in local)
     return {with_tag(one.image): one.image_digest for one in containers if one.image_digest}
 
 
@@ -216,10 +221,11 @@ class _Here:
         self._at = at
         self._built = built
         """The identities of the images that this command has built, by name."""
+        whole = loaded.whole or loaded
         self._own = {
             service.task.container.image
-            for service in loaded.app.services
-            if service.name in loaded.builds
+            for service in whole.app.services
+            if service.name in whole.builds
         }
         """The images that can be built here."""
         self._pushed = set(built) if options.push else set()

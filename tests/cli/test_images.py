@@ -330,6 +330,36 @@ def test_what_was_just_built_replaces_the_image_of_the_registry(
     assert pinned(cluster) == (identity, "linux/amd64")
 
 
+@pytest.mark.parametrize(
+    ("words", "up_to_date"),
+    [((), ("web",)), ((), ("worker",)), (("worker",), ("web", "worker"))],
+)
+def test_services_that_share_a_built_image_do_not_return_to_that_of_the_registry(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    engine: FakeEngine,
+    home: Path,
+    words: tuple[str, ...],
+    up_to_date: tuple[str, ...],
+) -> None:
+    image, older = "reg.example/app:1", f"reg.example/app@sha256:{HEX}"
+    identity = engine.add(image, ARCHIVE)
+    cluster.images[image] = pb.ImageAnswer(pin=older)
+    task = a_task_spec(image=image)
+    services = []
+    for name in ("web", "worker"):
+        container = replace(task.container, image_digest=identity if name in up_to_date else older)
+        services.append(a_service_spec(name=name, task=replace(task, container=container)))
+    spec = to_message(an_app_spec(*services), types_pb2.AppSpec)
+    cluster.description = pb.DescribeReply(kind="app", spec=spec)
+    write(home, f"image: {image}", "build: .")
+    with (home / "project" / "compose.yaml").open("a") as file:
+        file.write(f"  worker: {{image: '{image}'}}\n")
+    assert orbctl("apply", "-d", *words).exit_code == 0
+    [request] = cluster.asked("Apply")
+    assert [one.task.container.image_digest for one in request.spec.services] == [identity] * 2
+
+
 def test_a_build_reads_a_secret_that_stands_in_the_file_of_variables(
     orbctl: Orbctl, engine: FakeEngine, home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
