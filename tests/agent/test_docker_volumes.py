@@ -94,8 +94,19 @@ def a_container(identity: str, created: int, data: Path) -> Mapping[str, Any]:
         "Source": str(data),
         "Destination": "/var/lib/db",
     }
-    labels = {LABEL_REPLICA: "default/shop/db/1"}
+    labels = {LABEL_OWNER: OWNER.label, LABEL_REPLICA: "default/shop/db/1"}
     return {"Id": identity, "ImageID": "i", "Created": created, "Labels": labels, "Mounts": [mount]}
+
+
+class Damaged(Left):
+    """An engine that lists its containers but cannot inspect them."""
+
+    async def read(self, call: Callable[..., Any], *given: Any, **more: Any) -> Any:
+        if call.__name__ == "inspect_container":
+            raise RuntimeFailure("RWLayer of container is unexpectedly nil", status=500)
+        if volume := more.get("filters", {}).get("volume"):
+            return [each for each in self.containers if each["Mounts"][0]["Name"] == volume]
+        return await super().read(call, *given, **more)
 
 
 @pytest.mark.parametrize("is_on_another_disk", [False, True])
@@ -104,7 +115,7 @@ def test_data_that_would_be_deleted_with_the_last_container_of_its_replica_is_ke
 ) -> None:
     elsewhere = TemporaryDirectory(dir="/dev/shm" if is_on_another_disk else tmp_path)  # noqa: S108 - a disk of its own
     with elsewhere as disk:
-        engine = Left(tmp_path)
+        engine = Damaged(tmp_path)
         old = a_container("a", 1, Path(disk, "old"))
         new = a_container("b", 2, Path(disk, "new"))
         engine.containers = [new, old]

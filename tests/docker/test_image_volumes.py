@@ -1,12 +1,16 @@
 """Data in a `VOLUME` of the image, beside containers that this agent has not created."""
 
 from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
 
 import docker
 import pytest
+from docker.models.containers import Container
 
 from agent.runtime.containers.runtime import DockerRuntime
-from orb.ids import TaskId
+from orb.ids import ReplicaKey, TaskId
+from orb.spec import Mount, MountKind, VolumeSpec
 from tests.docker.test_docker_runtime import IMAGE, LONG, assignment, on
 
 pytestmark = pytest.mark.docker
@@ -15,28 +19,37 @@ WRITE, READ = ("CMD-SHELL", "echo kept >/db/x"), ("CMD", "cat", "/db/x")
 
 
 @pytest.fixture
-def image(engine: docker.DockerClient, cluster: str) -> Iterator[str]:
-    """An image with `VOLUME /db`."""
+def image(
+    engine: docker.DockerClient, cluster: str, request: pytest.FixtureRequest
+) -> Iterator[str]:
+    """An image with `VOLUME /db`, or with the folder of the test's parameter."""
     source, name = engine.containers.create(IMAGE), f"orb-test-{cluster}:1"
-    source.commit(*name.split(":"), changes="VOLUME /db")
+    source.commit(*name.split(":"), changes=f"VOLUME {getattr(request, 'param', '/db')}")
     source.remove()
     yield name
     engine.images.remove(name, force=True)
 
 
-@pytest.mark.parametrize("is_removed_before", [False, True])
-def test_what_an_older_agent_left_there_is_taken_over(
-    engine: docker.DockerClient, cluster: str, image: str, *, is_removed_before: bool
-) -> None:
+def left(engine: docker.DockerClient, cluster: str, image: str, **more: Any) -> Container:
+    """A container of an older agent that has written to `/db` and ended."""
     labels = {
         "orb.cluster": cluster,
         "orb.owner": f"{cluster}/n1",
         "orb.task": "1",
         "orb.replica": "default/shop/web/1",
     }
-    old = engine.containers.create(image, ["sh", "-c", WRITE[1]], entrypoint=[], labels=labels)
+    command = ["sh", "-c", WRITE[1]]
+    old = engine.containers.create(image, command, entrypoint=[], labels=labels, **more)
     old.start()
     old.wait()
+    return old
+
+
+@pytest.mark.parametrize("is_removed_before", [False, True])
+def test_what_an_older_agent_left_there_is_taken_over(
+    engine: docker.DockerClient, cluster: str, image: str, *, is_removed_before: bool
+) -> None:
+    left(engine, cluster, image)
 
     async def steps(runtime: DockerRuntime) -> None:
         if is_removed_before:
@@ -66,5 +79,87 @@ def test_a_committed_copy_that_runs_does_not_keep_the_next_task_from_its_data(
         finally:
             copy.remove(force=True, v=True)
             engine.images.remove(committed)
+
+    on(cluster, steps)
+
+
+def test_data_of_an_older_agent_outlives_a_release_without_that_volume(
+    engine: docker.DockerClient, cluster: str, image: str
+) -> None:
+    left(engine, cluster, image)
+
+    async def steps(runtime: DockerRuntime) -> None:
+        await runtime.start(assignment(2))
+        await runtime.remove(TaskId(1))
+        await runtime.start(assignment(3, image=image))
+        assert await runtime.probe(TaskId(3), READ, LONG) == (True, "kept")
+
+    on(cluster, steps)
+
+
+def test_own_data_is_taken_over_from_a_container_with_volumes_of_another(
+    engine: docker.DockerClient, cluster: str, image: str
+) -> None:
+    other = engine.containers.create(IMAGE, volumes=["/files"], labels={"orb.cluster": cluster})
+    left(engine, cluster, image, volumes_from=[other.id])
+
+    async def steps(runtime: DockerRuntime) -> None:
+        await runtime.start(assignment(2, image=image))
+        assert await runtime.probe(TaskId(2), READ, LONG) == (True, "kept")
+
+    on(cluster, steps)
+
+
+@pytest.mark.parametrize("is_of_image", [False, True])
+def test_a_task_with_the_volumes_of_another_does_not_take_them_away(
+    engine: docker.DockerClient, cluster: str, image: str, *, is_of_image: bool
+) -> None:
+    mounts = [] if is_of_image else [{"Type": "volume", "Target": "/db"}]
+    left(engine, cluster, image, mounts=mounts)
+    backup = replace(
+        assignment(2, volumes_from=("web",)),
+        replica=ReplicaKey("default", "shop", "backup", 1),
+        beside={"web": TaskId(1)},
+    )
+
+    async def steps(runtime: DockerRuntime) -> None:
+        await runtime.start(backup)
+        await runtime.remove(TaskId(2))
+        await runtime.start(assignment(3, image=image))
+        assert await runtime.probe(TaskId(3), READ, LONG) == (True, "kept")
+
+    on(cluster, steps)
+
+
+def test_an_external_volume_keeps_its_data_although_the_engine_has_named_it(
+    engine: docker.DockerClient, cluster: str
+) -> None:
+    """People go on with the anonymous volume that Compose has left."""
+    name = engine.volumes.create(labels={"orb.cluster": cluster}).name
+    volume = VolumeSpec(name="data", external=True, outside_name=name)
+    mounts = (Mount(kind=MountKind.VOLUME, source="data", target="/db", volume=volume),)
+
+    async def steps(runtime: DockerRuntime) -> None:
+        await runtime.start(assignment(1, mounts=mounts))
+        assert (await runtime.probe(TaskId(1), WRITE, LONG))[0]
+        await runtime.remove(TaskId(1))
+        await runtime.start(assignment(2, mounts=mounts))
+        assert await runtime.probe(TaskId(2), READ, LONG) == (True, "kept")
+
+    on(cluster, steps)
+
+
+def test_a_volume_of_an_older_agent_stays_where_a_release_has_made_it_external(
+    engine: docker.DockerClient, cluster: str, image: str
+) -> None:
+    name = left(engine, cluster, image).attrs["Mounts"][0]["Name"]
+    volume = VolumeSpec(name="data", external=True, outside_name=name)
+    mounts = (Mount(kind=MountKind.VOLUME, source="data", target="/db", volume=volume),)
+
+    async def steps(runtime: DockerRuntime) -> None:
+        await runtime.start(assignment(2, mounts=mounts))
+        await runtime.remove(TaskId(1))
+        await runtime.start(assignment(3, mounts=mounts))
+        assert await runtime.probe(TaskId(3), READ, LONG) == (True, "kept")
 
     on(cluster, steps)

@@ -69,8 +69,13 @@ def replica_of(container: Container) -> ReplicaKey | None:
 def kept_by_engine(container: Container) -> Mapping[str, str]:
     """Data that the engine deletes with the container, created by an older agent: the path on the
     node for each folder."""
-    mounts = (each for each in _nameless(container) if _ENGINES_OWN.fullmatch(each["Name"]))
+    mounts = (each for each in _nameless(container) if is_named_by_engine(each))
     return {str(mount["Destination"]): str(mount["Source"]) for mount in mounts}
+
+
+def is_named_by_engine(mount: Mapping[str, Any]) -> bool:
+    """Whether a mount has a volume that was created as an anonymous one."""
+    return bool(_ENGINES_OWN.fullmatch(mount.get("Name") or ""))
 
 
 def _nameless(container: Container) -> list[Mapping[str, Any]]:
@@ -83,7 +88,7 @@ def _nameless(container: Container) -> list[Mapping[str, Any]]:
         if mount["Type"] == "volume"
         and keeps_data(mount["Destination"])
         and (
-            _ENGINES_OWN.fullmatch(mount["Name"])
+            is_named_by_engine(mount)
             or mount["Name"].endswith(nameless(replica, mount["Destination"]))
         )
     ]

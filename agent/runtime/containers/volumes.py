@@ -340,17 +340,18 @@ class Volumes:
 
     async def rescue(self, container: Container) -> None:
         """Keep the data of a listed container that is about to be removed if the engine would
-        delete them. Data of older containers of the replica are outdated and are not kept."""
+        delete them. Data of a folder that a newer container has too are outdated and not kept."""
         self._note_shared(container)
         replica = replica_of(container)
         if replica is None or not kept_by_engine(container):
             return
-        newest, *_ = (*await containers_of(self._engine, self._owner, replica), container)
-        if newest["Id"] != container["Id"]:
-            return
+        found = await containers_of(self._engine, self._owner, replica)
         names = self.of(replica.owner.owner)
-        for folder, data in kept_by_engine(newest).items():
-            if await self._take_over(replica, folder, data):
+        for folder in kept_by_engine(container):
+            newest = next((each for each in found if data_at(each, folder)), None)
+            if newest is None or newest["Id"] != container["Id"]:
+                continue
+            if await self._take_over(replica, folder, data_at(newest, folder)):
                 source = nameless(replica, folder)
                 await self._have(names.name(source), names.labels(source))
 
