@@ -8,6 +8,7 @@ import docker
 import pytest
 from docker.models.containers import Container
 
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.runtime import DockerRuntime
 from orb.ids import ReplicaKey, TaskId
 from orb.spec import Mount, MountKind, VolumeSpec
@@ -163,3 +164,22 @@ def test_a_volume_of_an_older_agent_stays_where_a_release_has_made_it_external(
         assert await runtime.probe(TaskId(3), READ, LONG) == (True, "kept")
 
     on(cluster, steps)
+
+
+@pytest.mark.parametrize("image", ["/db", "/db/"], indirect=True)
+def test_a_second_writer_is_refused_however_the_image_writes_its_folder(
+    engine: docker.DockerClient, cluster: str, image: str
+) -> None:
+    name = engine.volumes.create(f"orb-test-{cluster}", labels={"orb.cluster": cluster}).name
+    volume = VolumeSpec(name=name, external=True)
+    mounts = (Mount(kind=MountKind.VOLUME, source=name, target="/db", volume=volume),)
+    other = engine.containers.run(image, detach=True, volumes=[f"{name}:/db"])
+
+    async def steps(runtime: DockerRuntime) -> None:
+        with pytest.raises(RuntimeFailure, match=f"still writes to {name}"):
+            await runtime.start(assignment(1, image=image, mounts=mounts))
+
+    try:
+        on(cluster, steps)
+    finally:
+        other.remove(force=True)

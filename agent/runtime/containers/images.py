@@ -32,6 +32,7 @@ from orb.images import (
     with_tag,
 )
 from orb.spec import ContainerSpec, Healthcheck, TaskSpec
+from orb.validate.container import plain_target
 
 CONTAINERD: Final = "io.containerd.snapshotter"
 """Shows in the engine's status that containerd stores its images."""
@@ -283,9 +284,9 @@ class Images:
         return tuple(f"{port}/{kind}" for port, kind in sorted(found))
 
     async def volumes(self, container: ContainerSpec) -> tuple[str, ...]:
-        """The folders that an image declares as volumes: `VOLUME data` means `/data`."""
-        config = await self._config(container)
-        return tuple(sorted({join("/", folder) for folder in config.get("Volumes") or ()}))
+        """The folders that an image declares as volumes: `VOLUME data/` means `/data`."""
+        folders = (await self._config(container)).get("Volumes") or ()
+        return tuple(sorted({plain_target(join("/", folder)) for folder in folders}))
 
     async def _config(self, container: ContainerSpec) -> Mapping[str, Any]:
         """The image's configuration for containers, which OCI makes optional."""
