@@ -10,7 +10,7 @@ from cli import build, engine
 from cli.image_push import send_image
 from cli.queries import ImageAnswer, ImageQuestion
 from cli.screen import note
-from orb.errors import NotFound, Unavailable
+from orb.errors import InvalidInput, NotFound, Unavailable
 from orb.images import (
     digest_in,
     host_of,
@@ -228,6 +228,12 @@ class _Here:
             if service.name in whole.builds
         }
         """The images that can be built here."""
+        self._build_places = {
+            _question(service): loaded.builds[service.name].place
+            for service in loaded.app.services
+            if service.name in loaded.builds and service.task.container.image in built
+        }
+        """Where the builds of this command stand in the manifest."""
         self._pushed = set(built) if options.push else set()
         self._from_here = options.from_here
         self._silent = ""
@@ -243,22 +249,36 @@ class _Here:
         return pin.digest in self._built.values()
 
     def find(self, question: ImageQuestion) -> _Pin | None:
-        """Resolve the name here; None if it is missing or must not be resolved here."""
-        image, platform, policy = question
+        """Resolve the name here; None if it is missing or must not be resolved here. Raises
+        Unavailable or InvalidInput if no other image may be used instead."""
+        image, _, policy = question
         if written := digest_in(image):
             return _Pin(f"{repository_of(image)}@{written}")
         is_ours = self._from_here or image in self._own
-        if self._silent or (policy == "always" and not is_ours):
+        is_required = self._from_here or image in self._built
+        if (self._silent and not is_required) or (policy == "always" and not is_ours):
             return None
         try:
-            return self._pin_local_image(image, platform, policy)
+            return self._pin_local_image(question)
         except Unavailable as error:
+            if is_required:
+                remedy = f"start Docker: {image} must come from this machine. Nothing was applied"
+                raise Unavailable(error.message, remedy=remedy) from None
             self._silent = error.message
             return None
 
-    def _pin_local_image(self, image: str, platform: str, policy: str) -> _Pin | None:
+    def _pin_local_image(self, question: ImageQuestion) -> _Pin | None:
+        image, platform, policy = question
         local = engine.image(self._at, with_tag(image))
-        if local is None or (platform and local.platform not in {"", platform}):
+        if local is None:
+            return None
+        if platform and local.platform not in {"", platform}:
+            if (place := self._build_places.get(question)) and image not in self._pushed:
+                raise InvalidInput(
+                    f"{place}: {image} was built for {local.platform}, but its service needs "
+                    f"{platform}",
+                    remedy=f"put {platform} first in `platforms` of `build`, or change `platform`",
+                )
             return None
         if self._from_here:
             return _Pin(local.identity, local.platform, local)

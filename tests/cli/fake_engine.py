@@ -19,6 +19,8 @@ class FakeEngine:
     archives: dict[str, bytes] = field(default_factory=dict)
     registry: set[str] = field(default_factory=set)
     host: str = ""
+    looks_left: int | None = None
+    """After so many questions about images it answers with an error."""
 
     def add(self, name: str, archive: bytes, *digests: str, arch: str = "amd64") -> str:
         identity = f"sha256:{len(self.archives) + 1:064x}"
@@ -42,6 +44,10 @@ class FakeEngine:
         if path.startswith("/distribution/"):
             name = path.removeprefix("/distribution/").removesuffix("/json")
             return (200, b"{}") if name in self.registry else (404, b"{}")
+        if self.looks_left is not None:
+            self.looks_left -= 1
+            if self.looks_left < 0:
+                return 500, b"it is stopping"
         found = self.images.get(path.removeprefix("/images/").removesuffix("/json"))
         return (404, b"{}") if found is None else (200, json.dumps(found).encode())
 

@@ -360,6 +360,32 @@ def test_services_that_share_a_built_image_do_not_return_to_that_of_the_registry
     assert [one.task.container.image_digest for one in request.spec.services] == [identity] * 2
 
 
+@pytest.mark.parametrize(
+    "case",
+    [
+        ("--build", "amd64", 1, "answered 500: it is stopping"),
+        ("--from-here", "amd64", 0, "answered 500: it is stopping"),
+        ("--build", "arm64", None, "app:1 was built for linux/arm64, but its service needs"),
+    ],
+)
+def test_the_registry_does_not_stand_in_for_the_image_that_was_asked_for(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    engine: FakeEngine,
+    home: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    case: tuple[str, str, int | None, str],
+) -> None:
+    option, arch, engine.looks_left, says = case
+    program(home, monkeypatch)
+    engine.add("app:1", ARCHIVE, arch=arch)
+    cluster.images["app:1"] = pb.ImageAnswer(pin=f"app@sha256:{HEX}")
+    write(home, "image: app:1", "build: .", "platform: linux/amd64")
+    result = orbctl("apply", option)
+    assert cluster.asked("Apply") == []
+    assert says in result.stderr
+
+
 def test_a_build_reads_a_secret_that_stands_in_the_file_of_variables(
     orbctl: Orbctl, engine: FakeEngine, home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
