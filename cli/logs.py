@@ -166,6 +166,8 @@ class LineFilter:
         from orb.v1 import control_pb2, types_pb2
         from orb.wire import to_record
 
+        if query.tail == 0:  # for the servers, 0 means their default
+            return
         request = control_pb2.SearchLogsRequest(
             environment=query.environment,
             name=query.name,

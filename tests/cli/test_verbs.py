@@ -489,6 +489,12 @@ def test_a_search_asks_all_nodes_and_tells_troubles_beside_the_lines(
     ]
 
 
+def test_a_search_for_no_lines_shows_none(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.lines = [a_log_line("a timeout")]
+    result = orbctl("logs", "--grep", "timeout", "--tail", "0")
+    assert (result.exit_code, result.stdout) == (0, "")
+
+
 def test_followed_lines_are_filtered_here(orbctl: Orbctl, cluster: FakeCluster) -> None:
     cluster.lines = [a_log_line("a timeout"), a_log_line("well")]
 
