@@ -57,7 +57,7 @@ def read_build(entries: Entries, context: Context) -> BuildSpec | None:
         shm_size_bytes=values.optional(keys, "shm_size", values.size_bytes) or 0,
         platforms=_platforms(keys, words("platforms"), context),
         secrets=_secrets(keys, context),
-        ssh=_named(keys, "ssh", context),
+        ssh=tuple(_ssh_key(word, context) for word in _named(keys, "ssh", context)),
         extra_hosts=_hosts(keys, context),
         additional_contexts=_contexts(keys, context),
         ulimits=read_ulimits(keys, context),
@@ -151,6 +151,13 @@ def _named(keys: Entries, key: str, context: Context) -> tuple[str, ...]:
         text = "" if is_null(value) else context.values.text(value, f"`{name}`")
         found.append(f"{name}={text}" if text else name)
     return tuple(found)
+
+
+def _ssh_key(word: str, context: Context) -> str:
+    """`name`, or `name=path,path` with absolute paths."""
+    name, _, paths = word.partition("=")
+    whole = ",".join(str(context.path(path)) for path in paths.split(",") if path)
+    return f"{name}={whole}" if whole else name
 
 
 def _hosts(keys: Entries, context: Context) -> tuple[str, ...]:

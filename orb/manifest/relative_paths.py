@@ -84,7 +84,20 @@ class Anchor:
         for name in ("context", "additional_contexts"):
             if name in entries:
                 entries[name] = self._entry(entries[name], self._sources)
+        if "ssh" in entries:
+            entries["ssh"] = self._entry(entries["ssh"], self._ssh_keys)
         return replace(node, entries=entries)
+
+    def _ssh_keys(self, node: Node) -> Node:
+        """A name without a path, such as `default`, means the agent of ssh."""
+        if isinstance(node, MapNode):
+            moved = {
+                name: self._entry(entry, self._file) if getattr(entry.node, "text", "") else entry
+                for name, entry in node.entries.items()
+            }
+            return replace(node, entries=moved)
+        has_path = isinstance(node, Scalar) and node.text.partition("=")[2]
+        return self._source(node) if has_path else node
 
     def _sources(self, node: Node) -> Node:
         """One source, or several by name."""

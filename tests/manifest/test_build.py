@@ -101,6 +101,20 @@ def test_the_canonical_text_says_the_same_again(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.parametrize("keys", ["[default, a=key, b=~/key]", "{default: , a: key, b: ~/key}"])
+@pytest.mark.parametrize("inner", ["", "/inner"])
+def test_keys_for_ssh_start_at_the_folder_of_their_file(
+    tmp_path: Path, keys: str, inner: str
+) -> None:
+    text = f"services: {{web: {{build: {{ssh: {keys}}}}}}}"
+    if inner:
+        (tmp_path / "inner").mkdir()
+        (tmp_path / "inner" / "compose.yaml").write_text(text)
+        text = "include: [inner/compose.yaml]"
+    found = build_of(tmp_path, text, {"HOME": "/home/ann"})
+    assert found.ssh == ("default", f"a={tmp_path}{inner}/key", "b=/home/ann/key")
+
+
 def test_the_place_of_an_image_is_known(tmp_path: Path) -> None:
     found = loaded(tmp_path, WHOLE)
     assert {name: place.line for name, place in found.image_places.items()} == {
