@@ -11,7 +11,7 @@ import click
 from cli.completion import completes
 from cli.output import output_option, print_views
 from cli.queries import Query
-from cli.scope import ENVIRONMENT, Scope, confirm, with_scope, yes_option
+from cli.scope import ENVIRONMENT, Scope, with_scope, yes_option
 from cli.screen import note
 from orb.contents import ends_with_a_line_break
 from orb.errors import InvalidInput, NotFound, OrbError
@@ -145,7 +145,7 @@ def ls(scope: Scope, *, output: str) -> None:
 def rm(scope: Scope, *, name: str, yes: bool) -> None:
     """Delete the secret NAME. Refused while a service uses it."""
     environment = scope.environment
-    confirm(f"This deletes the secret {name} of {environment}.", yes=yes)
+    scope.confirm(f"This deletes the secret {name} of {environment}.", yes=yes)
     scope.run(lambda client: client.remove_secret(environment, name))
     click.echo(f"{name} is removed")
 

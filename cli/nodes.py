@@ -150,7 +150,7 @@ def forget(scope: Scope, *, node: str | None, user: str | None, yes: bool) -> No
 
 def _forget_user(scope: Scope, user: str, *, yes: bool) -> None:
     name = user.removeprefix("user:")
-    confirm(
+    scope.confirm(
         f"The servers will refuse every certificate of {plain(name)} that exists now, and end what "
         "this person has open.",
         yes=yes,

@@ -8,7 +8,7 @@ import click
 from cli.completion import completes
 from cli.output import output_option, print_views
 from cli.queries import Query
-from cli.scope import Scope, confirm, with_scope, yes_option
+from cli.scope import Scope, with_scope, yes_option
 from orb.errors import InvalidInput
 from orb.images import LOGIN_NAME, LOGIN_PREFIX, Login, canonical_host, login_name
 
@@ -62,7 +62,9 @@ def login(scope: Scope, *, host: str, username: str) -> None:
 def logout(scope: Scope, *, host: str, yes: bool) -> None:
     """Delete the login for the registry HOST."""
     name, environment = _name(host), scope.environment
-    confirm(f"Nodes will ask {canonical_host(host)} for {environment} without a login.", yes=yes)
+    scope.confirm(
+        f"Nodes will ask {canonical_host(host)} for {environment} without a login.", yes=yes
+    )
     scope.run(lambda client: client.remove_secret(environment, name))
     click.echo(f"the login for {canonical_host(host)} is removed")
 

@@ -100,6 +100,11 @@ class Scope:
             return self.environment
         return self.environment_name or DEFAULT_ENVIRONMENT
 
+    def confirm(self, consequence: str, *, yes: bool) -> None:
+        """Like `confirm`, before the first request: the question names the cluster too."""
+        self.context()
+        confirm(consequence, yes=yes)
+
     def run(self, work: "Callable[[Client], Coroutine[None, None, T]]") -> T:
         """Run *work* with a client of the cluster. Raises OrbError."""
         from cli.client import Client

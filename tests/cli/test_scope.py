@@ -13,6 +13,7 @@ from cli import contexts
 from cli import scope as scopes
 from cli.client import Client
 from cli.contexts import Context
+from cli.main import main as orbctl
 from cli.scope import Scope, confirm, with_scope
 from orb.tls import Credentials
 
@@ -49,6 +50,20 @@ def test_a_late_report_about_a_dead_server_is_no_error(
 
     assert CliRunner().invoke(command).exit_code == 0
     assert caplog.messages == []
+
+
+@pytest.mark.parametrize(
+    "words", ["secret rm key -e a", "registry logout reg.example -e a", "forget --user ann"]
+)
+@pytest.mark.usefixtures("home")
+def test_a_question_before_the_first_request_names_the_cluster(
+    monkeypatch: pytest.MonkeyPatch, words: str
+) -> None:
+    for name in ("prod", "test"):
+        contexts.save(Context(name=name, servers=("127.0.0.1:1",), certificates=Path("/c")))
+    monkeypatch.setattr(scopes, "sys", SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True)))
+    result = CliRunner().invoke(orbctl, [*words.split(), "--context", "prod"], input="n\n")
+    assert result.stderr.partition(":")[0] == "Cluster prod"
 
 
 @pytest.mark.parametrize(
