@@ -7,6 +7,7 @@ from pathlib import Path
 import click
 from click.core import ParameterSource
 
+from cli.apply import ManifestPath
 from cli.certificate_folder import authority_in, cluster_in, ensure, folder_of, present
 from cli.contexts import (
     CONTEXT_NAME,
@@ -26,7 +27,7 @@ from orb.tls import Identity, cluster_mark
 
 
 @click.command()
-@click.argument("directory", type=click.Path(path_type=Path), default=Path("orb-certs"))
+@click.argument("directory", type=ManifestPath(path_type=Path), default=Path("orb-certs"))
 @click.option(
     "--cluster",
     "name",
@@ -67,6 +68,8 @@ def init(
     and copy the new files to their machines. No restart is needed.
     """
     places = [_server(word) for word in servers]
+    if places:  # the context gets this name
+        _checked_name(name)
     name = (cluster_in(directory) if _is_default("name") else "") or name
     wanted: dict[Identity, Sequence[str]] = {
         Identity("server", server): [address.rpartition(":")[0].strip("[]")]

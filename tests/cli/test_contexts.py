@@ -377,3 +377,11 @@ def test_no_kind_of_broken_context_holds_up_another_one(
     assert resolve(None, environ, tmp_path) == a_context("good")
     named = [Path(line.split()[3]).stem for line in capsys.readouterr().err.splitlines()]
     assert named == ["link", "port", "zero"]
+
+
+@pytest.mark.parametrize("words", [("",), ("--cluster", "a b", "--server", "s1=127.0.0.1")])
+def test_a_name_that_cannot_be_is_refused_before_a_key_is_made(
+    home: Path, words: tuple[str, ...]
+) -> None:
+    result = CliRunner().invoke(main, ["init", *words])
+    assert (result.exit_code, list(home.rglob("*.pem"))) == (2, [])
