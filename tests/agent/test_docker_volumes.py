@@ -131,6 +131,22 @@ def test_data_that_would_be_deleted_with_the_last_container_of_its_replica_is_ke
         assert run(volumes.here()) == ["default.shop.data", f"default.shop.{volume}"]
 
 
+def test_a_removal_and_a_start_do_not_copy_the_same_data_at_once(tmp_path: Path) -> None:
+    with TemporaryDirectory(dir="/dev/shm") as disk:
+        engine, old = Damaged(tmp_path), a_container("a", 1, Path(disk, "old"))
+        engine.containers = [{**old, "State": "exited"}]
+        volumes = Volumes(engine, OWNER, tmp_path / "volumes.json")
+        task = replace(an_assignment(), replica=ReplicaKey("default", "shop", "db", 1))
+
+        async def both() -> None:
+            start = volumes.with_nameless(task, ["/var/lib/db"], ())
+            await asyncio.gather(volumes.rescue(old), start)
+
+        asyncio.run(both())
+
+    assert [each.name for each in tmp_path.glob(f"{VOLUMES_FOLDER}/*/*")] == ["rows"]
+
+
 class Elsewhere(Left):
     """An engine whose folders the agent does not see, with a volume from when it did."""
 

@@ -76,6 +76,8 @@ class Volumes:
         self._names: dict[str, str] = {}
         """The engine's name by the full name of a volume, for volumes in use."""
         self._choosing = asyncio.Lock()
+        self._moving: dict[str, asyncio.Lock] = {}
+        """By volume: a start and a removal may take over the same data at the same time."""
         self._is_apart = False
         """Whether the engine cannot access our folders."""
         self.trouble = ""
@@ -363,7 +365,8 @@ class Volumes:
         if not data or root is None or name in self._book or await self._is_there(name):
             return False
         log.info("takes over data without a name", replica=replica.name, folder=folder)
-        return await moved(Path(data), root / name)
+        async with self._moving.setdefault(name, asyncio.Lock()):
+            return await moved(Path(data), root / name)
 
 
 def _is_made(folder: Path) -> bool:
