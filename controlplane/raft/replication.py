@@ -194,6 +194,8 @@ class Receiver(Core):
         elif self.journal.term_at(prev) != message.prev_term:
             self._refuse(peer, message)
             return
+        if message.prev_index:  # the leader's log continues ours: no snapshot is needed any more
+            self.lacks_room = False
         appended = self._append(peer, prev, entries)
         if self.failure is not None:
             return

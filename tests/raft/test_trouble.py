@@ -8,7 +8,9 @@ from dataclasses import replace
 import pytest
 
 from controlplane.raft.core import RaftState
+from controlplane.raft.messages import Append, AppendReply, SnapshotChunk
 from controlplane.raft.snapshots import INCOMING, OWN, Snapshots
+from controlplane.raft.storage import FIRST_INDEX
 from orb.errors import Conflict, StorageFull, Unavailable
 from tests.raft.lone import Lone
 from tests.raft.simdisk import SimDisk
@@ -248,3 +250,26 @@ def test_a_snapshot_without_room_at_its_sync_leaves_no_file() -> None:
     while not away.server.lacks_room:
         world.run(0.1)
     assert INCOMING not in away.disk.names()
+
+
+def test_a_server_that_needs_no_snapshot_any_more_does_not_count_as_full() -> None:
+    """The next leader may still have the entries that it lacks, and may need it for a majority."""
+
+    class Cramped(SimDisk):
+        def create(self, name: str, allocate: int = 0) -> None:
+            if name == INCOMING:
+                raise OSError(errno.ENOSPC, "no space left")
+            super().create(name, allocate)
+
+    lone = Lone(disk=Cramped(random.Random(1)))
+
+    def is_full_after(peer: str, message: Append) -> list[bool]:
+        lone.take_sent()
+        lone.say(peer, message)
+        lone.write()
+        return [one.full for _, one in lone.take_sent() if isinstance(one, AppendReply)]
+
+    lone.say("s2", SnapshotChunk(1, 50, 1, 0, 1_000, b"piece"))
+    lone.write()
+    assert is_full_after("s2", Append(1, 0, 0, 50, 0, [])) == [True]
+    assert is_full_after("s3", Append(2, FIRST_INDEX, 0, 0, 0, [])) == [False]
