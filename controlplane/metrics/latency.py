@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from controlplane.routing.traffic import percentile
 from orb.ids import Millis
-from orb.routes import LATENCY_BOUNDS_MS
+from orb.routes import BEYOND_MS, LATENCY_BOUNDS_MS
 
 WINDOW_MS: Final = 10_000
 """The window of responses that are judged together, …"""
@@ -93,6 +93,8 @@ class Latency:
         usual, lately = self._rates(rate)
         if self._is_late(now, target_ms):
             self._too_much = (now, lately / replicas)
+            if self.p99_ms == BEYOND_MS:  # stands for any longer time, also one above the target
+                return replicas * MORE_MAX
             return replicas * min(MORE_MAX, (self.p99_ms or 0) / target_ms)
         if not self._is_sure(now, usual) or (self.p99_ms or 0) > target_ms:
             return float(replicas) if lately else 0.0

@@ -1,5 +1,7 @@
 """A target for answers, and the load of a replica at which it is missed."""
 
+import pytest
+
 from controlplane.metrics.latency import FORGET_MS, WINDOW_MS, Latency
 from orb.ids import Millis
 from orb.routes import LATENCY_BOUNDS_MS
@@ -85,3 +87,12 @@ def test_a_service_that_hardly_anybody_asks_for_gets_fewer_replicas_in_the_end()
         found.append(latency.needed(Millis(1_000 * second), 200, 10, rate=0.5 * is_asked))
 
     assert found == [None] + [0.0] * 29 + [10] * 120 + [7] * 50
+
+
+@pytest.mark.parametrize("target_ms", [8_000, 10_000, 30_000])
+def test_answers_that_are_too_slow_to_be_measured_ask_for_more_replicas(target_ms: int) -> None:
+    latency = Latency()
+    latency.needed(Millis(0), target_ms, 6, 50)
+    latency.add([0] * len(LATENCY_BOUNDS_MS) + [100])
+
+    assert latency.needed(Millis(2_000), target_ms, 6, 50) == 12
