@@ -140,10 +140,12 @@ class Database:
             self.put(Moment(COARSE_S, start), self._averaged(inside))
 
     def forget(self, now: int) -> None:
-        """Delete expired moments and those in the future."""
+        """Delete expired moments and those in the future. Averages stay while that applies to most
+        of them: the clock may be wrong now."""
         for step, kept in KEPT_S.items():
-            old = [at for at in self.moments(step) if not now - kept <= at <= now + FUTURE_S]
-            if old:
+            moments = self.moments(step)
+            old = [at for at in moments if not now - kept <= at <= now + FUTURE_S]
+            if old and (step == FINE_S or 2 * len(old) <= len(moments)):
                 with self._transaction():
                     self._delete([Moment(step, at) for at in old])
         self._file.execute("DELETE FROM names WHERE id NOT IN (SELECT names FROM moments)")

@@ -231,3 +231,26 @@ def test_a_disk_that_hangs_does_not_keep_a_server_from_ending(
     assert [record.message for record in caplog.records] == [
         "the history of metrics was not closed"
     ]
+
+
+@pytest.mark.parametrize("days", [30, -30])
+def test_a_clock_that_is_wrong_for_a_while_leaves_the_averages(days: int) -> None:
+    database, wrong = Database(None, 64 * MIB), T0 + days * 24 * 3600
+    right = [T0 + number * COARSE_S for number in range(5)]
+    for at in (*right, wrong):
+        database.put(Moment(COARSE_S, at), cpu(n1=1.0))
+
+    database.forget(wrong)
+    database.forget(right[-1])
+
+    assert database.moments(COARSE_S) == right
+
+
+def test_averages_from_before_a_long_pause_go_once_there_are_as_many_new_ones() -> None:
+    database, later = Database(None, 64 * MIB), T0 + 2 * KEPT_S[COARSE_S]
+    for at in (T0, T0 + COARSE_S, later, later + COARSE_S):
+        database.put(Moment(COARSE_S, at), cpu(n1=1.0))
+
+    database.forget(later + COARSE_S)
+
+    assert database.moments(COARSE_S) == [later, later + COARSE_S]
