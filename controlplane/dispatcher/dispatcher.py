@@ -332,6 +332,7 @@ class Dispatcher:
     def _node_left(self, node: NodeName) -> None:
         self.usage.pop(node, None)
         self.traffic.left(node)
+        self.mesh.left(node)
         self.relays.node_left(node)
         self.images.node_left(node)
 

@@ -71,6 +71,8 @@ class Mesh:
         self._seen: dict[NodeName, Node] = {}
         self._unsettled: dict[NodeName, None] = {}
         """Nodes with subnets that others may not have applied yet."""
+        self._early: dict[NodeName, pb.MeshPart] = {}
+        """Reports of connected nodes that are not in the state yet; agents do not repeat them."""
         self._last = 0
         """The last address of all blocks."""
         self._made: Sequence[pb.ServerMessage] = ()
@@ -85,7 +87,7 @@ class Mesh:
     def clear(self) -> None:
         """Drop all data when another server leads."""
         self._known, self._changed, self._members, self._seen = {}, {}, {}, {}
-        self._machines, self._unsettled = {}, {}
+        self._machines, self._unsettled, self._early = {}, {}, {}
         self._made, self._made_for = (), ""
 
     def catch_up(self) -> bool:
@@ -108,6 +110,8 @@ class Mesh:
         if node is not None and self._seen.get(name) is not node:
             self._seen[name] = node
             self._note(name, node.blocks, is_lost=node.status is NodeStatus.DOWN)
+            if name in self._early:
+                self.heard(name, self._early.pop(name))
 
     def _note(self, name: NodeName, blocks: tuple[str, ...], *, is_lost: bool) -> None:
         known = self._known.get(name)
@@ -132,6 +136,7 @@ class Mesh:
         self._look_at(node)
         known, stored = self._known.get(node), self._state.nodes.get(node)
         if stored is None:
+            self._keep_early(node, part)
             return False
         if known is None:  # it has no blocks yet, and says all the same why it cannot take part
             known = self._known[node] = _Known((), stored.status is NodeStatus.DOWN)
@@ -149,6 +154,16 @@ class Mesh:
         self._note_machine(node, old, part)
         self._note_networks(node, known, old, part)
         return self.version != before
+
+    def _keep_early(self, node: NodeName, part: pb.MeshPart) -> None:
+        if not part.same:
+            self._early[node] = part
+        elif node in self._early:
+            self._early[node].version = part.version
+
+    def left(self, node: NodeName) -> None:
+        """The agent of the node has disconnected."""
+        self._early.pop(node, None)
 
     def _note_machine(
         self, node: NodeName, old: pb.MeshPart | None, part: pb.MeshPart | None

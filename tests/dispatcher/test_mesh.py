@@ -256,3 +256,32 @@ def test_nodes_reserve_only_the_part_of_the_network_that_blocks_use() -> None:
         ranges.append(list(message.mesh.ranges))
 
     assert ranges == [["10.9.0.0/20"], ["10.9.0.0/19"], ["10.9.0.0/16"]]
+
+
+def test_a_report_that_comes_before_its_node_is_registered_counts_afterwards() -> None:
+    """The agent reports only changes, and the node gets no list of the others without a report."""
+    state = three_nodes()
+    node = state.nodes.pop(N1)
+    mesh, report = Mesh(state), part(network("a", "10.9.0.32/27"))
+    mesh.heard(N2, part(network("a", "10.9.0.96/27")))
+    mesh.heard(N1, report)
+    mesh.heard(N1, pb.MeshPart(version=3, same=True))
+
+    state.nodes[N1] = node
+    mesh.catch_up()
+
+    assert whole(mesh, N2, Told()) == {"n1": ["a"], "n3": None}
+    assert whole(mesh, N1, Told()) == {"n2": ["a"], "n3": None}
+    assert getattr(mesh.part_of(N1), "version", None) == 3
+
+
+def test_the_report_of_an_agent_that_has_left_unregistered_is_dropped() -> None:
+    state = three_nodes()
+    node, mesh = state.nodes.pop(N1), Mesh(state)
+    mesh.heard(N1, part())
+    mesh.left(N1)
+
+    state.nodes[N1] = node
+    mesh.catch_up()
+
+    assert mesh.part_of(N1) is None
