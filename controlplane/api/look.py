@@ -15,6 +15,7 @@ from orb.cluster import Amounts
 from orb.ids import AppKey, Millis, NodeName, ServerName, ServiceKey, TaskId
 from orb.logs import Logger
 from orb.resources import Resources
+from orb.spec import DEFAULT_ENVIRONMENT
 from orb.work import Usage
 
 log = Logger("api")
@@ -95,6 +96,11 @@ def amounts(resources: Resources) -> Amounts:
         memory_bytes=resources.memory_bytes,
         devices=dict(resources.devices),
     )
+
+
+def option_for(environment: str) -> str:
+    """What a suggested command needs to act on that environment, such as ` -e staging`."""
+    return "" if environment == DEFAULT_ENVIRONMENT else f" -e {environment}"
 
 
 def reported(error: Exception, what: str) -> str:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from controlplane.api.look import Filter, Look, amounts
+from controlplane.api.look import Filter, Look, amounts, option_for
 from controlplane.api.mesh import mesh_of
 from controlplane.api.traffic import troubles_of_node
 from controlplane.reconcilers.blocks import routes_all
@@ -17,7 +17,6 @@ from orb.cluster import Amounts, NodeView
 from orb.ids import ServiceKey
 from orb.lifecycle import Availability
 from orb.resources import Resources
-from orb.spec import DEFAULT_ENVIRONMENT
 
 NAMES_MAX: Final = 5
 """Names in one sentence; the rest are counted."""
@@ -145,8 +144,7 @@ def _scaling(counts: Mapping[ServiceKey, int]) -> str:
     """The commands that scale services, one for each environment."""
     words: dict[str, str] = {}
     for key, count in counts.items():
-        option = "" if key.environment == DEFAULT_ENVIRONMENT else f" -e {key.environment}"
-        before = words.get(key.environment, f"orbctl scale{option}")
+        before = words.get(key.environment, f"orbctl scale{option_for(key.environment)}")
         words[key.environment] = f"{before} {key.app}.{key.service}={count}"
     return " and ".join(f"`{command}`" for command in words.values())
 

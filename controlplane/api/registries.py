@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from controlplane.api.look import option_for
 from controlplane.dispatcher.registries import Refusal
 from controlplane.state.tables import State
 from orb.errors import InvalidInput
@@ -25,7 +26,7 @@ def problems(state: State, refusals: Iterable[tuple[NodeName, Refusal]]) -> Iter
         yield (
             f"{', '.join(nodes[:NODES_NAMED_MAX])}{more} cannot pull images from the registry "
             f"{host} {_user(state, environment, host)}{where}: {found[-1][1].why} "
-            f"(`orbctl registry login {host}` stores another login)"
+            f"(`orbctl registry login {host}{option_for(environment)}` stores another login)"
         )
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from controlplane.api.look import Filter, Look, reported
+from controlplane.api.look import Filter, Look, option_for, reported
 from controlplane.api.replicas import NO_REASON, StateReason, state_reason
 from controlplane.api.services import Count, count_of, has_done_its_work
 from controlplane.reconcilers.deadlines import why_it_stays
@@ -20,6 +20,7 @@ from controlplane.state.view import View
 from orb.cluster import RolloutView
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Desired, ReleaseStatus
+from orb.spec import DEFAULT_ENVIRONMENT
 
 AS_IT_SHOULD_BE: Final = "as it should be"
 START_MS: Final = Millis(5_000)
@@ -69,7 +70,8 @@ def under_way(look: Look, wanted: Filter) -> Iterator[str]:
 def _status_of(look: Look, key: AppKey) -> str:
     """The status of the app's release; empty if there is nothing to report."""
     release = look.state.releases[key][look.state.apps[key].release]
-    name = f"{key.app}: release {release.number}"
+    where = "" if key.environment == DEFAULT_ENVIRONMENT else f" in {key.environment}"
+    name = f"{key.app}{where}: release {release.number}"
     if release.status is ReleaseStatus.ROLLING:
         return f"{name} is rolling: {_listed(look, release)}"
     if release.status in {ReleaseStatus.PAUSED, ReleaseStatus.FAILED}:
@@ -88,7 +90,7 @@ def _ways_on(release: Release) -> str:
     """The commands that continue or undo a release that was paused because of failures."""
     if release.status is not ReleaseStatus.PAUSED:
         return ""
-    name = release.app.app
+    name = release.app.app + option_for(release.app.environment)
     return f"; `orbctl rollout resume {name}` tries again, `orbctl undo {name}` goes back"
 
 
@@ -221,7 +223,8 @@ def _at_step(look: Look, service: Service, count: Count) -> str:
     if rollout.reached_at is None or spec is None:
         return f"{share} so far: new tasks start"
     if spec.approve:
-        return f"{share}: waits for `orbctl rollout promote {service.key.app}`"
+        name = service.key.app + option_for(service.key.environment)
+        return f"{share}: waits for `orbctl rollout promote {name}`"
     left = rollout.reached_at + spec.bake_ms - look.now
     if left <= 0:
         return f"{share}: watched longer because the numbers are not conclusive"

@@ -6,6 +6,7 @@ on the nodes, as after a rename, it must stop before that. So the successor must
 
 from collections.abc import Iterable, Iterator
 
+from controlplane.api.look import option_for
 from controlplane.reconcilers.suitability import Suitability
 from controlplane.state.cordons import keeps_data_users
 from controlplane.state.former_revisions import outgoing, successors
@@ -30,10 +31,11 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
         for new in successors(state, old.spec, beside, spec) if tasks else ():
             if why := _why_it_cannot_start(state, old.spec, tasks, new):
                 name, successor = old.key.service, new.name
+                stop = f"orbctl scale {app.app}.{name}=0{option_for(app.environment)}"
                 raise Conflict(
                     f"{name} would stop, and {successor}, which takes over from it, could not "
                     f"start: {why}",
-                    remedy=f"if {name} may stop, do that first: `orbctl scale {app.app}.{name}=0`",
+                    remedy=f"if {name} may stop, do that first: `{stop}`",
                 )
 
 

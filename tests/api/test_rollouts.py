@@ -169,3 +169,25 @@ def test_what_is_not_kept_is_said() -> None:
         list(declared("monday"))
     with pytest.raises(InvalidInput, match="earlier states of replicas are not kept"):
         list(then(a_look(a_history()), "replicas", services, ALL, "1"))
+
+
+def test_commands_for_a_release_name_its_environment() -> None:
+    """`status` shows all environments: without it, the command would undo another `shop`."""
+    state = a_state_with(a_service(environment="staging", release=2, revision=2))
+    release = state.releases[AppKey("staging", "shop")][2]
+    stamp = Stamp(index=101, now=LATER, author="orb")
+    releases.set_status(state, stamp, release, ReleaseStatus.PAUSED, "web/1 failed")
+    state.releases[release.app][2] = replace(state.releases[release.app][2], paused_by="")
+    (line,) = status(a_look(state), ALL).rollouts
+    assert line == (
+        "shop in staging: release 2 is paused: web/1 failed; `orbctl rollout resume shop "
+        "-e staging` tries again, `orbctl undo shop -e staging` goes back"
+    )
+
+
+def test_the_command_to_promote_names_the_environment() -> None:
+    spec = replace(a_service_spec(replicas=1), rollout=RolloutSpec(steps=(20, 100), approve=True))
+    service = a_service(spec=spec, environment="staging", release=2, revision=2)
+    state = a_state_with(replace(service, rollout=Rollout(reached_at=NOW)))
+    (view,) = rollouts(a_look(state), ALL)
+    assert view.phase.partition(": ")[2] == "waits for `orbctl rollout promote shop -e staging`"

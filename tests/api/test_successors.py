@@ -123,3 +123,16 @@ def test_apply_plan_and_undo_check_it() -> None:
     state.apps[SHOP] = replace(state.apps[SHOP], release=2)
     with pytest.raises(Conflict, match="db would stop"):
         check_undo(state, UndoRelease(app=SHOP, to=1))
+
+
+def test_the_command_to_stop_a_service_names_its_environment() -> None:
+    task, moved = a_task(1, "db/1", node="n1"), database("pg", placement=ON_N2)
+    state = a_state_with(
+        a_service("db", spec=database(), environment="staging"),
+        replace(task, replica=task.replica._replace(environment="staging")),
+    )
+    with pytest.raises(Conflict) as caught:
+        check_successors(state, AppKey("staging", "shop"), an_app_spec(moved))
+    assert (
+        caught.value.remedy == "if db may stop, do that first: `orbctl scale shop.db=0 -e staging`"
+    )
