@@ -183,8 +183,14 @@ class Cluster:
         return (self.folder / f"{name}.log").read_text()
 
     def close(self) -> None:
-        """Kill what still runs."""
+        """Kill what still runs, and end the tasks that run as processes."""
         self.kill(*self.processes)
+        self.sources.clear()
+        for name in self._agents:
+            if name not in self._spaces and any((self.folder / name).glob("processes/tasks/*")):
+                self._run(name, "agent", ["leave", *self._options(name)])
+        for name in list(self.processes):
+            self.processes.pop(name).wait(PATIENCE_SECONDS)
         mark = cluster_mark(self.folder / "certs" / "admin" / "ca.pem")
         for name in self._agents:
             leave(self.folder / name)
