@@ -34,6 +34,7 @@ from cli.safe_output import harmless_output
 from cli.scope import ENVIRONMENT, Scope, context_option
 from cli.server import server
 from cli.status import status
+from cli.suggestions import in_scope
 from cli.top import top
 from cli.undo import undo
 from orb.errors import InvalidInput, OrbError
@@ -56,8 +57,8 @@ class ShownError(click.ClickException):
     """Shows an error of Orb: the problem, the reason, and the remedy."""
 
     def __init__(self, error: OrbError) -> None:
-        super().__init__(error.message)
-        self.remedy = error.remedy
+        super().__init__(in_scope(error.message))
+        self.remedy = in_scope(error.remedy)
         codes = (code for kind, code in EXIT_CODES.items() if isinstance(error, kind))
         self.exit_code = next(codes, EXIT_FAILED)  # type: ignore[misc]  # click means it so
 

@@ -16,6 +16,7 @@ from cli.completion import completes
 from cli.contexts import Context, all_contexts, resolve
 from cli.formatting import parse_duration
 from cli.queries import Declined
+from cli.suggestions import OPTIONS
 from orb.config_kinds import NAME
 from orb.errors import InvalidInput, OrbError, Unavailable
 from orb.spec import DEFAULT_ENVIRONMENT
@@ -183,6 +184,7 @@ def with_scope_of(command: Callable[Concatenate[Scope, P], None]) -> Callable[..
             environment_name or outer.environment_name,
         )
         context.meta[SCOPE_OF_COMMAND] = scope
+        context.meta[OPTIONS] = scope.context_name, scope.environment_name
         command(scope, *args, **kwargs)
 
     return wrapped

@@ -10,6 +10,7 @@ from typing import Final
 import click
 
 from cli.safe_output import steer
+from cli.suggestions import in_scope
 from cli.tables import fit
 
 BAR_CELLS: Final = 10
@@ -60,7 +61,7 @@ def bar(part: int, whole: int) -> str:
 
 def note(line: str) -> None:
     """Print a note to stderr, so that pipes only get the result."""
-    click.echo(line, err=True)
+    click.echo(in_scope(line), err=True)
 
 
 def messages_to_stderr(output: str) -> AbstractContextManager[object]:

@@ -11,6 +11,7 @@ from cli.output import output_option, print_compact, print_document, single, wat
 from cli.queries import Query, View
 from cli.scope import Scope, with_scope
 from cli.screen import Screen
+from cli.suggestions import in_scope
 from cli.tables import table
 from orb.cluster import ServiceView, StatusView
 
@@ -98,7 +99,7 @@ def page(
         more = count(len(services) - len(shown), "more service")
         lines += ["", f"{more}: `orbctl get services` lists them all"]
     lines += ["", *_problems(view)]
-    return lines
+    return [in_scope(line, has_environments=True) for line in lines]
 
 
 def _without_problems(
