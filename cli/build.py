@@ -20,6 +20,7 @@ from cli.screen import note
 from orb.errors import InvalidInput, NotFound, Unavailable
 from orb.images import host_of, with_tag
 from orb.manifest import Loaded
+from orb.manifest.build import image_name
 from orb.manifest.build_spec import SERVICE_CONTEXT, BuildSecret, BuildSpec
 from orb.spec import ServiceSpec
 
@@ -98,6 +99,16 @@ def build_all(work: Sequence[Job], at: str, given_up: Event | None = None) -> Ma
     command = (program, *program_options(at))
     until = given_up or Event()
     return {job.image: _build_image(command, job, images, builder, until) for job in work}
+
+
+def to_push(loaded: Loaded, work: Sequence[Job]) -> list[Job]:
+    """The jobs whose images `--push` pushes: not the mere bases of the selected services and, as in
+    Compose, none without `image`, because its name has no registry."""
+    selected = [job for job in work if job.service in loaded.builds]
+    unnamed = [job for job in selected if job.image == image_name(loaded.app.name, job.service)]
+    for job in unnamed:
+        note(f"warning: {job.service} is not pushed: it has no `image` that names a registry")
+    return [job for job in selected if job not in unnamed]
 
 
 def push_all(work: Sequence[Job], at: str, given_up: Event | None = None) -> None:

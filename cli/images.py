@@ -13,6 +13,7 @@ from cli.screen import note
 from orb.errors import InvalidInput, NotFound, Unavailable
 from orb.images import (
     digest_in,
+    full_name,
     host_of,
     is_identity,
     names_host,
@@ -55,6 +56,18 @@ class _Pin:
     """The local image, if it must be sent to the nodes from this machine."""
     is_copy: bool = False
     """Whether a registry may have a newer image with that name."""
+    is_own: bool = False
+    """Whether it can be built here, and a registry has it too."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Built:
+    """The images that a command has built."""
+
+    identities: frozenset[str] = frozenset()
+    names: frozenset[str] = frozenset()
+    pushed: frozenset[str] = frozenset()
+    """The part of the names that was pushed."""
 
 
 async def resolve_images(
@@ -70,9 +83,9 @@ async def resolve_images(
     at = engine.host()
     if options.only_look and (names := [name for name, one in loaded.builds.items() if one.always]):
         note(f"`apply` will build {', '.join(sorted(names))}: the plan cannot show the result")
-    built = {} if options.only_look else await _build_cancellable(loaded, options, at)
+    built = _Built() if options.only_look else await _build_cancellable(loaded, options, at)
     if not any(node.runtime == "docker" for node in nodes):
-        if built and not options.push:
+        if built.names and not options.push:
             note("no node of this cluster runs images: the built images stay on this machine")
         return loaded.app
     here = _Here(at, loaded, options, built)
@@ -84,7 +97,7 @@ async def resolve_images(
     return replace(loaded.app, services=services)
 
 
-async def _build_cancellable(loaded: "Loaded", options: ImageOptions, at: str) -> Mapping[str, str]:
+async def _build_cancellable(loaded: "Loaded", options: ImageOptions, at: str) -> _Built:
     """Like `_build_and_push`, but its thread stops when this is cancelled."""
     given_up = Event()
     try:
@@ -93,17 +106,24 @@ async def _build_cancellable(loaded: "Loaded", options: ImageOptions, at: str) -
         given_up.set()
 
 
-def _build_and_push(
-    loaded: "Loaded", options: ImageOptions, at: str, given_up: Event
-) -> Mapping[str, str]:
-    """Build, and push if requested; returns the identities of the built images by name."""
+def _build_and_push(loaded: "Loaded", options: ImageOptions, at: str, given_up: Event) -> _Built:
+    """Build, and push if requested."""
     work = build.jobs(loaded, everything=options.build)
     built = build.build_all(work, at, given_up)
+    pushed = build.to_push(loaded, work) if options.push else []
     if options.push and not work:
         note("warning: nothing is pushed: --push pushes only what --build builds")
-    elif options.push:
-        build.push_all(work, at, given_up)
-    return built
+    build.push_all(pushed, at, given_up)
+    return _Built(frozenset(built.values()), _names_of(work), _names_of(pushed))
+
+
+def _names_of(work: Iterable[build.Job]) -> frozenset[str]:
+    return frozenset(_name(image) for job in work for image in (job.image, *job.build.tags))
+
+
+def _name(image: str) -> str:
+    """The same for all spellings of a name: `app` is `docker.io/library/app:latest`."""
+    return full_name(image) + with_tag(image).removeprefix(repository_of(image))
 
 
 def _with_pin(service: ServiceSpec, pin: _Pin) -> ServiceSpec:
@@ -130,9 +150,9 @@ async def _find(
     for question in services:
         if (pin := await asyncio.to_thread(here.find, question)) is not None:
             found[question] = pin
-    local = {pin.digest for pin in found.values() if pin.local}
+    local = {pin.digest for pin in found.values() if pin.local or pin.is_own}
     runs = await _running(client, environment, loaded.app.name, local) if found else {}
-    older = {question: pin for question, pin in found.items() if not here.has_built(pin)}
+    older = {question: pin for question, pin in found.items() if not here.is_final(question, pin)}
     found |= await _pins_of_registries(client, environment, older, runs)
     asked = [question for question in services if question not in found]
     answers = await _ask(client, environment, asked) if asked else ()
@@ -157,7 +177,7 @@ async def _running(
         return {}
     containers = [service.task.container for service in now.services] if now else []
     containers.sort(key=lambda one: one.image_digest in local)
-    return {with_tag(one.image): one.image_digest for one in containers if one.image_digest}
+    return {_name(one.image): one.image_digest for one in containers if one.image_digest}
 
 
 async def _pins_of_registries(
@@ -174,14 +194,14 @@ async def _pins_of_registries(
     copies = [
         question
         for question, pin in found.items()
-        if pin.is_copy or (pin.local and "@" in runs.get(with_tag(question.image), ""))
+        if _may_be_outdated(pin, runs.get(_name(question.image), ""))
     ]
     asked = [question._replace(pull_policy="always") for question in copies]
     answers = await _ask(client, environment, asked) if asked else ()
     newest: dict[ImageQuestion, _Pin] = {}
     for question, answer in zip(copies, answers, strict=True):
         image, copy = question.image, found[question]
-        running = runs.get(with_tag(image), copy.digest)
+        running = runs.get(_name(image), copy.digest)
         if answer.pin:
             newest[question] = _Pin(answer.pin)
             if copy.local:
@@ -196,6 +216,12 @@ async def _pins_of_registries(
                 "`--from-here` uses the image of this machine"
             )
     return newest
+
+
+def _may_be_outdated(pin: _Pin, running: str) -> bool:
+    """Whether it is a copy, or would replace an image that runs and came from a registry."""
+    replaces = "@" in running and running != pin.digest
+    return pin.is_copy or (replaces and (pin.is_own or pin.local is not None))
 
 
 async def _ask(
@@ -215,26 +241,24 @@ async def _ask(
 class _Here:
     """The engine of this machine."""
 
-    def __init__(
-        self, at: str, loaded: "Loaded", options: ImageOptions, built: Mapping[str, str]
-    ) -> None:
+    def __init__(self, at: str, loaded: "Loaded", options: ImageOptions, built: _Built) -> None:
         self._at = at
         self._built = built
-        """The identities of the images that this command has built, by name."""
         whole = loaded.whole or loaded
         self._own = {
-            service.task.container.image
+            _name(service.task.container.image)
             for service in whole.app.services
             if service.name in whole.builds
         }
         """The images that can be built here."""
+        self._tags = {_name(tag) for one in whole.builds.values() for tag in one.tags}
+        """Their additional names."""
         self._build_places = {
             _question(service): loaded.builds[service.name].place
             for service in loaded.app.services
-            if service.name in loaded.builds and service.task.container.image in built
+            if service.name in loaded.builds and _name(service.task.container.image) in built.names
         }
         """Where the builds of this command stand in the manifest."""
-        self._pushed = set(built) if options.push else set()
         self._from_here = options.from_here
         self._silent = ""
         """Why the engine does not answer."""
@@ -244,9 +268,12 @@ class _Here:
         """Why nothing was found here."""
         return self._silent or "this machine's engine does not have it"
 
-    def has_built(self, pin: _Pin) -> bool:
-        """Whether this command has built the image, so that no registry has a newer one."""
-        return pin.digest in self._built.values()
+    def is_final(self, question: ImageQuestion, pin: _Pin) -> bool:
+        """Whether the command asks for this very image, so that no registry may replace it."""
+        return self._is_required(question.image) or pin.digest in self._built.identities
+
+    def _is_required(self, image: str) -> bool:
+        return self._from_here or _name(image) in self._built.names
 
     def find(self, question: ImageQuestion) -> _Pin | None:
         """Resolve the name here; None if it is missing or must not be resolved here. Raises
@@ -254,8 +281,8 @@ class _Here:
         image, _, policy = question
         if written := digest_in(image):
             return _Pin(f"{repository_of(image)}@{written}")
-        is_ours = self._from_here or image in self._own
-        is_required = self._from_here or image in self._built
+        is_required = self._is_required(image)
+        is_ours = is_required or _name(image) in self._own
         if (self._silent and not is_required) or (policy == "always" and not is_ours):
             return None
         try:
@@ -269,11 +296,12 @@ class _Here:
 
     def _pin_local_image(self, question: ImageQuestion) -> _Pin | None:
         image, platform, policy = question
+        name = _name(image)
         local = engine.image(self._at, with_tag(image))
         if local is None:
             return None
         if platform and local.platform not in {"", platform}:
-            if (place := self._build_places.get(question)) and image not in self._pushed:
+            if (place := self._build_places.get(question)) and name not in self._built.pushed:
                 raise InvalidInput(
                     f"{place}: {image} was built for {local.platform}, but its service needs "
                     f"{platform}",
@@ -282,18 +310,20 @@ class _Here:
             return None
         if self._from_here:
             return _Pin(local.identity, local.platform, local)
-        is_copy = image not in self._own and policy != "never"
+        is_own, may_pull = name in self._own, policy != "never"
+        is_copy = may_pull and not is_own
         for pin in registry_pins(image, local.digests):
-            if self._is_of_registry(image, pin, local):
-                return _Pin(pin, is_copy=is_copy)
-        return _Pin(local.identity, local.platform, local, is_copy and names_host(image))
+            if self._is_of_registry(name, pin, local):
+                return _Pin(pin, is_copy=is_copy, is_own=may_pull and is_own)
+        is_copy = is_copy and name not in self._tags and names_host(image)
+        return _Pin(local.identity, local.platform, local, is_copy)
 
-    def _is_of_registry(self, image: str, pin: str, local: engine.LocalImage) -> bool:
+    def _is_of_registry(self, name: str, pin: str, local: engine.LocalImage) -> bool:
         """Whether nodes can pull the image. Some engines also give local builds a registry digest,
         so the registry is asked."""
-        if image in self._pushed:
+        if name in self._built.pushed:
             return True
-        is_doubtful = image in self._own or pin.partition("@")[2] == local.identity
+        is_doubtful = name in self._own or pin.partition("@")[2] == local.identity
         return not is_doubtful or engine.is_in_registry(self._at, pin)
 
 
