@@ -11,8 +11,12 @@ groups:
           summary: The cluster has no leader
           description: Tasks keep running, but nothing can be changed, and tasks of lost nodes are not replaced. See `orbctl status`.
 
+      # The leader decides, if there is one: a server that is cut off still hears itself, and
+      # followers keep their connection to one that hangs.
       - alert: OrbServerDown
-        expr: max by (member) (orb_raft_member_up) == 0
+        expr: >-
+          max by (member) (orb_raft_member_up and ignoring (member) orb_raft_is_leader == 1) == 0
+          or max by (member) (orb_raft_member_up) == 0
         for: 2m
         labels: { severity: warning }
         annotations:

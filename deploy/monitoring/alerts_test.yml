@@ -43,3 +43,34 @@ tests:
             exp_annotations:
               summary: shop.web in prod fails more than 5 % of its requests
               description: See `orbctl -e prod logs shop.web`.
+
+  # s3 hangs or is cut off: only the leader notices. s2 keeps its connection, and s3 hears itself.
+  - interval: 1m
+    input_series:
+      - { series: 'orb_raft_is_leader{instance="s1"}', values: "1x10" }
+      - { series: 'orb_raft_is_leader{instance="s2"}', values: "0x10" }
+      - { series: 'orb_raft_is_leader{instance="s3"}', values: "0x10" }
+      - { series: 'orb_raft_member_up{instance="s1",member="s2"}', values: "1x10" }
+      - { series: 'orb_raft_member_up{instance="s1",member="s3"}', values: "0x10" }
+      - { series: 'orb_raft_member_up{instance="s2",member="s3"}', values: "1x10" }
+      - { series: 'orb_raft_member_up{instance="s3",member="s2"}', values: "0x10" }
+      - { series: 'orb_raft_member_up{instance="s3",member="s3"}', values: "1x10" }
+    alert_rule_test:
+      - alertname: OrbServerDown
+        eval_time: 5m
+        exp_alerts: &s3_is_down
+          - exp_labels: { severity: warning, member: s3 }
+            exp_annotations:
+              summary: The server s3 does not answer
+              description: The cluster works as long as a majority of the servers runs. See `orbctl server list`.
+
+  # Without a leader, a server is down if nobody hears it.
+  - interval: 1m
+    input_series:
+      - { series: 'orb_raft_is_leader{instance="s1"}', values: "0x10" }
+      - { series: 'orb_raft_member_up{instance="s1",member="s1"}', values: "1x10" }
+      - { series: 'orb_raft_member_up{instance="s1",member="s3"}', values: "0x10" }
+    alert_rule_test:
+      - alertname: OrbServerDown
+        eval_time: 5m
+        exp_alerts: *s3_is_down
