@@ -42,13 +42,31 @@ def _rules(state: State, wanted: Filter) -> Iterator[tuple[str, str, ServiceKey]
     """The requested hosts, each with its sources of certificates and a service that uses them."""
     for host in sorted(state.hosted):
         if wanted.name in {"", host}:
-            found: dict[tuple[str, ...], ServiceKey] = {}
-            is_named = kept.is_named(state, host)
-            for key in state.hosted.get(host, ()):
-                ways = _ways(state.services[key], host, is_named=is_named)
-                for tls in ways if wanted.takes(*key) else ():
-                    found.setdefault((tls,) if tls == TLS_AUTO else (tls, *key.owner), key)
-            yield from ((host, about[0], key) for about, key in found.items())
+            yield from ((host, tls, key) for tls, key in _sources(state, host, wanted))
+
+
+def _sources(state: State, host: str, wanted: Filter) -> list[tuple[str, ServiceKey]]:
+    """The sources of a host's certificates, each with a requested service that uses it."""
+    found: dict[tuple[str, ...], ServiceKey] = {}
+    is_named = kept.is_named(state, host)
+    for key in state.hosted.get(host, ()):
+        ways = _ways(state.services[key], host, is_named=is_named)
+        for tls in ways if wanted.takes(*key) else ():
+            found.setdefault((tls,) if tls == TLS_AUTO else (tls, *key.owner), key)
+    return [(about[0], key) for about, key in found.items()]
+
+
+def first_to_expire(look: Look, host: str) -> Certificate | None:
+    """The certificate of a host that expires first, whether the cluster has obtained it or it is in
+    a secret; None if the host uses none."""
+    own = look.state.certificates.get(host)
+    found = [own] if own is not None and own.digest and own.unwanted_since is None else []
+    for tls, key in _sources(look.state, host, Filter()):
+        if tls != TLS_AUTO:
+            digest, read = _in_secret(look.state, tls, key)
+            if not isinstance(read, str):
+                found.append(Certificate(host=host, digest=digest, span=read.span))
+    return min(found, key=lambda one: one.span.not_after, default=None)
 
 
 def problems(look: Look) -> Iterator[str]:
@@ -201,12 +219,16 @@ def _state_of(one: Certificate, now: Millis) -> str:
     return "expiring" if one.is_late(now) else "valid"
 
 
-def _of_secret(look: Look, host: str, name: str, key: ServiceKey) -> CertificateView:
-    state = look.state
+def _in_secret(state: State, name: str, key: ServiceKey) -> tuple[str, pem.Chain | str]:
+    """The digest of a service's secret, and the certificate in it or the error."""
     spec = app_spec_of(state, key)
     secrets = () if spec is None else spec.secrets
     digest = next((secret.digest for secret in secrets if secret.name == name), "")
-    read = _chain(digest, state.blobs.get(digest, b""))
+    return digest, _chain(digest, state.blobs.get(digest, b""))
+
+
+def _of_secret(look: Look, host: str, name: str, key: ServiceKey) -> CertificateView:
+    digest, read = _in_secret(look.state, name, key)
     if isinstance(read, str):
         why, status, expires_at = read, "invalid", None
     else:

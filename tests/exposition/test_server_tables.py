@@ -6,8 +6,14 @@ import pytest
 
 from controlplane.exposition.server_tables import certificate_table
 from controlplane.raft.log import Role
+from orb import pem
+from orb.certificates import DAY_MS
+from orb.contents import SecretSpec, digest_of
+from orb.ids import Millis
+from orb.traffic import Ingress
 from tests.api.looks import a_look, an_agreement
-from tests.factories import a_node, a_state_with
+from tests.api.test_certificates import AUTHORITY, HOST, PAIR, SPAN, a_state, shop
+from tests.factories import NOW, a_node, a_state_with
 
 OWN = [["server", "s1"], ["ca", ""]]
 
@@ -24,3 +30,15 @@ def test_only_the_leader_reports_certificates_of_nodes_and_people(
     ends = dict.fromkeys(["server s1", "the cluster's CA", "node n1", "user ann"], look.now)
     table = certificate_table(replace(look, ends=ends))
     assert [labels for labels, _ in table.rows] == expected
+
+
+@pytest.mark.parametrize(("days", "is_due"), [(0, 0), (80, 1), (100, 1)])
+def test_certificates_in_secrets_are_reported_too(days: int, is_due: int) -> None:
+    """Nothing renews them. Of several for one host, the one that expires first counts."""
+    later, _ = pem.issue(AUTHORITY, HOST, Millis(NOW + 60 * DAY_MS))
+    contents = {"later": later, "first": PAIR}
+    secrets = tuple(SecretSpec(name=name, digest=digest_of(one)) for name, one in contents.items())
+    rules = [Ingress(host=HOST, path=f"/{name}", tls=name) for name in contents]
+    state = a_state(shop(*rules, secrets=secrets), *contents.values())
+    table = certificate_table(replace(a_look(state), now=Millis(NOW + days * DAY_MS)))
+    assert list(table.rows) == [(["host", HOST], [SPAN.not_after / 1000, is_due])]
