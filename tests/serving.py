@@ -84,14 +84,14 @@ class Serving:
 
 
 @asynccontextmanager
-async def serving(folder: Path, data: Path | None = None) -> AsyncIterator[Serving]:
+async def serving(folder: Path, data: Path | None = None, *options: str) -> AsyncIterator[Serving]:
     """A server of one, with certificates in *folder*, in memory or with a log in *data*."""
     authority = Authority.create("test")
     authority.issue(Identity("server", "s1"), folder / "server")
     port = free_port()
     store = "--in-memory" if data is None else f"--data={data}"
     arguments = ["--name=s1", store, f"--servers=s1=127.0.0.1:{port}:{port + 1}"]
-    config = read_config([*arguments, f"--certs={folder / 'server'}"], {})
+    config = read_config([*arguments, *options, f"--certs={folder / 'server'}"], {})
     server = Server(config, {}, SystemClock(), random.SystemRandom())
     running = asyncio.ensure_future(server.run())
     served = Serving(server, port, authority, folder)

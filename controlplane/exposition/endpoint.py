@@ -57,7 +57,7 @@ class Endpoint:
         while wanted is not None:
             try:
                 await self._web.run(wanted, self._listening)
-            except OSError as error:
+            except (OSError, UnicodeError) as error:  # UnicodeError: two dots in a row
                 if wanted == METRICS_AT:
                     wanted = Address(METRICS_AT.host, 0)
                     continue

@@ -17,7 +17,7 @@ from orb.work import BoundPort
 from tests.api.test_service import apply_request
 from tests.exposition.test_web import ask, head
 from tests.factories import a_service, a_service_spec, a_state_with, a_task
-from tests.serving import Agent, Serving, serve, until
+from tests.serving import Agent, Serving, serve, serving, until
 
 
 async def address_of(served: Serving) -> Address:
@@ -117,6 +117,12 @@ def test_several_servers_of_a_machine_find_each_other(tmp_path: Path) -> None:
         mine, told = serve(tmp_path, story)
     assert mine.port != 7402
     assert told == mine
+
+
+async def test_a_mistyped_address_for_metrics_does_not_end_the_server(tmp_path: Path) -> None:
+    async with serving(tmp_path, None, "--metrics-listen=127.0..1:7402") as served:
+        await served.control().Apply(apply_request(), timeout=10)
+        assert served.server._endpoint.address is None
 
 
 def test_a_server_that_only_its_own_machine_reaches_is_no_target_elsewhere() -> None:
