@@ -130,10 +130,9 @@ def why_not_here(status: LogStatus) -> Unavailable:
         return why_not_begun(status.beginning)
     if status.leader is not None and status.quorum:
         return NotLeader(status.leader)
-    missing = [member.name for member in status.members if not member.healthy]
-    there = len(status.members) - len(missing)
-    if 2 * there <= len(status.members):
-        return _no_majority(status, missing, there)
+    voters = [one for one in status.members if one.role is not Role.LEARNER]
+    if 2 * sum(one.healthy for one in voters) <= len(voters):
+        return _no_majority(voters)
     if status.silent_s > ELECTION_S_MAX:
         return NoQuorum(
             f"the servers have had no leader for {status.silent_s:.0f} s: nothing can be changed",
@@ -142,18 +141,20 @@ def why_not_here(status: LogStatus) -> Unavailable:
     return NotLeader(None)
 
 
-def _no_majority(status: LogStatus, missing: Sequence[str], there: int) -> NoQuorum:
-    lost = [member.name for member in status.members if member.has_lost_folder]
+def _no_majority(voters: Sequence[Member]) -> NoQuorum:
+    missing = [member.name for member in voters if not member.healthy]
+    there = len(voters) - len(missing)
+    lost = [member.name for member in voters if member.has_lost_folder]
     if not lost:
         return NoQuorum(
-            f"only {there} of {len(status.members)} servers can be reached: nothing can be changed",
+            f"only {there} of {len(voters)} servers can be reached: nothing can be changed",
             remedy=(
                 f"start the missing servers ({', '.join(missing)}); {STALE_REMEDY}. If they run, "
                 "the logs of the servers name the cause, such as an expired certificate"
             ),
         )
     return NoQuorum(
-        f"only {there} of {len(status.members)} servers have the cluster's data: "
+        f"only {there} of {len(voters)} servers have the cluster's data: "
         f"{', '.join(lost)} came back with an empty folder",
         remedy=(
             "restore one of these folders; if they are lost for good, stop the server with "

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from controlplane.api.agreement import problems, why_not_here
-from controlplane.raft.log import Beginning, Cut, LogStatus, Role, Software
-from orb.errors import NoQuorum, Unavailable
+from controlplane.raft.log import Beginning, Cut, LogStatus, Member, Role, Software
+from orb.errors import NoQuorum, NotLeader, Unavailable
 from orb.ids import ServerName
 from tests.api.looks import a_member, an_agreement
 
@@ -46,6 +46,19 @@ def test_a_majority_without_its_data_is_named_with_the_way_back() -> None:
     assert told(status)[1] == (
         "server s2 has lost its data and has no vote: if no majority has its data, see "
         "`orb-server recover` in docs/install.md"
+    )
+
+
+def test_servers_without_a_vote_do_not_count_for_the_majority() -> None:
+    down, new = replace(S3, healthy=False), a_member("s4", Role.LEARNER)
+
+    def why(*members: Member) -> Unavailable:
+        status = an_agreement(members, leader=None, quorum=False)
+        return why_not_here(replace(status, role=Role.FOLLOWER))
+
+    assert isinstance(why(S1, S2, down, replace(new, healthy=False)), NotLeader)
+    assert why(S1, replace(S2, healthy=False), down, new).message == (
+        "only 1 of 3 servers can be reached: nothing can be changed"
     )
 
 
