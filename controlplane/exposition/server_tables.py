@@ -57,7 +57,7 @@ def _agreement(status: LogStatus) -> Iterator[Table]:
     values = {
         Family(
             "orb_raft_leader_known",
-            "1: the cluster has a leader that can write; 0: nothing can be changed.",
+            "1: the cluster has a leader with a majority; 0: nothing can be changed.",
         ): is_led(status),
         Family("orb_raft_is_leader", "1: this server is the leader."): status.role is Role.LEADER,
         Family("orb_raft_term", "The Raft term."): status.term,
