@@ -210,10 +210,15 @@ def _group(name: str) -> int:
 
 
 def _bind(ports: Sequence[Port], place: Place) -> Iterator[BoundPort]:
-    taken: set[int] = set()
+    """A port that the service names several times gets one number: it has only one variable."""
+    fixed = {(port.target, port.protocol): _fixed(port) for port in ports if _fixed(port)}
+    chosen: dict[int, int] = {}
     for port in ports:
-        host = _fixed(port) or _free(port, place, taken)
-        taken.add(host)
+        host = _fixed(port) or fixed.get((port.target, port.protocol)) or chosen.get(port.target)
+        if not host:
+            protocols = {each.protocol for each in ports if each.target == port.target}
+            taken = {*chosen.values(), *fixed.values()}
+            host = chosen[port.target] = _free(protocols, place, taken)
         protocol = port.protocol.name.lower()
         yield BoundPort(container=port.target, host=host, address=place.address, protocol=protocol)
 
@@ -222,19 +227,22 @@ def _fixed(port: Port) -> int:
     return (port.published or 0) if port.mode is PublishMode.HOST else 0
 
 
-def _free(port: Port, place: Place, taken: set[int]) -> int:
-    kind = socket.SOCK_DGRAM if port.protocol is Protocol.UDP else socket.SOCK_STREAM
+def _free(protocols: set[Protocol], place: Place, taken: set[int]) -> int:
     for _ in range(PORT_TRIES_MAX):
         host = place.chance.choice(HOST_PORTS)
-        if host in taken:
-            continue
-        with socket.socket(socket.AF_INET, kind) as probe:
-            try:
-                probe.bind(("", host))
-            except OSError:
-                continue
+        if host not in taken and all(_is_free(host, protocol) for protocol in protocols):
             return host
     raise RuntimeFailure(f"no free port was found in {PORT_TRIES_MAX} tries", temporary=True)
+
+
+def _is_free(host: int, protocol: Protocol) -> bool:
+    kind = socket.SOCK_DGRAM if protocol is Protocol.UDP else socket.SOCK_STREAM
+    with socket.socket(socket.AF_INET, kind) as probe:
+        try:
+            probe.bind(("", host))
+        except OSError:
+            return False
+    return True
 
 
 def _port_variables(ports: Sequence[BoundPort]) -> Mapping[str, str]:

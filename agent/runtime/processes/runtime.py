@@ -295,7 +295,7 @@ class ProcessRuntime:
 
     async def _connect(self, task: TaskId, port: int, seconds: float) -> tuple[bool, str]:
         plan = self._folder(task).plan()
-        ports = plan.ports if plan else []
+        ports = [bound for bound in plan.ports if bound.protocol == "tcp"] if plan else []
         bound = next((bound for bound in ports if bound.container == port), None)
         if bound is None:
             return False, f"port {port} is none of its ports"
