@@ -639,6 +639,20 @@ def test_a_command_runs_as_its_user() -> None:
         with_runtime(Path(folder), story)
 
 
+@pytest.mark.skipif(not ROOT, reason="only root may run processes as somebody else")
+def test_the_command_of_another_user_ends_with_its_supervisor_without_the_agent() -> None:
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.start(running("sleep", "300", user="65534"))
+        supervisor, pid = pids_of(Path(folder))
+        os.kill(supervisor, signal.SIGKILL)
+        async with asyncio.timeout(10):
+            await until_gone(pid)
+
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder).chmod(0o755)
+        with_runtime(Path(folder), story)
+
+
 @pytest.mark.parametrize(
     ("assignment", "message"),
     [

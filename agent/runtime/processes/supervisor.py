@@ -96,10 +96,10 @@ def enter(task: Task, words: list[str]) -> int:
         return EXIT_NOT_FOUND if error.errno == errno.ENOENT else EXIT_CANNOT_RUN
 
 
-def become(task: Task, words: list[str]) -> NoReturn:
+def become(task: Task, words: list[str], parent: int = 0) -> NoReturn:
     """Apply the limits, user, folder and environment of a task, and execute *words*.
 
-    Raises OSError.
+    With a *parent*, the kernel kills the command when that one ends. Raises OSError.
     """
     for cgroup in task["cgroups"]:
         with open(f"{cgroup}/cgroup.procs", "w", encoding="ascii") as file:
@@ -112,6 +112,10 @@ def become(task: Task, words: list[str]) -> NoReturn:
         os.setgroups(groups)
         os.setgid(group)
         os.setuid(user)
+    if parent:
+        prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)  # only now: a change of user resets it
+        if os.getppid() != parent:
+            os._exit(EXIT_CANNOT_RUN)
     os.chdir(task["directory"])
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
     for number in (signal.SIGPIPE, signal.SIGXFSZ):
@@ -171,11 +175,7 @@ class Supervisor:
             nothing = os.open(os.devnull, os.O_RDONLY)
             for source, target in ((nothing, 0), (pipes["o"][1], 1), (pipes["e"][1], 2)):
                 os.dup2(source, target)
-            # Set before and after the change of user, which resets it.
-            prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
-            if os.getppid() != parent:
-                os._exit(EXIT_CANNOT_RUN)
-            become(self.task, self.task["command"])
+            become(self.task, self.task["command"], parent)
         except OSError as error:
             name = error.filename if isinstance(error.filename, str) else self.task["command"][0]
             os.write(failing, f"{name}: {error.strerror}".encode())
