@@ -2,7 +2,7 @@
 
 from agent.runtime.processes.unsupported import lacking, remark
 from orb.container import Kernel, Logging, Networking, Security, Ulimit
-from orb.spec import ContainerSpec, Mount, MountKind
+from orb.spec import ContainerSpec, Mount, MountKind, VolumeSpec
 
 
 def test_a_plain_process_lacks_nothing() -> None:
@@ -25,4 +25,23 @@ def test_what_needs_a_container_is_named_by_its_key() -> None:
     assert remark(container) == (
         "runs as a process, without `read_only` of /y, cap_drop, dns, logging, "
         "network_mode, pid, read_only, shm_size, tmpfs, ulimits"
+    )
+
+
+def test_a_volume_that_is_declared_elsewhere_is_only_a_folder_of_the_node() -> None:
+    volumes = (
+        VolumeSpec(name="a", driver="local", driver_opts={"type": "nfs", "device": ":/a"}),
+        VolumeSpec(name="b", driver="cloud"),
+        VolumeSpec(name="c", external=True),
+        VolumeSpec(name="d", outside_name="shared"),
+    )
+    mounts = tuple(
+        Mount(kind=MountKind.VOLUME, source=one.name, target=f"/{one.name}", volume=one)
+        for one in volumes
+    )
+    assert lacking(ContainerSpec(image="i", mounts=mounts)) == (
+        "`driver_opts` of the volume a",
+        "`driver` of the volume b",
+        "`external` of the volume c",
+        "`name` of the volume d",
     )

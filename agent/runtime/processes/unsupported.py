@@ -64,3 +64,11 @@ def _of_mount(mount: Mount) -> Iterator[str]:
     for name in _OF_MOUNTS:
         if getattr(mount, name):
             yield f"`{NAMES.get(name, name)}` of {mount.target}"
+    if (volume := mount.volume) is not None:
+        places = {
+            "driver": mount.is_of_plugin,
+            "driver_opts": volume.driver_opts,
+            "external": volume.external,
+            "name": volume.outside_name,
+        }
+        yield from (f"`{key}` of the volume {volume.name}" for key in places if places[key])
