@@ -205,6 +205,7 @@ class Names:
                 addresses += self._addresses(route, asker)
         if not exists:
             return None
+        addresses = [each for each in addresses if ":" not in each]  # a node may have IPv6
         wants = {kind} if kind != Kind.ANY else {Kind.A, Kind.SRV}
         return Answer(
             addresses=tuple(dict.fromkeys(addresses)) if Kind.A in wants else (),

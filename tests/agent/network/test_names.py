@@ -148,6 +148,17 @@ def test_who_has_the_network_of_its_node_is_found_there(node: str, said: tuple[s
     assert led.answer(question("exporter"), SHOP) == Answer(addresses=("10.210.0.2",))
 
 
+def test_a_node_with_an_address_of_the_sixth_version_spoils_no_answer() -> None:
+    targets = (a_target(3, address="fd00::7"), a_target(4, address="10.9.9.9"))
+    names = Names(a_table(replace(a_route("web", *targets), on_node=True)), here)
+
+    for name, addresses in (("web", ("10.9.9.9",)), ("3.web", ())):
+        answer = names.answer(question(name), SHOP)
+        assert answer is not None
+        assert write_answer(question(name), answer, "orb", 512)
+        assert answer == Answer(addresses=addresses)
+
+
 def test_two_services_of_one_alias_are_both_answered() -> None:
     table = a_table(a_route("a", names=["any"]), a_route("b", names=["any"], place=3))
     answer = Names(table, here).answer(question("any"), SHOP)
