@@ -38,21 +38,31 @@ def _renamed(data: Path, folder: Path) -> bool:
 
 
 async def _copy(data: Path, folder: Path) -> None:
+    """The source is deleted soon after, so the copy must outlast a power failure."""
     partial = folder.with_name(f"{sha256(folder.name.encode()).hexdigest()}.partial")
     await asyncio.to_thread(shutil.rmtree, partial, ignore_errors=True)
-    copying = await asyncio.create_subprocess_exec(
-        *("cp", "-a", "--", str(data), str(partial)),
+    try:
+        await _run("cp", "-a", "--", str(data), str(partial))
+        await _run("sync", "-f", str(partial))
+        partial.rename(folder)
+        await _run("sync", "-f", str(folder))
+    except OSError as error:
+        await asyncio.to_thread(shutil.rmtree, partial, ignore_errors=True)
+        raise RuntimeFailure(f"cannot copy {data} to {folder}: {error}", temporary=True) from error
+
+
+async def _run(*command: str) -> None:
+    """Raises OSError with the end of its message if the program fails."""
+    process = await asyncio.create_subprocess_exec(
+        *command,
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.DEVNULL,
         stderr=asyncio.subprocess.PIPE,
     )
     try:
-        _, said = await copying.communicate()
+        _, said = await process.communicate()
     finally:
-        if copying.returncode is None:
-            copying.kill()
-    if copying.returncode:
-        await asyncio.to_thread(shutil.rmtree, partial, ignore_errors=True)
-        why = said.decode(errors="replace").strip()[-200:]
-        raise RuntimeFailure(f"cannot copy {data} to {folder}: {why}", temporary=True)
-    partial.rename(folder)
+        if process.returncode is None:
+            process.kill()
+    if process.returncode:
+        raise OSError(said.decode(errors="replace").strip()[-200:])
