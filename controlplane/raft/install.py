@@ -46,6 +46,9 @@ class Install(Membership):
         servers have received meanwhile, because they may contain deleted secrets."""
         if self.storage.snapshots.keep and self._keep_sent():
             self.around.bulk.submit(self.storage.snapshots.drop_older, self._dropped)
+        if self._incoming and self._incoming[2] <= self.commit_index and not self._receiving:
+            self._incoming = None  # entries have arrived instead, so no further piece is accepted
+            self.around.bulk.submit(self.storage.snapshots.drop_received, self._dropped)
         base = self.snapshot.index if self.snapshot else 1
         enough = (
             self.last_applied - base >= self.settings.snapshot_every_entries

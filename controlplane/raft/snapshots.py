@@ -157,6 +157,10 @@ class Snapshots:
             self._discard(INCOMING)
             raise
 
+    def drop_received(self) -> None:
+        """Delete the pieces of a snapshot that will not be completed. Raises OSError."""
+        self._discard(INCOMING)
+
     def install(self, name: str) -> SnapshotInfo:
         """Verify the file *name*, make it this server's snapshot, and delete the older ones."""
         try:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TypeVar
 
-from controlplane.raft.messages import Append
+from controlplane.raft.messages import Append, SnapshotChunk
 from controlplane.raft.storage import Storage
 from tests.raft.lone import Lone
 
@@ -44,6 +44,18 @@ def test_a_forgotten_secret_leaves_log_and_snapshots() -> None:
     found = Storage(lone.disk, 65536, lambda: b"saltsalt").load()
     assert found.snapshot is not None
     assert (found.snapshot.index, found.hard.term) == (3, 1)
+
+
+def test_a_snapshot_that_was_received_in_part_leaves_the_disk_once_it_is_outdated() -> None:
+    """The next leader may send entries instead. The file also takes the room of a whole one."""
+    lone = Lone()
+    lone.say("s3", SnapshotChunk(1, 3, 1, 0, 1_000, b"hunter2"))
+    lone.wait(0.1)
+    assert on_disk(lone, b"hunter2") == ["incoming.tmp"]
+    append(lone, 1, 0, OTHER, b"\x00again")
+    lone.machine.forgotten_at = 3
+    lone.wait(7)
+    assert on_disk(lone, b"hunter2") == []
 
 
 def test_what_follows_a_purge_is_kept_and_the_next_purge_waits() -> None:
