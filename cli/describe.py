@@ -33,6 +33,7 @@ from cli.naming import from_here, is_number
 from cli.output import JSON_VERSION, as_json, document_option, print_document
 from cli.queries import Description
 from cli.scope import Scope, with_scope
+from cli.suggestions import in_scope, suggest_environment
 from orb.cluster import (
     MeshPeerView,
     MeshView,
@@ -87,9 +88,11 @@ def describe(scope: Scope, *, words: tuple[str, ...], output: str) -> None:
     if output != "table":
         print_document(_document(found), output)
         return
+    if found.kind == "node":
+        suggest_environment(None)
     for section in _sections(found, now()):
         for line in section:
-            click.echo(line)
+            click.echo(in_scope(line))
         click.echo()
 
 

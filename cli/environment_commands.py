@@ -13,6 +13,7 @@ from cli.output import output_option, print_views
 from cli.queries import Query
 from cli.scope import ENVIRONMENT, Scope, with_scope, yes_option
 from cli.screen import note
+from cli.suggestions import suggest_environment
 from orb.contents import ends_with_a_line_break
 from orb.errors import InvalidInput, NotFound, OrbError
 from orb.trust import Trust
@@ -75,6 +76,7 @@ def _set(
             is_used = bool(await client.get(Query(kind="services", environment=environment)))
         return changed, allowed, is_used
 
+    suggest_environment(None)
     changed, allowed, is_used = scope.run(work)
     now = f"{environment} allows {', '.join(allowed) or 'no access to its nodes'}"
     click.echo(now if changed else f"nothing to change: {now}")

@@ -10,6 +10,7 @@ from cli.formatting import count, now, plain, until
 from cli.queries import Failed, LabelChange, Query
 from cli.scope import Duration, Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen, bar, note
+from cli.suggestions import suggest_environment
 from orb.cluster import NodeView
 from orb.constraints import check_label
 from orb.errors import Conflict, InvalidInput, NotFound
@@ -87,6 +88,7 @@ def drain(
     """
     import asyncio
 
+    suggest_environment(None)
     limit = None if job_timeout is None else round(job_timeout * 1000)
     confirm(scope.run(lambda client: _consequence(client, nodes)), yes=yes)
 

@@ -15,6 +15,7 @@ from cli.output import document_option, listing, print_document, print_views, si
 from cli.queries import AppliedRelease, Query
 from cli.scope import Scope, timeout_option, with_scope
 from cli.screen import note
+from cli.suggestions import in_scope
 from orb.cluster import ReleaseView
 from orb.errors import InvalidInput, NotFound
 from orb.passwords import discreet
@@ -60,7 +61,7 @@ def status(scope: Scope, *, name: str, once: bool, output: str, timeout: float) 
             print_document(listing("rollouts", views), output)
         else:
             for line in view_table("rollouts", views, now()):
-                click.echo(line)
+                click.echo(in_scope(line))
         release = await _current(client, environment, app)
         applied = AppliedRelease(app=app, release=release.number, changed=False)
         if once or output != "table":
@@ -203,7 +204,7 @@ def history(scope: Scope, *, name: str, limit: int, output: str) -> None:
         return
     for view in views:
         for line in release_lines(view):
-            click.echo(line)
+            click.echo(in_scope(line))
 
 
 def release_lines(view: ReleaseView) -> list[str]:
@@ -241,4 +242,4 @@ def describe_release(scope: Scope, word: str, output: str) -> None:
         print_document(single("release", view), output)
         return
     for line in release_lines(view):
-        click.echo(line)
+        click.echo(in_scope(line))

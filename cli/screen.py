@@ -26,6 +26,7 @@ class Screen:
 
     def draw(self, lines: Sequence[str]) -> None:
         """Show a block in place of the last one. In a pipe it is appended."""
+        lines = [in_scope(line) for line in lines]
         if not self.live:
             for line in lines:
                 click.echo(line)
@@ -41,7 +42,7 @@ class Screen:
         """Write a permanent line above the next block."""
         if self.live:
             self.draw([])
-        click.echo(line)
+        click.echo(in_scope(line))
 
     def _paint(self, line: str) -> str:
         """Remove the colours with NO_COLOR; `click.echo` does not support cursor movements."""

@@ -11,7 +11,7 @@ from cli.output import output_option, print_compact, print_document, single, wat
 from cli.queries import Query, View
 from cli.scope import Scope, with_scope
 from cli.screen import Screen
-from cli.suggestions import in_scope
+from cli.suggestions import in_scope, suggest_environment
 from cli.tables import table
 from orb.cluster import ServiceView, StatusView
 
@@ -36,6 +36,7 @@ def status(scope: Scope, *, output: str, watch: bool, stale: bool) -> None:
 
     `wide` shows more of each service and all nodes; `name` only the names of the services.
     """
+    suggest_environment(None)
 
     async def once(client: "Client") -> None:
         view = await client.status(stale=stale)
@@ -99,7 +100,7 @@ def page(
         more = count(len(services) - len(shown), "more service")
         lines += ["", f"{more}: `orbctl get services` lists them all"]
     lines += ["", *_problems(view)]
-    return [in_scope(line, has_environments=True) for line in lines]
+    return [in_scope(line) for line in lines]
 
 
 def _without_problems(

@@ -9,6 +9,8 @@ from typing import Final
 
 import click
 
+from orb.spec import DEFAULT_ENVIRONMENT
+
 OPTIONS: Final = "orb.options"
 """The key of the values of `--context` and `-e` in the data of a command."""
 _SUGGESTION: Final = re.compile(r"`orbctl ((\S+?)(?: [^`\n]*)?)`")
@@ -20,14 +22,23 @@ _OF_ENVIRONMENT: Final = frozenset(
 _OF_CLUSTER: Final = _OF_ENVIRONMENT | {"drain", "env", "forget", "server", "status", "uncordon"}
 
 
-def in_scope(text: str, *, has_environments: bool = False) -> str:
-    """The text with the options of the present command in each suggested one. With
-    *has_environments*, these already name their environments where that is needed."""
+def suggest_environment(environment: str | None) -> None:
+    """Replace the `-e` that suggestions get from now on. None is for a command about all
+    environments: there the servers name them."""
+    command = click.get_current_context(silent=True)
+    if command is not None and OPTIONS in command.meta:
+        command.meta[OPTIONS] = command.meta[OPTIONS][0], environment
+
+
+def in_scope(text: str, own_environment: str = "") -> str:
+    """The text with the options of the present command in each suggested one. *own_environment* is
+    that of the text, in a list of several environments."""
     command = click.get_current_context(silent=True)
     if command is None or OPTIONS not in command.meta:
         return text
     context, environment = command.meta[OPTIONS]
-    environment = None if has_environments else environment
+    if own_environment not in {"", DEFAULT_ENVIRONMENT}:
+        environment = own_environment
 
     def completed(found: re.Match[str]) -> str:
         words, name = found[1].split(), found[2]
