@@ -14,6 +14,7 @@ from cli.completion import complete_name
 from cli.dev_logs import colour_of
 from cli.formatting import local_time, now, parse_moment
 from cli.naming import COUNT_MAX, find_app, from_here
+from cli.older_servers import check_supported
 from cli.output import as_json, print_compact
 from cli.queries import LogQuery, Query
 from cli.safe_output import without_sequences
@@ -184,6 +185,8 @@ async def _lines(
     client: "Client", query: LogQuery, matching: LineFilter | None
 ) -> "AsyncIterator[LogLine]":
     """All lines or only matching ones. The nodes search, unless new lines are followed."""
+    if query.previous:
+        check_supported(await client.status(), "--previous")
     if matching is not None and not query.follow:
         async for line in matching.search(client, query):
             yield line

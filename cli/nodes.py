@@ -93,6 +93,8 @@ def drain(
     confirm(scope.run(lambda client: _consequence(client, nodes)), yes=yes)
 
     async def work(client: "Client") -> None:
+        if limit is not None:
+            older_servers.check_supported(await client.status(), "--job-timeout")
         for view in await client.nodes():  # or tasks of the first node would leave for these
             if view.name in nodes[1:] and view.availability == "active":
                 await client.set_availability(view.name, Availability.CORDONED)

@@ -1,13 +1,14 @@
 """Reads fields from messages of servers of the first release, which lack these fields.
 
-With newer servers, no message is parsed.
+With newer servers, no message is parsed. Also finds what these servers would ignore.
 """
 
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from orb.cluster import ReleaseView, ReplicaView, RolloutView
+from cli.queries import Unsupported
+from orb.cluster import ReleaseView, ReplicaView, RolloutView, StatusView
 from orb.errors import Conflict, Outdated
 from orb.spec import AppSpec, ServiceSpec
 
@@ -84,6 +85,15 @@ def obstacles(problems: Iterable[str], nodes: Sequence[str]) -> list[str]:
 def is_outdated(error: Conflict) -> bool:
     """Whether a change was refused because of a newer release."""
     return isinstance(error, Outdated) or _OUTDATED in error.message
+
+
+def check_supported(status: StatusView, option: str) -> None:
+    """Raises Unsupported if the leader is of the first release, which silently ignores *option*."""
+    if any(one.name == status.leader and not one.version for one in status.servers):
+        raise Unsupported(
+            f"the server {status.leader} is older than this orbctl and does not support {option}",
+            remedy="upgrade the servers, or remove the option",
+        )
 
 
 def newer_parts(spec: AppSpec) -> frozenset[tuple[str, str]]:

@@ -8,6 +8,8 @@ from cli import older_servers
 from orb.cluster import ReleaseView, ReplicaView, RolloutView
 from orb.errors import Conflict, Outdated
 from orb.ids import Millis
+from tests.cli.conftest import Orbctl
+from tests.cli.fake_control import FakeCluster, a_node_view
 
 RELEASE = ReleaseView(
     environment="default",
@@ -96,3 +98,22 @@ def test_which_parts_a_release_has_changed() -> None:
     incomplete = (*lines, "… and 7 more changes")
     assert older_servers.changed_parts(replace(told, changes=incomplete)) == frozenset()
     assert older_servers.changed_parts(replace(told, changes=incomplete, parts=("db",))) == {"db"}
+
+
+@pytest.mark.parametrize(
+    "words", [("logs", "web", "--previous"), ("drain", "n1", "-y", "--job-timeout=1h")]
+)
+def test_an_option_that_the_leader_would_ignore_is_refused(
+    orbctl: Orbctl, cluster: FakeCluster, words: tuple[str, ...]
+) -> None:
+    cluster.nodes = [a_node_view("n1")]
+    result = orbctl(*words)
+    option = words[-1].partition("=")[0]
+    assert (result.exit_code, result.stderr) == (
+        1,
+        (
+            f"error: the server s1 is older than this orbctl and does not support {option}\n"
+            "  → upgrade the servers, or remove the option\n"
+        ),
+    )
+    assert cluster.asked("Logs") + cluster.asked("SetAvailability") == []

@@ -379,6 +379,8 @@ def test_a_drain_names_the_jobs_that_it_waits_for_and_takes_a_time_limit(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
     cluster.nodes = [a_node_view("n1", tasks=1, jobs=("shop.migrate/1",))]
+    servers = tuple(replace(one, version="0.2.0") for one in cluster.status.servers)
+    cluster.status = replace(cluster.status, servers=servers)
     result = orbctl("drain", "n1", "-y", "--job-timeout", "5m", "--timeout", "1s")
     assert result.exit_code == 3
     waits = "n1 waits for shop.migrate/1 to finish; `orbctl drain n1 --job-timeout 0s` stops them"
