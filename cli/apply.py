@@ -23,6 +23,7 @@ from cli.read_notes import unread
 from cli.release_state import ReleaseState, awaited_parts, successor
 from cli.scope import SCOPE, Scope, finish, timeout_option, with_scope
 from cli.screen import Screen, messages_to_stderr, note
+from cli.suggestions import in_scope
 from orb.passwords import discreet
 from orb.spec import DEFAULT_ENVIRONMENT
 
@@ -334,7 +335,7 @@ def announce(applied: AppliedRelease, environment: str) -> None:
     else:
         click.echo(f"{app}: release {applied.release}")
     for line in applied.changes:
-        click.echo(f"  {discreet(plain(line))}")
+        click.echo(f"  {in_scope(discreet(plain(line)))}")
 
 
 async def wait_for_release(

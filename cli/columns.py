@@ -5,7 +5,6 @@ from typing import Final, NamedTuple, cast
 
 from cli.formatting import age, coloured, cpus, local_time, memory, plain, until
 from cli.queries import View
-from cli.suggestions import in_scope
 from cli.tables import table
 from orb.cluster import (
     CertificateView,
@@ -123,7 +122,7 @@ EVENTS: Final = (
     Column("TIME", lambda view, _now: local_time(view.time)),
     Column("KIND", lambda view, _now: view.kind),
     Column("ABOUT", lambda view, _now: about(view)),
-    Column("MESSAGE", lambda view, _now: in_scope(discreet(plain(view.message)), view.environment)),
+    Column("MESSAGE", lambda view, _now: discreet(plain(view.message))),
     Column("AUTHOR", lambda view, _now: plain(view.author), wide=True),
 )
 ENDPOINTS: Final = (

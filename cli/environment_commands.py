@@ -13,7 +13,7 @@ from cli.output import output_option, print_views
 from cli.queries import Query
 from cli.scope import ENVIRONMENT, Scope, with_scope, yes_option
 from cli.screen import note
-from cli.suggestions import suggest_environment
+from cli.suggestions import in_scope, suggest_environment
 from orb.contents import ends_with_a_line_break
 from orb.errors import InvalidInput, NotFound, OrbError
 from orb.trust import Trust
@@ -128,7 +128,7 @@ def set_(scope: Scope, *, name: str, file: Path | None, from_env: str | None) ->
         return
     click.echo(f"{name} is stored in {environment}")
     for line in made:
-        click.echo(f"  {line}")
+        click.echo(f"  {in_scope(line)}")
 
 
 @secret.command("ls")

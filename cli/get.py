@@ -22,7 +22,6 @@ from cli.output import (
 )
 from cli.queries import Query
 from cli.scope import Scope, with_scope
-from cli.suggestions import in_scope
 from orb.cluster import EventView
 from orb.errors import NotFound
 from orb.passwords import discreet
@@ -233,5 +232,5 @@ def line(view: EventView) -> str:
     """An event in one line."""
     colour = _COLOURS.get(view.kind.rpartition(".")[2])
     kind = click.style(view.kind.ljust(18), fg=colour) if colour else view.kind.ljust(18)
-    message = in_scope(discreet(plain(view.message)), view.environment)
+    message = discreet(plain(view.message))
     return f"{local_time(view.time)}  {kind}  {about(view).ljust(16)}  {message}"

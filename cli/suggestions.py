@@ -9,8 +9,6 @@ from typing import Final
 
 import click
 
-from orb.spec import DEFAULT_ENVIRONMENT
-
 OPTIONS: Final = "orb.options"
 """The key of the values of `--context` and `-e` in the data of a command."""
 _SUGGESTION: Final = re.compile(r"`orbctl ((\S+?)(?: [^`\n]*)?)`")
@@ -30,15 +28,12 @@ def suggest_environment(environment: str | None) -> None:
         command.meta[OPTIONS] = command.meta[OPTIONS][0], environment
 
 
-def in_scope(text: str, own_environment: str = "") -> str:
-    """The text with the options of the present command in each suggested one. *own_environment* is
-    that of the text, in a list of several environments."""
+def in_scope(text: str) -> str:
+    """The text with the options of the present command in each suggested one."""
     command = click.get_current_context(silent=True)
     if command is None or OPTIONS not in command.meta:
         return text
     context, environment = command.meta[OPTIONS]
-    if own_environment not in {"", DEFAULT_ENVIRONMENT}:
-        environment = own_environment
 
     def completed(found: re.Match[str]) -> str:
         words, name = found[1].split(), found[2]

@@ -13,7 +13,6 @@ from tests.cli.fake_control import (
     a_node_view,
     a_release_view,
     a_service_view,
-    an_event_view,
 )
 
 
@@ -92,12 +91,12 @@ def test_a_release_names_its_environment(orbctl: Orbctl, cluster: FakeCluster) -
     assert "`orbctl -e staging undo shop 1 --with-secrets`" in shown
 
 
-def test_each_event_names_its_environment(orbctl: Orbctl, cluster: FakeCluster) -> None:
-    cluster.events = [
-        an_event_view(1, message="`orbctl undo shop 1`"),
-        an_event_view(2, message="`orbctl undo shop 1`", environment="staging"),
-    ]
-    assert orbctl("events").stdout.split("`")[1::2] == [
-        "orbctl undo shop 1",
-        "orbctl -e staging undo shop 1",
-    ]
+@pytest.mark.parametrize("words", [("undo", "shop", "1", "-y", "-d"), ("secret", "set", "key")])
+def test_the_notes_of_a_change_name_its_environment(
+    orbctl: Orbctl, cluster: FakeCluster, words: tuple[str, ...]
+) -> None:
+    cluster.services = [a_service_view(environment="staging")]
+    cluster.releases = [a_release_view(number, environment="staging") for number in (2, 1)]
+    cluster.changes = ("`orbctl rollout resume shop`",)
+    shown = orbctl(*words, "-e", "staging", given="text").stdout
+    assert shown.splitlines()[-1] == "  `orbctl -e staging rollout resume shop`"
