@@ -123,7 +123,10 @@ async def off_the_loop(work: Callable[[], T]) -> T:
 
 def _opener(ca: Path | None) -> urllib.request.OpenerDirector:
     """An opener that returns every response: no redirects, no exceptions for error statuses."""
-    context = ssl.create_default_context(cafile=None if ca is None else str(ca))
+    try:
+        context = ssl.create_default_context(cafile=None if ca is None else str(ca))
+    except OSError as error:
+        raise Unreachable(f"the file in `acme-ca` ({ca}) cannot be used: {error}") from error
     opener = urllib.request.OpenerDirector()
     opener.add_handler(urllib.request.ProxyHandler())
     opener.add_handler(urllib.request.HTTPSHandler(context=context))

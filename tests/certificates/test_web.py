@@ -96,3 +96,11 @@ def test_slow_work_holds_up_neither_the_loop_nor_its_end() -> None:
 
     asyncio.run(main())
     let_go.set()
+
+
+async def test_a_file_of_authorities_that_cannot_be_used_is_named(tmp_path: Path) -> None:
+    """Only this kind of error reaches `orbctl status`."""
+    ca = tmp_path / "ca.pem"
+    ca.write_text("no certificate")
+    with pytest.raises(Unreachable, match=r"`acme-ca` \(.*ca.pem\) cannot be used: "):
+        await SystemWeb(ca).ask("GET", "https://127.0.0.1:0/", {})
