@@ -183,3 +183,27 @@ def test_a_second_writer_is_refused_however_the_image_writes_its_folder(
         on(cluster, steps)
     finally:
         other.remove(force=True)
+
+
+def test_a_second_writer_is_refused_after_an_interrupted_start(
+    engine: docker.DockerClient, cluster: str, image: str
+) -> None:
+    name = engine.volumes.create(f"orb-test-{cluster}", labels={"orb.cluster": cluster}).name
+    volume = VolumeSpec(name=name, external=True)
+    mounts = (Mount(kind=MountKind.VOLUME, source=name, target="/db", volume=volume),)
+    labels = {"orb.cluster": cluster, "orb.owner": f"{cluster}/n1", "orb.task": "1"}
+    engine.containers.create(image, labels=labels, volumes=[f"{name}:/db"])
+    other = engine.containers.run(image, detach=True, volumes=[f"{name}:/db"])
+
+    async def steps(runtime: DockerRuntime) -> None:
+        task = assignment(1, image=image, mounts=mounts)
+        with pytest.raises(RuntimeFailure, match=f"still writes to {name}"):
+            await runtime.start(task)
+        other.kill()
+        other.wait()
+        assert (await runtime.start(task)).running
+
+    try:
+        on(cluster, steps)
+    finally:
+        other.remove(force=True)

@@ -156,6 +156,17 @@ def addresses_of(container: Mapping[str, Any]) -> list[str]:
     return [network["IPAddress"] for network in networks if network["IPAddress"]]
 
 
+async def reached_at(engine: Engine, found: Mapping[str, Any]) -> list[str]:
+    """The addresses at which the node reaches a container: those of the container whose network
+    it joins."""
+    other = str(found["HostConfig"]["NetworkMode"]).partition("container:")[2]
+    if not other:
+        return addresses_of(found)
+    api = await engine.connect()
+    joined = await engine.read(api.containers, filters={"id": other})
+    return addresses_of(joined[0]) if joined else []
+
+
 async def network_of(engine: Engine, container: str) -> Path | None:
     """The kernel's files about the network of a container; None if it is gone. Raises
     RuntimeFailure."""

@@ -28,9 +28,9 @@ from agent.runtime.containers.mounts import explain_missing_path, only_found, wi
 from agent.runtime.containers.networks import Networks
 from agent.runtime.containers.observed import (
     UPDATED,
-    addresses_of,
     end_orphans,
     network_of,
+    reached_at,
     running_as_listed,
     seen_of,
 )
@@ -121,6 +121,9 @@ class DockerRuntime:
         async with self._networks.attached(assignment, by_node=by_node) as networks:
             identity = found["Id"] if found else await self._create(assignment, networks)
             await self._check_image(identity, assignment)
+            if found:  # another writer may have started since it was created
+                declared = await self._images.volumes(assignment.spec.container)
+                await self._writers.refuse(assignment, declared)
             async with self._or_removed(identity, assignment, was_left=found is not None):
                 await self._networks.connect(identity, networks)
                 await self._engine.change(api.start, identity)
@@ -270,7 +273,7 @@ class DockerRuntime:
             network = await of_engine(network_of(self._engine, found["Id"]))
             if await asyncio.to_thread(is_heard, network, port, found["Id"]):
                 return True, ""
-            addresses = await of_engine(self._addresses(found))
+            addresses = await of_engine(reached_at(self._engine, found))
             well, answer = await tcp_answers(addresses, port, timeout_ms)
             if well or not network:
                 return well, answer
@@ -350,16 +353,6 @@ class DockerRuntime:
                 raise RuntimeFailure(message, temporary=True)
             ids[service] = found["Id"]
         return ids
-
-    async def _addresses(self, found: Mapping[str, Any]) -> Sequence[str]:
-        """The addresses at which the node reaches a container: those of the container whose network
-        it joins."""
-        other = str(found["HostConfig"]["NetworkMode"]).partition("container:")[2]
-        if not other:
-            return addresses_of(found)
-        api = await self._engine.connect()
-        joined = await self._engine.read(api.containers, filters={"id": other})
-        return addresses_of(joined[0]) if joined else []
 
     async def _remove(self, identity: str, state: str = "created") -> None:
         api = await self._engine.connect()
