@@ -1,5 +1,6 @@
 """The interface of runtimes, which run tasks. Docker, processes and a fake implement it."""
 
+import errno
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
@@ -108,6 +109,12 @@ def without_room(failure: RuntimeFailure) -> RuntimeFailure:
     """The failure, caused by a full disk or a taken port: another node may have room."""
     failure.path_missing = failure.no_room = True
     return failure
+
+
+def not_written(what: str, error: OSError) -> RuntimeFailure:
+    """The failure to create *what* on a disk of this machine, which may be full."""
+    failure = RuntimeFailure(f"cannot make {what}: {error}")
+    return without_room(failure) if error.errno in {errno.ENOSPC, errno.EDQUOT} else failure
 
 
 def missing_path(path: str) -> RuntimeFailure:

@@ -71,6 +71,16 @@ def test_a_full_disk_hides_no_volume_and_the_book_is_written_once_there_is_room(
     assert book.read_text() == '{"v":"default.shop.data"}'
 
 
+def test_a_folder_that_cannot_be_made_is_no_error_of_the_agent(tmp_path: Path) -> None:
+    (tmp_path / VOLUMES_FOLDER).touch()
+    task = an_assignment(spec=a_task_spec(mounts=(a_volume(),)))
+    with pytest.raises(RuntimeFailure) as caught:
+        run(Volumes(Left(tmp_path), OWNER, None).have(task))
+    why = f"[Errno 17] File exists: '{tmp_path / VOLUMES_FOLDER}'"
+    told = f"cannot make the folder of a volume: {why}"
+    assert (str(caught.value), caught.value.no_room) == (told, False)
+
+
 def test_another_node_may_have_an_external_volume(tmp_path: Path) -> None:
     there = VolumeSpec(name="data", external=True, outside_name="pgdata")
     mount = replace(a_volume(), volume=there)

@@ -448,6 +448,21 @@ def test_a_task_whose_files_a_power_failure_has_emptied_has_ended(
     with_runtime(tmp_path, story)
 
 
+def test_another_node_may_have_room_for_the_folder_of_a_task(tmp_path: Path) -> None:
+    folder = tmp_path / "tasks" / "1"
+    folder.mkdir(parents=True)
+    (folder / "task.partial").symlink_to("/dev/full")
+
+    async def story(runtime: ProcessRuntime) -> None:
+        with pytest.raises(RuntimeFailure) as caught:
+            await runtime.start(shell("exit 0"))
+        await runtime.remove(TASK)
+        told = "cannot make the folder of the task: [Errno 28] No space left on device"
+        assert (str(caught.value), caught.value.no_room) == (told, True)
+
+    with_runtime(tmp_path, story)
+
+
 def test_ports_are_given_in_the_environment_and_reported(tmp_path: Path) -> None:
     async def story(runtime: ProcessRuntime) -> None:
         ports = (Port(target=80), Port(target=9000, published=28_999, mode=PublishMode.HOST))

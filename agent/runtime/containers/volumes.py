@@ -16,7 +16,7 @@ from typing import Any, Final, cast
 import docker.errors
 import msgspec
 
-from agent.runtime.base import RuntimeFailure
+from agent.runtime.base import RuntimeFailure, not_written
 from agent.runtime.containers.anonymous_volumes import (
     Container,
     data_at,
@@ -370,10 +370,13 @@ class Volumes:
 
 
 def _is_made(folder: Path) -> bool:
-    """Create the folder of a volume; return whether it was missing."""
-    folder.parent.mkdir(mode=0o711, exist_ok=True)
-    is_new = not folder.is_dir()
-    folder.mkdir(exist_ok=True)
+    """Create the folder of a volume; return whether it was missing. Raises RuntimeFailure."""
+    try:
+        folder.parent.mkdir(mode=0o711, exist_ok=True)
+        is_new = not folder.is_dir()
+        folder.mkdir(exist_ok=True)
+    except OSError as error:
+        raise not_written("the folder of a volume", error) from error
     return is_new
 
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from agent.runtime.base import LogFile, OutputLine, Running, RuntimeFailure, Terminal
+from agent.runtime.base import LogFile, OutputLine, Running, RuntimeFailure, Terminal, not_written
 from agent.runtime.cgroups import Cgroups
 from agent.runtime.connections import has_connections
 from agent.runtime.names import no_variables
@@ -91,7 +91,7 @@ class ProcessRuntime:
                 folder.path.mkdir(parents=True, exist_ok=True)
                 folder.write_plan(process_plan.plan(assignment, self._place, cgroups))
             except OSError as error:
-                raise RuntimeFailure(f"cannot make the folder of the task: {error}") from error
+                raise not_written("the folder of the task", error) from error
         if not folder.has_record:
             await self._launch(folder)
         return self._require(folder)
