@@ -98,9 +98,13 @@ def amounts(resources: Resources) -> Amounts:
     )
 
 
-def option_for(environment: str) -> str:
-    """What a suggested command needs to act on that environment, such as ` -e staging`."""
-    return "" if environment == DEFAULT_ENVIRONMENT else f" -e {environment}"
+def option_for(state: State, environment: str) -> str:
+    """What a suggested command needs to act on that environment, such as ` -e staging`. Beside
+    others the default one is named too: the reader's context may choose another."""
+    is_clear = environment == DEFAULT_ENVIRONMENT and all(
+        app.environment == environment for app in state.apps
+    )
+    return "" if is_clear else f" -e {environment}"
 
 
 def reported(error: Exception, what: str) -> str:

@@ -135,16 +135,19 @@ def _way_out(look: Look, node: Node, bound: Sequence[Task]) -> str:
     if not counts:
         return ""
     return (
-        f". {_scaling(dict.fromkeys(counts, 0))} stops them for the time of the repair; afterwards"
-        f" `orbctl uncordon {node.name}` and {_scaling(counts)} start them with their data"
+        f". {_scaling(look, dict.fromkeys(counts, 0))} stops them for the time of the repair;"
+        f" afterwards `orbctl uncordon {node.name}` and {_scaling(look, counts)} start them with"
+        " their data"
     )
 
 
-def _scaling(counts: Mapping[ServiceKey, int]) -> str:
+def _scaling(look: Look, counts: Mapping[ServiceKey, int]) -> str:
     """The commands that scale services, one for each environment."""
     words: dict[str, str] = {}
     for key, count in counts.items():
-        before = words.get(key.environment, f"orbctl scale{option_for(key.environment)}")
+        before = words.get(
+            key.environment, f"orbctl scale{option_for(look.state, key.environment)}"
+        )
         words[key.environment] = f"{before} {key.app}.{key.service}={count}"
     return " and ".join(f"`{command}`" for command in words.values())
 

@@ -26,7 +26,8 @@ def problems(state: State, refusals: Iterable[tuple[NodeName, Refusal]]) -> Iter
         yield (
             f"{', '.join(nodes[:NODES_NAMED_MAX])}{more} cannot pull images from the registry "
             f"{host} {_user(state, environment, host)}{where}: {found[-1][1].why} "
-            f"(`orbctl registry login {host}{option_for(environment)}` stores another login)"
+            f"(`orbctl registry login {host}{option_for(state, environment)}` "
+            "stores another login)"
         )
 
 

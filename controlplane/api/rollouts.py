@@ -77,7 +77,7 @@ def _status_of(look: Look, key: AppKey) -> str:
     if release.status in {ReleaseStatus.PAUSED, ReleaseStatus.FAILED}:
         if release.paused_by:
             return f"{name} is paused by {release.paused_by}: {_listed(look, release)}"
-        return f"{name} {_WORDS[release.status]}: {release.message}{_ways_on(release)}"
+        return f"{name} {_WORDS[release.status]}: {release.message}{_ways_on(look, release)}"
     if release.automatic:
         return (
             f"{name} returned to release {release.restores} because release "
@@ -86,11 +86,11 @@ def _status_of(look: Look, key: AppKey) -> str:
     return ""
 
 
-def _ways_on(release: Release) -> str:
+def _ways_on(look: Look, release: Release) -> str:
     """The commands that continue or undo a release that was paused because of failures."""
     if release.status is not ReleaseStatus.PAUSED:
         return ""
-    name = release.app.app + option_for(release.app.environment)
+    name = release.app.app + option_for(look.state, release.app.environment)
     return f"; `orbctl rollout resume {name}` tries again, `orbctl undo {name}` goes back"
 
 
@@ -223,7 +223,7 @@ def _at_step(look: Look, service: Service, count: Count) -> str:
     if rollout.reached_at is None or spec is None:
         return f"{share} so far: new tasks start"
     if spec.approve:
-        name = service.key.app + option_for(service.key.environment)
+        name = service.key.app + option_for(look.state, service.key.environment)
         return f"{share}: waits for `orbctl rollout promote {name}`"
     left = rollout.reached_at + spec.bake_ms - look.now
     if left <= 0:

@@ -31,7 +31,7 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
         for new in successors(state, old.spec, beside, spec) if tasks else ():
             if why := _why_it_cannot_start(state, old.spec, tasks, new):
                 name, successor = old.key.service, new.name
-                stop = f"orbctl scale {app.app}.{name}=0{option_for(app.environment)}"
+                stop = f"orbctl scale {app.app}.{name}=0{option_for(state, app.environment)}"
                 raise Conflict(
                     f"{name} would stop, and {successor}, which takes over from it, could not "
                     f"start: {why}",

@@ -191,3 +191,15 @@ def test_the_command_to_promote_names_the_environment() -> None:
     state = a_state_with(replace(service, rollout=Rollout(reached_at=NOW)))
     (view,) = rollouts(a_look(state), ALL)
     assert view.phase.partition(": ")[2] == "waits for `orbctl rollout promote shop -e staging`"
+
+
+def test_beside_other_environments_the_default_one_is_named_too() -> None:
+    """The reader's context may have another environment, whose `shop` the command would undo."""
+    state = a_state_with(a_service(release=2, revision=2), a_service(environment="prod"))
+    release = state.releases[AppKey("default", "shop")][2]
+    stamp = Stamp(index=101, now=LATER, author="orb")
+    releases.set_status(state, stamp, release, ReleaseStatus.PAUSED, "web/1 failed")
+    assert status(a_look(state), ALL).rollouts[0] == (
+        "shop: release 2 is paused: web/1 failed; `orbctl rollout resume shop -e default` tries "
+        "again, `orbctl undo shop -e default` goes back"
+    )
