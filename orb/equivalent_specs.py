@@ -39,7 +39,11 @@ def means_the_same(old: ServiceSpec, new: ServiceSpec) -> bool:
     )
     container = after.container if _says_no_less(old, new) else before.container
     task = replace(before, ports=ports, container=container)
-    return replace(old, task=task, may_finish=old.may_finish or new.may_finish) == new
+    restart = replace(
+        old.restart, ends_if_lost=old.restart.ends_if_lost or new.restart.ends_if_lost
+    )
+    may_finish = old.may_finish or new.may_finish
+    return replace(old, task=task, restart=restart, may_finish=may_finish) == new
 
 
 def _says_no_less(old: ServiceSpec, new: ServiceSpec) -> bool:

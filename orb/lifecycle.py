@@ -65,8 +65,14 @@ MOVES: Final[Mapping[Actor, frozenset[tuple[TaskState, TaskState]]]] = {
         for new in (_S.PREPARING, _S.STARTING, _S.RUNNING, _S.STOPPING, _S.STOPPED, _S.FAILED)
         if old < new
     ),
-    # A reconciler cancels tasks without a node, and declares tasks lost whose node is gone.
-    Actor.RECONCILER: frozenset({(_S.NEW, _S.STOPPED), *((old, _S.LOST) for old in _LIVE_ON_NODE)}),
+    # A reconciler cancels tasks without a node, and declares tasks lost whose node is gone, or
+    # failed if their work must not be repeated.
+    Actor.RECONCILER: frozenset(
+        {
+            (_S.NEW, _S.STOPPED),
+            *((old, new) for old in _LIVE_ON_NODE for new in (_S.LOST, _S.FAILED)),
+        }
+    ),
 }
 """The permitted transitions by actor; `apply` refuses all others."""
 

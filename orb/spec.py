@@ -106,6 +106,9 @@ class RestartPolicy:
     """The most attempts within *window_ms*; 0 for no limit."""
     window_ms: Millis = Millis(0)
     """0: all attempts count."""
+    ends_if_lost: bool = False
+    """A task that is lost with its node gets no successor, as with NONE: the default of a service
+    that others wait for to complete (controlplane.state.lost_work)."""
 
 
 class UpdateOrder(IntEnum):

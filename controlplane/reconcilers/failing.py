@@ -88,9 +88,11 @@ def _failed_while_monitored(survey: Survey, release: Release, place: Place) -> b
 def gets_another_try(survey: Survey, place: Place) -> bool:
     """Whether a release retries a replica that failed before it started, even if the restart policy
     allows no further attempt. This applies to what an earlier failed release left broken, and to
-    its own tasks when it is resumed."""
+    its own tasks when it is resumed. Lost work is only repeated by what a person did after that."""
     service, last, release = place.service, place.last, survey.release_of(place.service)
     if release is None or last is None or release.status is not ReleaseStatus.ROLLING:
+        return False
+    if last.abandoned and (release.automatic or last.since >= release.status_since):
         return False
     good = last_done(survey.state, release.app, release.number)
     is_left = service.release > (0 if good is None else good.number)

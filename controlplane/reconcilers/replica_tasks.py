@@ -98,7 +98,7 @@ def place_of(state: State, service: Service, key: ReplicaKey) -> Place | None:
 def runs_once(spec: ServiceSpec) -> bool:
     """Whether its tasks do some work and end, so that stopping one loses work. A service that
     publishes ports is a server, even if it restarts only after failures."""
-    if spec.is_job or spec.restart.condition is RestartCondition.NONE:
+    if spec.is_job or spec.restart.condition is RestartCondition.NONE or spec.restart.ends_if_lost:
         return True
     is_server = bool(spec.task.ports or spec.ingress)
     return spec.restart.condition is RestartCondition.ON_FAILURE and not is_server
@@ -130,7 +130,7 @@ def is_over(place: Place, now: Millis) -> bool:
     last, policy = place.last, place.service.spec.restart
     if last is None or last.revision != place.revision or not ended_by_itself(last):
         return False
-    if not has_failed(place, last):
+    if not has_failed(place, last) or (last.abandoned and policy.ends_if_lost):
         return True
     return policy.condition is RestartCondition.NONE or _is_out_of_tries(place, now)
 

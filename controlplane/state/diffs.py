@@ -122,9 +122,9 @@ def _of_service(old: ServiceSpec | None, new: ServiceSpec | None) -> Iterator[st
         many = "one on every node," if new.is_global else f"{new.replicas} x"
         yield f"added, {many} {new.task.container.image}"
     else:
-        if _names_a_policy(old, new):
-            yield f"restart {wording.NOTHING} -> always"
-        for leaf in _leaves("", "", old, replace(new, may_finish=old.may_finish)):
+        yield from _named_policy(old, new)
+        restart = replace(new.restart, ends_if_lost=old.restart.ends_if_lost)
+        for leaf in _leaves("", "", old, replace(new, restart=restart, may_finish=old.may_finish)):
             if leaf.path == "replicas" and new.is_global:
                 continue  # the nodes determine the number
             if leaf.path == "replicas" and new.autoscale is not None:
@@ -134,6 +134,14 @@ def _of_service(old: ServiceSpec | None, new: ServiceSpec | None) -> Iterator[st
                 yield from _of_pin(old.task.container, new.task.container)
             else:
                 yield _told(leaf)
+
+
+def _named_policy(old: ServiceSpec, new: ServiceSpec) -> Iterator[str]:
+    """The restart policy that the manifest names now, if it looks like the former default."""
+    if _names_a_policy(old, new):
+        yield f"restart {wording.NOTHING} -> always"
+    if old.restart.ends_if_lost and new.restart == replace(old.restart, ends_if_lost=False):
+        yield f"restart {wording.NOTHING} -> on-failure"
 
 
 def _names_a_policy(old: ServiceSpec, new: ServiceSpec) -> bool:

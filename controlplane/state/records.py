@@ -80,6 +80,9 @@ class Task:
     finished: bool = False
     """It has finished its work although no restart policy says that it may end
     (controlplane.state.finishing)."""
+    abandoned: bool = False
+    """It counts as failed because it was lost, and its work must not be repeated
+    (controlplane.state.lost_work)."""
 
     @property
     def ended(self) -> bool:

@@ -123,7 +123,7 @@ def _share_home(state: State, replica: Replica) -> None:
 def _may_have_run(state: State, task: Task) -> bool:
     """Whether its container may have written data. One that could not be created or started, for
     example because a port is in use, has not. Commands after the start may fail later."""
-    if task.state not in {TaskState.STARTING, TaskState.FAILED}:
+    if task.abandoned or task.state not in {TaskState.STARTING, TaskState.FAILED}:
         return True
     has_started = task.started_at is not None or task.exit_code is not None
     has_failed = task.state is TaskState.FAILED

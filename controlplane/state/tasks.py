@@ -3,7 +3,15 @@
 from collections.abc import Iterable
 from typing import Final
 
-from controlplane.state import colocation, events, first_release, homes, indexes, replicas
+from controlplane.state import (
+    colocation,
+    events,
+    first_release,
+    homes,
+    indexes,
+    lost_work,
+    replicas,
+)
 from controlplane.state.commands import (
     COPIES_MAX,
     TASKS_PER_COMMAND_MAX,
@@ -255,8 +263,10 @@ def lose(state: State, stamp: Stamp, command: LoseTasks) -> Answer:
 
 
 def lose_these(state: State, stamp: Stamp, tasks: Iterable[Task], reason: str) -> int:
-    """Mark those of these tasks as lost that may be on a node; returns their number."""
+    """Mark those of these tasks as lost that may be on a node; returns their number. Those whose
+    work must not be repeated fail instead."""
     lost: list[Task] = []
+    failed: list[Task] = []
     for given in tasks:
         task = state.tasks[given.id]
         if may_move(Actor.RECONCILER, task.state, TaskState.LOST):
@@ -269,11 +279,16 @@ def lose_these(state: State, stamp: Stamp, tasks: Iterable[Task], reason: str) -
                 message=reason,
                 finished_at=stamp.now,
             )
+            if lost_work.must_not_be_repeated(state, task):
+                after = lost_work.abandoned(after)
             indexes.put_task(state, after)
             replicas.note(state, stamp, task, after)
-            lost.append(after)
+            (failed if after.abandoned else lost).append(after)
+    for task in failed:
+        what = f"{task.replica.name} failed on {task.node}: {task.message}"
+        events.record(state, stamp, "task.failed", what, events.of_task(task))
     events.record_tasks(state, stamp, "task.lost", lost, f"lost: {reason}")
-    return len(lost)
+    return len(lost) + len(failed)
 
 
 def reap(state: State, command: ReapTasks) -> Answer:

@@ -75,7 +75,13 @@ IN_TEXT_TOO: Final[Words] = frozenset(
 """Fields that can always be left out, because a text contains the same: newer servers read it from
 there (controlplane.state.first_release)."""
 HINTS: Final[Words] = frozenset(
-    {"Port.application", "Mount.content", "RollBack.service", "ServiceSpec.may_finish"}
+    {
+        "Port.application",
+        "Mount.content",
+        "RollBack.service",
+        "ServiceSpec.may_finish",
+        "RestartPolicy.ends_if_lost",
+    }
 )
 """Fields that can be left out until all servers know them: older releases worked without them. So
 the same manifests can be applied during an upgrade."""

@@ -89,6 +89,7 @@ def read_restart(
     """`deploy.restart_policy`, else `restart`, else a suitable default.
 
     A job, and a service that others wait for to complete, does not run again after a success.
+    Without a policy, the latter does not run again on another node either if its own is lost.
     """
     is_job = mode in {Mode.REPLICATED_JOB, Mode.GLOBAL_JOB}
     ends = is_job or name in context.awaited
@@ -103,7 +104,8 @@ def read_restart(
         if ends and not is_job:
             said = f"{name} does not run again after it succeeds: others wait for it to complete"
             context.problems.note(context.place(("services", name)), said)
-        return RestartPolicy(condition=usual)
+        may_move = mode in {Mode.REPLICATED, Mode.REPLICATED_JOB}
+        return RestartPolicy(condition=usual, ends_if_lost=may_move and name in context.awaited)
     context.mark(written.key_place, "services", name, "restart")
     if is_job and policy.condition is RestartCondition.ANY:
         message = "a job cannot be restarted whenever it ends"

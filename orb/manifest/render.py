@@ -14,6 +14,7 @@ from orb.manifest.render_x_orb import x_orb_of
 from orb.resources import Resources
 from orb.spec import (
     AppSpec,
+    Condition,
     Healthcheck,
     Placement,
     Port,
@@ -36,11 +37,13 @@ def render(
     the build settings, and *unselected* the services that no enabled profile selects: applying the
     text leaves them unchanged.
     """
+    needs = (each for service in app.services for each in service.depends_on)
+    awaited = {each.service for each in needs if each.condition is Condition.COMPLETED}
     document: dict[str, Value] = {
         "name": text(app.name),
         "services": {
             service.name: {
-                **_service(service),
+                **_service(service, is_awaited=service.name in awaited),
                 **build_keys((builds or {}).get(service.name)),
             }
             for service in app.services
@@ -75,7 +78,7 @@ def _declared(
     return declared
 
 
-def _service(service: ServiceSpec) -> Mapping[str, Value]:
+def _service(service: ServiceSpec, *, is_awaited: bool) -> Mapping[str, Value]:
     return {
         **container_keys(service.task.container),
         **granted_files(service.task.container.files),
@@ -92,7 +95,7 @@ def _service(service: ServiceSpec) -> Mapping[str, Value]:
                     )
                     for each in service.depends_on
                 },
-                "deploy": _deploy(service),
+                "deploy": _deploy(service, is_awaited=is_awaited),
                 "x-orb": x_orb_of(service),
             }
         ),
@@ -148,8 +151,9 @@ def _healthcheck(check: Healthcheck) -> Mapping[str, Value]:
     return {name: one for name, one in found.items() if is_whole or one not in ([], 0, time(0))}
 
 
-def _deploy(service: ServiceSpec) -> Mapping[str, Value]:
+def _deploy(service: ServiceSpec, *, is_awaited: bool) -> Mapping[str, Value]:
     update = service.update
+    is_unnamed = service.may_finish or (is_awaited and service.restart.ends_if_lost)
     return present(
         {
             "mode": word(MODES, service.mode),
@@ -165,7 +169,7 @@ def _deploy(service: ServiceSpec) -> Mapping[str, Value]:
                 }
             ),
             "placement": _placement(service.task.placement),
-            "restart_policy": {} if service.may_finish else _restart_policy(service.restart),
+            "restart_policy": {} if is_unnamed else _restart_policy(service.restart),
             "update_config": {
                 "parallelism": update.parallelism,
                 "delay": time(update.delay_ms),

@@ -265,18 +265,20 @@ class Healthcheck(_message.Message):
     def __init__(self, test: _Optional[_Iterable[str]] = ..., interval_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., retries: _Optional[int] = ..., start_period_ms: _Optional[int] = ..., start_interval_ms: _Optional[int] = ...) -> None: ...
 
 class RestartPolicy(_message.Message):
-    __slots__ = ("condition", "delay_ms", "delay_max_ms", "attempts_max", "window_ms")
+    __slots__ = ("condition", "delay_ms", "delay_max_ms", "attempts_max", "window_ms", "ends_if_lost")
     CONDITION_FIELD_NUMBER: _ClassVar[int]
     DELAY_MS_FIELD_NUMBER: _ClassVar[int]
     DELAY_MAX_MS_FIELD_NUMBER: _ClassVar[int]
     ATTEMPTS_MAX_FIELD_NUMBER: _ClassVar[int]
     WINDOW_MS_FIELD_NUMBER: _ClassVar[int]
+    ENDS_IF_LOST_FIELD_NUMBER: _ClassVar[int]
     condition: RestartCondition
     delay_ms: int
     delay_max_ms: int
     attempts_max: int
     window_ms: int
-    def __init__(self, condition: _Optional[_Union[RestartCondition, str]] = ..., delay_ms: _Optional[int] = ..., delay_max_ms: _Optional[int] = ..., attempts_max: _Optional[int] = ..., window_ms: _Optional[int] = ...) -> None: ...
+    ends_if_lost: bool
+    def __init__(self, condition: _Optional[_Union[RestartCondition, str]] = ..., delay_ms: _Optional[int] = ..., delay_max_ms: _Optional[int] = ..., attempts_max: _Optional[int] = ..., window_ms: _Optional[int] = ..., ends_if_lost: _Optional[bool] = ...) -> None: ...
 
 class UpdateConfig(_message.Message):
     __slots__ = ("parallelism", "delay_ms", "order", "failure_action", "monitor_ms", "max_failure_ratio")

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from orb.ids import Millis
+from orb.manifest.render import render
 from orb.resources import Resources
 from orb.spec import (
     Condition,
@@ -186,10 +187,11 @@ def test_a_service_that_others_wait_for_to_complete_is_not_run_again(tmp_path: P
 """
     found = loaded(tmp_path, text)
     setup, web = found.app.services
-    assert setup.restart == RestartPolicy(condition=RestartCondition.ON_FAILURE)
+    assert setup.restart == RestartPolicy(condition=RestartCondition.ON_FAILURE, ends_if_lost=True)
     assert setup.update == UpdateConfig(order=UpdateOrder.STOP_FIRST)  # never two migrations
     assert web.restart == RestartPolicy()
     assert "setup does not run again after it succeeds" in found.notes[-1].message
+    assert loaded(tmp_path, render(found.app)).app == found.app
 
 
 @pytest.mark.parametrize(

@@ -310,7 +310,7 @@ def _is_done(service: Service, tasks: Sequence[Task]) -> bool:
         return False
     if last.state is TaskState.STOPPED and (service.spec.is_job or last.desired is Desired.RUN):
         return may_end(service.spec)
-    gives_up = policy.condition is RestartCondition.NONE or policy.attempts_max
+    gives_up = policy.condition is RestartCondition.NONE or policy.attempts_max or last.abandoned
     return bool(gives_up) and any(task.state is TaskState.FAILED for task in tasks)
 
 

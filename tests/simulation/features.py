@@ -313,7 +313,7 @@ def manifest(name: str, services: Iterable[ServiceSpec]) -> AppSpec | None:
     known = {one.name: _lasting(one) for one in sorted(services, key=lambda each: each.name)}
     for one in known.values():  # it refers to earlier ones only
         known[one.name] = _related(one, known)
-    corrected = tuple(known.values())
+    corrected = tuple(_as_migration(one, known) for one in known.values())
     has_secret = any(one.task.container.files for one in corrected)
     secrets = (SecretSpec(name=SECRET, external=True),) if has_secret else ()
     mounts = {
@@ -342,6 +342,16 @@ def _lasting(spec: ServiceSpec) -> ServiceSpec:
         spec = replace(spec, rollout=None)
         return with_kind(spec, "job") if kind_of(spec) == "app" else spec
     return with_kind(spec, "app") if kind_of(spec) in ENDING and not may_end(spec) else spec
+
+
+def _as_migration(spec: ServiceSpec, known: Services) -> ServiceSpec:
+    """If others wait for it to complete, `on-failure` without limits stands for no named policy."""
+    needs = (each for one in known.values() for each in one.depends_on)
+    awaited = {each.service for each in needs if each.condition is Condition.COMPLETED}
+    policy = spec.restart
+    is_usual = policy.condition is RestartCondition.ON_FAILURE and not policy.attempts_max
+    ends = is_usual and spec.name in awaited and not spec.is_global
+    return replace(spec, restart=replace(policy, ends_if_lost=ends))
 
 
 def _related(spec: ServiceSpec, known: Services) -> ServiceSpec:

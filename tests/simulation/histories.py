@@ -9,10 +9,19 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
+from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
 from controlplane.state.commands import ScaleService, SetAvailability, SetSecret, UndoRelease
 from orb.ids import Millis, ServiceKey
-from orb.lifecycle import Availability, NodeStatus
-from orb.spec import Mode, RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig
+from orb.lifecycle import Availability, NodeStatus, ReleaseStatus
+from orb.spec import (
+    Condition,
+    Dependency,
+    Mode,
+    RestartCondition,
+    RestartPolicy,
+    ServiceSpec,
+    UpdateConfig,
+)
 from tests.simulation.checks import Violated
 from tests.simulation.combining import Combining
 from tests.simulation.features import SECRET, network_volume, secret
@@ -22,6 +31,8 @@ from tests.simulation.world import World
 
 STEP_MS: Final = Millis(5_000)
 """The time for the cluster to react to one step."""
+GLANCE_MS: Final = Millis(100)
+"""Shorter than any job."""
 ONCE: Final = RestartPolicy(condition=RestartCondition.NONE, delay_max_ms=DELAY_MAX_MS)
 ATTEMPTS: Final = 20
 """As many as a replica stores failures without a limit of attempts."""
@@ -109,6 +120,26 @@ def crashes_are_spread_over_time(scene: Scene) -> None:
             agent.exit_container(container.assignment.task, 1)
 
 
+def the_node_of_a_migration_goes_down(scene: Scene) -> None:
+    """`LostWork` checks that work is not repeated while it still runs behind a partition."""
+    policy = scene.rng.choice([ONCE, replace(ONCE, condition=RestartCondition.ON_FAILURE)])
+    needs = Dependency(service="migrate", condition=Condition.COMPLETED)
+    web = _strict(scene, "web", depends_on=(needs,))
+    scene.declare(_strict(scene, "migrate", "job", restart=policy), web)
+    number, state = scene.release.number, scene.world.control.state
+    for _ in range(STEP_MS // GLANCE_MS):
+        if not scene.containers("migrate"):
+            scene.world.run(GLANCE_MS)
+    for agent, _ in scene.containers("migrate"):
+        agent.cut()
+        scene.world.run(DOWN_AFTER_MS + STEP_MS)
+        agent.mend()
+    scene.until(
+        lambda: state.releases[APP][number].status is not ReleaseStatus.ROLLING,
+        "a release has ended whose migration was cut off",
+    )
+
+
 HISTORIES: Final[Sequence[Callable[[Scene], None]]] = (
     work_is_done_on_a_drained_node,
     the_node_of_running_work_is_silent,
@@ -116,6 +147,7 @@ HISTORIES: Final[Sequence[Callable[[Scene], None]]] = (
     a_release_is_undone_after_a_new_secret,
     a_node_with_a_network_volume_is_drained,
     crashes_are_spread_over_time,
+    the_node_of_a_migration_goes_down,
 )
 
 

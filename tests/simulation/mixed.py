@@ -16,7 +16,7 @@ from tests.simulation.histories import go_through
 from tests.simulation.inherited import Inherited
 from tests.simulation.life import QUIET_TICK_MS, ROOMY, Outcome, live_through, outcome_of
 from tests.simulation.outages import NODES_MIN, Outages
-from tests.simulation.promises import DataUsers, Finished, MadeAgain, secrets_are_current
+from tests.simulation.promises import DataUsers, Finished, LostWork, MadeAgain, secrets_are_current
 from tests.simulation.situations import meet
 from tests.simulation.wishes import is_excused, look_at, unfulfilled, untrue
 from tests.simulation.world import World
@@ -63,6 +63,7 @@ def simulate_mixed(seed: int, nodes: int = 0, seconds: int = 40) -> Outcome:
     world.people = people
     world.watchers += [
         Finished().after,
+        LostWork().after,
         MadeAgain(world.clockwork).after,
         DataUsers(world.agents).after,
         Inherited().after,

@@ -1,5 +1,5 @@
-"""Checks that completed work is not repeated, that tasks are not replaced in a loop, and that data
-have one user."""
+"""Checks that completed or lost work is not repeated, that tasks are not replaced in a loop, and
+that data have one user."""
 
 from collections import deque
 from collections.abc import Iterator, Mapping
@@ -9,13 +9,14 @@ from typing import Final
 
 from controlplane.reconcilers.replica_tasks import came_since, repeats_work
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.lost_work import ABANDONS_RULES
 from controlplane.state.records import Cause
 from controlplane.state.release_tasks import STAYS_FINISHED_RULES
 from controlplane.state.tables import Service, State, Task
 from orb.contents import FileKind
 from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey, TaskId
-from orb.lifecycle import Desired, TaskState
-from orb.spec import MountKind, TaskSpec, VolumeSpec
+from orb.lifecycle import Desired, NodeStatus, ReleaseStatus, TaskState
+from orb.spec import Condition, MountKind, RestartCondition, TaskSpec, VolumeSpec
 from tests.simulation.agents import Agent
 from tests.simulation.checks import Violated
 from tests.simulation.clockwork import Clockwork
@@ -93,6 +94,31 @@ class Finished:
                 del self._by[worker, revision]
             elif not is_repeated and revision == before[0]:
                 self._by[worker, service.revision] = task
+
+
+class LostWork:
+    """Checks that work which runs at most once gets no successor when its node is given up, unless
+    a user has changed the app or tried its release again since."""
+
+    def __init__(self) -> None:
+        self._at_work: dict[TaskId, None] = {}
+        self._lost: dict[ReplicaKey, tuple[Task, tuple[int, ReleaseStatus]]] = {}
+        """The lost task of a replica, and the release at that time."""
+
+    def after(self, state: State) -> None:
+        """Raise Violated if a replica runs such work again."""
+        for task in filter(None, map(state.tasks.get, self._at_work)):
+            node = None if task.node is None else state.nodes.get(task.node)
+            is_given_up = node is None or node.status is NodeStatus.DOWN
+            if task.ended and task.desired is Desired.RUN and is_given_up:
+                self._lost[task.replica] = task, _release_of(state, task)
+        self._at_work = {task.id: None for task in state.tasks.values() if _is_unique(state, task)}
+        for key, (lost, release) in list(self._lost.items()):
+            now = _release_of(state, lost)
+            if now != release or now[1] is not ReleaseStatus.ROLLING:
+                del self._lost[key]  # an apply may repeat it from now on
+            elif any(t.id > lost.id and t.revision == lost.revision for t in state.tasks_in(key)):
+                raise Violated(f"{key.app}.{key.name} was lost with {lost.node}, and runs again")
 
 
 class MadeAgain:
@@ -190,6 +216,29 @@ class DataUsers:
                     raise Violated(f"{name} runs on {node}, and its data is on {home}")
             if service is not None and task.revision == service.revision:
                 used[node] = None  # else it was about to be replaced
+
+
+def _release_of(state: State, task: Task) -> tuple[int, ReleaseStatus]:
+    app = state.apps.get(task.replica.owner.owner)
+    if app is None:
+        return 0, ReleaseStatus.DONE
+    return app.release, state.releases[app.key][app.release].status
+
+
+def _is_unique(state: State, task: Task) -> bool:
+    """Whether the task is on a node with work that is known to end, and must not be repeated."""
+    service = state.services.get(task.replica.owner)
+    if service is None or not task.wanted or task.node is None or state.rules < ABANDONS_RULES:
+        return False
+    policy, app = service.spec.restart, service.key.owner
+    is_once = policy.condition is RestartCondition.NONE or policy.ends_if_lost
+    if not is_once or task.revision != service.revision:
+        return False
+    return service.spec.is_job or any(
+        (each.service, each.condition) == (service.key.service, Condition.COMPLETED)
+        for name in state.services_of_app[app]
+        for each in state.services[ServiceKey(*app, name)].spec.depends_on
+    )
 
 
 def _is_beside(task: Task) -> bool:

@@ -1,0 +1,56 @@
+"""Decides which lost tasks count as failed, so that their work is not repeated.
+
+Behind a partition such a task may still run, or have finished: a migration would run twice at once.
+Only work that is known to end counts. Databases and workers with `restart: "no"` must come back.
+"""
+
+from typing import Final
+
+from controlplane.state.drafts import changed
+from controlplane.state.former_revisions import earlier_spec
+from controlplane.state.tables import Service, State, Task
+from orb.ids import ServiceKey
+from orb.lifecycle import NodeStatus, TaskState
+from orb.spec import Condition, RestartCondition
+
+ABANDONS_RULES: Final = 3
+"""Since these rules, work that must not be repeated fails when it is lost."""
+
+
+def must_not_be_repeated(state: State, task: Task) -> bool:
+    """Whether a task that is being lost may have begun work that runs at most once. The policy of
+    its own revision applies."""
+    service = state.services.get(task.replica.owner)
+    if state.rules < ABANDONS_RULES or service is None or not task.wanted:
+        return False
+    is_old = task.revision != service.revision
+    spec = (earlier_spec(state, service, task.revision) if is_old else None) or service.spec
+    if spec.restart.condition is not RestartCondition.NONE and not spec.restart.ends_if_lost:
+        return False
+    return _may_have_started(state, task) and (spec.is_job or _is_awaited(state, service))
+
+
+def _may_have_started(state: State, task: Task) -> bool:
+    """A node that answers would have reported the task; a silent one could not."""
+    node = None if task.node is None else state.nodes.get(task.node)
+    answers = node is not None and node.status is NodeStatus.READY
+    return task.state is not TaskState.ASSIGNED or not answers
+
+
+def _is_awaited(state: State, service: Service) -> bool:
+    app = service.key.owner
+    return any(
+        each.service == service.key.service and each.condition is Condition.COMPLETED
+        for name in state.services_of_app.get(app, ())
+        for each in state.services[ServiceKey(*app, name)].spec.depends_on
+    )
+
+
+def abandoned(lost: Task) -> Task:
+    """The *lost* task as a failed one, with the reason."""
+    key = lost.replica
+    message = (
+        f"{lost.message}, so it may or may not have finished; "
+        f"`orbctl rollout restart {key.app}.{key.service}` repeats it"
+    )
+    return changed(lost, state=TaskState.FAILED, exit_code=None, message=message, abandoned=True)

@@ -1,0 +1,146 @@
+"""Work that is known to end and runs once is not repeated when its node goes down."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.reconcilers.dependencies import what_next
+from controlplane.state.commands import RestartServices
+from controlplane.state.lost_work import ABANDONS_RULES
+from controlplane.state.tables import Task
+from orb.ids import AppKey
+from orb.lifecycle import ReleaseStatus, TaskState
+from orb.spec import Condition, Dependency, Mode, RestartCondition, RestartPolicy, ServiceSpec
+from orb.work import Report
+from tests.factories import a_service_spec
+from tests.reconcilers.seeing import a_survey
+from tests.reconcilers.settling import Toy, failed
+
+ONCE = RestartPolicy(condition=RestartCondition.NONE)
+ON_FAILURE = RestartPolicy(condition=RestartCondition.ON_FAILURE)
+UNNAMED = replace(ON_FAILURE, ends_if_lost=True)
+NEEDS = (Dependency(service="migrate", condition=Condition.COMPLETED),)
+WEB = a_service_spec(replicas=1, depends_on=NEEDS)
+SHOP = AppKey("default", "shop")
+WHY = (
+    "migrate/1 failed on n1: node n1 is down, so it may or may not have finished; "
+    "`orbctl rollout restart shop.migrate` repeats it"
+)
+
+
+def migrate(restart: RestartPolicy, mode: Mode = Mode.REPLICATED, version: int = 1) -> ServiceSpec:
+    return a_service_spec("migrate", replicas=1, restart=restart, mode=mode, image=f"m:v{version}")
+
+
+def runs(toy: Toy) -> list[Task]:
+    return [task for task in toy.state.tasks.values() if task.replica.service == "migrate"]
+
+
+def completes(task: Task) -> Report | None:
+    is_work = task.replica.service == "migrate"
+    return Report(task=task.id, state=TaskState.STOPPED, exit_code=0) if is_work else None
+
+
+def cut_off(toy: Toy) -> None:
+    """The node of the migration is silent for half a minute."""
+    toy.run(5)
+    toy.silent += toy.where("migrate/1")
+    toy.run(30)
+    toy.silent.clear()
+    toy.run(20)
+
+
+ONLY_ONCE = [(migrate(ONCE), WEB), (migrate(UNNAMED), WEB), (migrate(ONCE, Mode.REPLICATED_JOB),)]
+
+
+@pytest.mark.parametrize("services", ONLY_ONCE)
+def test_it_fails_until_a_person_repeats_it(services: tuple[ServiceSpec, ...]) -> None:
+    toy = Toy()
+    toy.apply_app(*services)
+    cut_off(toy)
+    assert (toy.living(), toy.release()) == ([], (1, ReleaseStatus.FAILED, WHY))
+    next_step = what_next(a_survey(toy.state), runs(toy)[0].replica)
+    assert next_step == "its restart policy allows no further attempt"
+    toy.behaviour = completes
+    toy.do(RestartServices(app=SHOP, services=("migrate",)))
+    toy.run(60)
+    assert toy.release() == (2, ReleaseStatus.DONE, "")
+
+
+@pytest.mark.parametrize("services", ONLY_ONCE)
+def test_applying_the_failed_release_again_repeats_it(services: tuple[ServiceSpec, ...]) -> None:
+    toy = Toy()
+    toy.apply_app(*services)
+    cut_off(toy)
+    toy.behaviour = completes
+    toy.apply_app(*services)
+    toy.run(60)
+    assert (len(runs(toy)), toy.release()) == (2, (1, ReleaseStatus.DONE, ""))
+
+
+@pytest.mark.parametrize("services", ONLY_ONCE)
+def test_a_release_from_before_the_loss_repeats_nothing(services: tuple[ServiceSpec, ...]) -> None:
+    toy = Toy()
+    toy.apply_app(*services)
+    toy.run(5)
+    toy.apply_app(*services, a_service_spec("cache", replicas=1))
+    cut_off(toy)
+    assert (len(runs(toy)), toy.release()) == (1, (2, ReleaseStatus.FAILED, WHY))
+
+
+@pytest.mark.parametrize("policy", [ONCE, UNNAMED])
+def test_its_release_is_rolled_back(policy: RestartPolicy) -> None:
+    toy = Toy(behaviour=completes)
+    toy.apply_app(migrate(policy), WEB)
+    toy.run(20)
+    toy.behaviour = lambda task: None if task.revision == 2 else completes(task)
+    toy.apply_app(migrate(policy, version=2), WEB)
+    cut_off(toy)
+    assert [task.state for task in runs(toy) if task.revision == 2] == [TaskState.FAILED]
+    assert toy.release()[:2] == (3, ReleaseStatus.DONE)
+    assert toy.state.releases[SHOP][3].restores == 1
+
+
+@pytest.mark.parametrize(
+    "services",
+    [(migrate(ONCE),), (migrate(ON_FAILURE), WEB), (migrate(ON_FAILURE, Mode.REPLICATED_JOB),)],
+)
+def test_everything_else_is_replaced(services: tuple[ServiceSpec, ...]) -> None:
+    toy = Toy()
+    toy.apply_app(*services)
+    cut_off(toy)
+    assert [task.state for task in runs(toy)] == [TaskState.LOST, TaskState.RUNNING]
+
+
+def test_it_is_replaced_beside_older_servers() -> None:
+    toy = Toy()
+    toy.state.rules = ABANDONS_RULES - 1
+    toy.apply_app(migrate(ONCE), WEB)
+    cut_off(toy)
+    assert [task.state for task in runs(toy)] == [TaskState.LOST, TaskState.RUNNING]
+
+
+def test_a_task_that_an_answering_node_never_took_is_replaced() -> None:
+    toy = Toy(deaf=["n1"])
+    toy.apply_app(migrate(ONCE), WEB)
+    toy.run(20)
+    assert [task.state for task in runs(toy)] == [TaskState.LOST, TaskState.RUNNING]
+
+
+def test_without_a_policy_a_failure_is_still_retried() -> None:
+    toy = Toy()
+    toy.behaviour = lambda task: failed(task) if len(runs(toy)) == 1 else completes(task)
+    toy.apply_app(migrate(UNNAMED), WEB)
+    toy.run(30)
+    assert toy.release() == (1, ReleaseStatus.DONE, "")
+
+
+def test_after_an_upgrade_the_same_manifest_needs_no_release() -> None:
+    toy = Toy(behaviour=completes)
+    toy.apply_app(migrate(ON_FAILURE), WEB)
+    toy.run(20)
+    toy.apply_app(migrate(UNNAMED), WEB)
+    toy.run(20)
+    assert (len(runs(toy)), toy.release()) == (1, (1, ReleaseStatus.DONE, ""))
+    toy.apply_app(migrate(ON_FAILURE), WEB)
+    assert toy.state.releases[SHOP][2].changes == ("migrate: restart (none) -> on-failure",)
