@@ -54,6 +54,32 @@ class DataMoves:
             self._data_at[key] = {one.name: frozenset(data_of(one.task)) for one in specs}
         return self._data_at.get(key)
 
+    def rivals(self, service: Service, revision: int, left: frozenset[str]) -> Iterator[Service]:
+        """The services that may take over the data *left* by an older revision: its users in the
+        app, and those of other apps that got such a volume only after this service gave it up."""
+        if not left:
+            return
+        state, app = self._state, service.key.owner
+        yield from self._data_users(app, left)
+        names = left & _with_own_name(state.specs[service.key, revision])
+        if not names:
+            return
+        since = self._given_up_at(service, names)
+        for other in state.services.values():
+            is_later = other.key.owner != app and other.since >= since
+            runs = other.spec.replicas or other.spec.is_global
+            if is_later and runs and names & _with_own_name(other.spec.task):
+                yield other
+
+    def _given_up_at(self, service: Service, data: frozenset[str]) -> Millis:
+        """Since when the releases of its app have declared the service without this data."""
+        app, since = service.key.owner, service.since
+        for number, release in sorted(self._state.releases.get(app, {}).items(), reverse=True):
+            if data & (self.data_at(app, number) or {}).get(service.key.service, frozenset()):
+                break
+            since = min(since, release.at)
+        return since
+
     def is_elsewhere(self, service: Service, data: frozenset[str]) -> bool:
         """Whether a task of another service runs with any of this data, which it does not share."""
         state = self._state

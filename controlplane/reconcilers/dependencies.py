@@ -74,7 +74,7 @@ def _late_users(survey: Survey) -> dict[tuple[str, int], list[TaskId]]:
 def _loses_data(survey: Survey, service: Service, revision: int) -> bool:
     """Whether another service has got, or gets in this pass, data of an older revision."""
     left = survey.left_data(service, revision)
-    others = survey.data_users(service.key.owner, left)
+    others = survey.data_moves.rivals(service, revision, left)
     return any(
         survey.takes(other, left) and (other.opened == other.revision or is_opening(survey, other))
         for other in others

@@ -317,7 +317,7 @@ class Survey:
         if self.after_exchange(service) == service.revision:
             return None  # another service may have the data of the older one
         left = self.left_data(service, found)
-        users = self.data_users(service.key.owner, left) if left else ()
+        users = self.data_moves.rivals(service, found, left)
         if any(each.opened == each.revision and self.takes(each, left) for each in users):
             return None
         if service.opened != service.revision:  # replacements get the open revision, if it was good
