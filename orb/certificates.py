@@ -69,6 +69,8 @@ class Certificate:
     """Since when no rule has needed it; None: a rule does."""
     replaced_at: Millis = Millis(0)
     """When it last replaced a certificate from another ACME directory."""
+    asked_ms: Millis = Millis(0)
+    """The delay that the directory asked for with the last failure; no apply shortens it."""
 
     def is_late(self, now: Millis) -> bool:
         """Whether its renewal is overdue: it expires within 14 days, or in the last sixth of its

@@ -197,10 +197,9 @@ def retry_sooner(state: State, app: AppKey) -> None:
     for host in hosts_in(state, app):
         one = state.certificates.get(host)
         if one is not None and one.failures > FAILURES_AFTER_APPLY_MAX:
-            failed_at = one.retry_at - back_off_ms(one.failures - 1)
-            retry_at = Millis(failed_at + back_off_ms(FAILURES_AFTER_APPLY_MAX - 1))
-            one = replace(one, failures=FAILURES_AFTER_APPLY_MAX, retry_at=retry_at)
-            state.certificates[host] = one
+            failed_at = one.retry_at - back_off_ms(one.failures - 1, one.asked_ms)
+            at = Millis(failed_at + back_off_ms(FAILURES_AFTER_APPLY_MAX - 1, one.asked_ms))
+            state.certificates[host] = replace(one, failures=FAILURES_AFTER_APPLY_MAX, retry_at=at)
 
 
 # --- handlers ----------------------------------------------------------------------------------
@@ -365,11 +364,11 @@ def _fail(state: State, stamp: Stamp, command: FailCertificate) -> Answer:
         return Refused(f"no certificate of {command.host} is wanted", missing=True)
     message = command.message[: events.EVENT_CHARACTERS_MAX]
     asked = min(max(command.after_ms, 0), RETRY_AFTER_MS_MAX)
-    wait = max(back_off_ms(old.failures), asked)
     state.certificates[command.host] = replace(
         old,
         failures=old.failures + 1,
-        retry_at=Millis(stamp.now + wait),
+        retry_at=Millis(stamp.now + back_off_ms(old.failures, asked)),
+        asked_ms=Millis(asked if state.rules >= RETRIES_SOONER_RULES else 0),
         message=message,
     )
     if message != old.message:
@@ -378,9 +377,9 @@ def _fail(state: State, stamp: Stamp, command: FailCertificate) -> Answer:
     return Applied(number=1)
 
 
-def back_off_ms(failures: int) -> int:
-    """The delay after that many previous failures."""
-    return min(RETRY_MS_MAX, RETRY_FIRST_MS << min(failures, 16))
+def back_off_ms(failures: int, asked_ms: int = 0) -> int:
+    """The delay after that many previous failures; at least what the directory asked for."""
+    return max(asked_ms, min(RETRY_MS_MAX, RETRY_FIRST_MS << min(failures, 16)))
 
 
 def _about(state: State, host: str) -> events.About:

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from controlplane.state import blobs, certificates, invariants, snapshots
 from controlplane.state.apply import apply
 from controlplane.state.commands import (
@@ -204,6 +206,17 @@ def test_after_an_apply_a_failed_request_is_repeated_sooner() -> None:
         do(state, FailCertificate(host=HOST, message="no such name in the DNS"))
     do(state, ApplyApp(environment="default", spec=shop(HOST)))
     assert state.certificates[HOST].retry_at == NOW + 16 * 60_000
+
+
+@pytest.mark.parametrize(("failures", "minutes"), [(5, 60), (9, 180), (9, 600)])
+def test_an_apply_does_not_shorten_what_the_directory_asked_for(
+    failures: int, minutes: int
+) -> None:
+    state = a_state(HOST)
+    for _ in range(failures):
+        do(state, FailCertificate(host=HOST, message="too many", after_ms=minutes * 60_000))
+    do(state, ApplyApp(environment="default", spec=shop(HOST)))
+    assert state.certificates[HOST].retry_at == NOW + minutes * 60_000
 
 
 def test_hosts_that_failed_without_an_account_are_tried_at_once_with_it() -> None:

@@ -176,5 +176,8 @@ def test_a_snapshot_with_certificates_is_read_for_ever(rewrite: bool) -> None:  
         path.write_bytes(b"".join(snapshots.chunks(the_state_with_certificates())))
     back = snapshots.restored([path.read_bytes()])
     back.rules, back.words, back.latest = RULES, None, NOW
-    assert same(back, without_parts(the_state_with_certificates()))
+    then = without_parts(the_state_with_certificates())
+    for host, one in then.certificates.items():  # the directory's delay was not stored yet
+        then.certificates[host] = replace(one, asked_ms=Millis(0))
+    assert same(back, then)
     assert invariants.check(back) == []
