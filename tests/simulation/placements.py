@@ -19,7 +19,7 @@ from controlplane.state.finishing import may_still_finish
 from controlplane.state.former_revisions import data_of, is_outgoing, own_name
 from controlplane.state.tables import Node, Service, State, Task
 from orb.colocation import joined_by
-from orb.ids import NodeName, ReplicaKey
+from orb.ids import NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.resources import Resources
 from orb.spec import MountKind, PublishMode, ServiceSpec, TaskSpec
@@ -178,7 +178,26 @@ def waits_for_data(state: State, service: Service) -> bool:
                 return True
         elif any(_is_stuck(state, other, task) for task in _living(state, other)):
             return True
-    return False
+    return _cannot_exchange(state, service)
+
+
+def _cannot_exchange(state: State, service: Service) -> bool:
+    """Whether the service exchanges data with another one, which may have no task left, and the
+    successor of one of its own tasks fits nowhere: then neither begins."""
+    app = service.key.owner
+    keys = (ServiceKey(*app, name) for name in state.services_of_app[app])
+    others = (state.services[key] for key in keys if key != service.key)
+    old = (task for task in _living(state, service) if task.revision != service.revision)
+    return any(
+        _gives(state, service, other) and _gives(state, other, service) for other in others
+    ) and any(fits_nowhere(state, service, task) for task in old)
+
+
+def _gives(state: State, giver: Service, taker: Service) -> bool:
+    """Whether data of the open revision of *giver* goes to the other service."""
+    spec = state.specs.get((giver.key, giver.opened))
+    left = set() if spec is None else {*data_of(spec)} - {*data_of(giver.spec.task)}
+    return not left.isdisjoint(data_of(taker.spec.task))
 
 
 def waiting_holders(state: State, service: Service) -> Iterator[Service]:
