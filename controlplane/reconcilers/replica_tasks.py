@@ -77,7 +77,8 @@ def place(
         def order(task: Task) -> tuple[bool, Millis, TaskId]:
             is_known = now is None or task.since <= now
             is_done = has_succeeded(task) and is_meant_to_end(service.spec, task)
-            return is_known or is_done, task.since, task.id
+            at = max(task.since, task.created_at) if is_done else task.since  # a clock was set back
+            return is_known or is_done, at, task.id
 
         ended.sort(key=order)
     return Place(
