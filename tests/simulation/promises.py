@@ -214,8 +214,8 @@ class DataUsers:
                     # else neither had data when both were placed, or it follows whom it shares with
                     name = f"{task.replica.app}.{task.replica.name}"
                     raise Violated(f"{name} runs on {node}, and its data is on {home}")
-            if service is not None and task.revision == service.revision:
-                used[node] = None  # else it was about to be replaced
+            if service is not None and task.revision == service.revision and task.wanted:
+                used[node] = None  # else it was about to be replaced, or to stop, when it started
 
 
 def _release_of(state: State, task: Task) -> tuple[int, ReleaseStatus]:
