@@ -1,5 +1,7 @@
 """Completed work stays completed if the leader's clock is set back."""
 
+from dataclasses import replace
+
 from controlplane.state.commands import ReportTasks
 from orb.ids import Millis
 from orb.lifecycle import TaskState
@@ -12,7 +14,8 @@ from tests.reconcilers.settling import Toy, failed
 def test_an_earlier_failure_does_not_count_as_the_last_end() -> None:
     toy = Toy(behaviour=failed)
     policy = RestartPolicy(condition=RestartCondition.ON_FAILURE)
-    toy.apply_app(a_service_spec(replicas=1, restart=policy, ports=(Port(target=80),)))
+    spec = a_service_spec(replicas=1, restart=policy)
+    toy.apply_app(replace(spec, task=replace(spec.task, ports=(Port(target=80),))))
     toy.run(0.5)
     toy.behaviour = lambda _: None
     toy.run(20)
