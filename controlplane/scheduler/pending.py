@@ -12,6 +12,7 @@ from controlplane.state.cordons import cordoned_home
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName, ReplicaKey, TaskId
+from orb.lifecycle import NodeStatus
 
 Siblings = tuple[tuple[NodeName, ...], str]
 """The nodes of a replica's other wanted tasks, and why its new task must wait for them, if so."""
@@ -36,7 +37,8 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             home, stays = homes.home_of(state, task), cordoned_home(state, task.replica)
             if why := why_it_waits(state, task, home):
                 siblings = siblings[0], why
-            claims = (returns, reserved_node and name, stays)
+            left = returns and _has_left_room(state, task.replica)
+            claims = (returns, left, reserved_node and name, stays)
             key = (spec, task.priority, home, task.avoid, siblings, claims)
             is_tied = affinity.is_tied(state, task)
             request = None if is_tied else found.get(key)
@@ -46,6 +48,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
                 request.home, request.avoid, request.reserved_node = home, task.avoid, reserved_node
                 request.current_nodes, request.blocked = siblings
                 request.cordoned_node, request.returns = stays, returns
+                request.has_left_room = left
                 if is_tied:
                     tied.append((task, request))
                 else:
@@ -94,6 +97,14 @@ def _find_new_services(
         request.alone = waiting.get(request.service) == len(
             state.replicas_of_service[request.service]
         )
+
+
+def _has_left_room(state: State, key: ReplicaKey) -> bool:
+    """Whether the last placed task of the replica was not preempted, and its node is there."""
+    last = next((task for task in reversed(state.tasks_in(key)) if task.node), None)
+    if last is None or last.makes_room_for or last.node not in state.nodes:
+        return False
+    return state.nodes[last.node].status is NodeStatus.READY
 
 
 def _siblings(state: State, task: Task) -> Siblings:

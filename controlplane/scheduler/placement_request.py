@@ -90,6 +90,8 @@ class PlacementRequest:
     """The number of its tasks that are decided."""
     returns: bool = False
     """Whether its replicas have served: they come before those that never had room."""
+    has_left_room: bool = False
+    """Whether their last tasks have left room for these: not if preempted or their node is away."""
 
     @property
     def is_down(self) -> bool:
@@ -102,14 +104,16 @@ class PlacementRequest:
         return 2 * self.priority + self.is_down
 
     @property
-    def sort_key(self) -> tuple[int, bool, bool, bool, bool, TaskId]:
+    def sort_key(self) -> tuple[int, bool, bool, bool, bool, bool, TaskId]:
         """The sort key for the order in a pass, lowest first; it advances with *settled*.
 
-        A higher priority comes first, then a task for which others are stopping, then one that has
-        only one possible node, then one whose replica is down, or has served, then the oldest.
+        A higher priority comes first, then a task for which others are stopping, then one whose
+        replica had room until now, then one that has only one possible node, then one whose replica
+        is down, or has served, then the oldest.
         """
-        later = (self.reserved_node is None, self.home is None, not self.is_down, not self.returns)
-        return -self.priority, *later, self.tasks[self.settled]
+        had_room = self.is_down and (self.has_left_room or self.home is not None)
+        later = (not had_room, self.home is None, not self.is_down, not self.returns)
+        return -self.priority, self.reserved_node is None, *later, self.tasks[self.settled]
 
     @property
     def after_stops(self) -> "PlacementRequest":

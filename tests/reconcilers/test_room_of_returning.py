@@ -1,0 +1,105 @@
+"""A replica that is down gets its room back, although a release wants more than there is."""
+
+from dataclasses import replace
+
+import pytest
+
+from orb.spec import Mode, ServiceSpec, UpdateConfig, UpdateOrder
+from tests.factories import a_service_spec, joining, some_resources
+from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_room_of_data import with_own_data
+from tests.reconcilers.test_room_of_newcomers import crash, with_data
+
+STOP_FIRST = UpdateConfig(order=UpdateOrder.STOP_FIRST)
+
+
+def plain(name: str, cpus: int, mode: Mode = Mode.REPLICATED) -> ServiceSpec:
+    return a_service_spec(name, replicas=1, needs=some_resources(cpus=cpus), mode=mode)
+
+
+def after_releases(*releases: list[ServiceSpec], nodes: int = 1, slow: bool = False) -> Real:
+    """Nodes of 64 CPUs."""
+    cluster = Real(nodes=nodes, stops_slowly=slow)
+    for services in releases:
+        cluster.apply_app(*services)
+        cluster.run(10)
+    return cluster
+
+
+def restart_node(cluster: Real) -> None:
+    """`n1` is away until its tasks are lost."""
+    cluster.silent = ["n1"]
+    cluster.run(30, 1_000)
+    assert [t for t in cluster.state.tasks.values() if t.node == "n1" and not t.ended] == []
+    cluster.silent = []
+    cluster.run(20, 1_000)
+
+
+# 1
+
+
+def test_one_that_stops_first_comes_before_a_new_service_that_has_only_that_node() -> None:
+    def proxy(cpus: int) -> ServiceSpec:
+        return replace(plain("proxy", cpus), update=STOP_FIRST)
+
+    cluster = after_releases(
+        [with_data("db", 20), proxy(5)], [with_data("db", 30), proxy(30), with_data("backup", 20)]
+    )
+    assert cluster.living() == [
+        "backup/1@None r2 NEW",
+        "db/1@n1 r2 RUNNING",
+        "proxy/1@n1 r2 RUNNING",
+    ]
+
+
+# 2
+
+
+def test_a_database_that_crashed_gets_no_version_that_fits_nowhere() -> None:
+    def side(cpus: int) -> ServiceSpec:
+        return joining("side", "db", replicas=1, needs=some_resources(cpus=cpus))
+
+    old, new = [with_own_data("db", 5), side(30)], [with_own_data("db", 70), side(31)]
+    cluster = after_releases(old, new, slow=True)
+    crash(cluster, "db/1")
+    assert cluster.living() == ["db/1@n1 r1 RUNNING", "side/1@n1 r2 RUNNING"]
+
+
+@pytest.mark.parametrize("cpus", [40, 70])
+def test_nor_does_one_whose_node_is_away(cpus: int) -> None:
+    releases = ([with_own_data("a", each), with_own_data("b", 30)] for each in (20, cpus))
+    cluster = after_releases(*releases, nodes=2)
+    restart_node(cluster)
+    assert cluster.living() == ["a/1@n1 r1 RUNNING", "b/1@n1 r1 RUNNING"]
+
+
+# 3
+
+
+def test_a_new_member_of_a_unit_leaves_the_room_to_others_that_return_with_the_node() -> None:
+    old = [with_data("a", 10), with_own_data("b", 30)]
+    cluster = after_releases(old, [*old, with_data("backup", 45)], nodes=2)
+    restart_node(cluster)
+    assert cluster.living() == ["a/1@n1 r1 RUNNING", "b/1@n1 r1 RUNNING", "backup/1@None r2 NEW"]
+
+
+# 4
+
+
+def test_a_global_service_that_crashed_keeps_its_room_while_its_update_waits() -> None:
+    def logs(cpus: int) -> ServiceSpec:
+        return replace(plain("logs", cpus, Mode.GLOBAL), update=STOP_FIRST)
+
+    cluster = after_releases([logs(30)], [logs(70), plain("web", 40)])
+    crash(cluster, "logs/1")
+    assert cluster.living() == ["logs/1@n1 r1 RUNNING", "web/1@None r2 NEW"]
+
+
+# 5
+
+
+def test_a_stand_in_that_found_no_node_does_not_lose_the_one_that_returns() -> None:
+    old = [plain("api", 45), with_own_data("db", 45)]
+    cluster = after_releases(old[:1], old, [*old, plain("web", 40)], nodes=2)
+    restart_node(cluster)
+    assert cluster.living() == ["api/1@n1 r1 RUNNING", "db/1@n2 r2 RUNNING", "web/1@None r3 NEW"]
