@@ -10,6 +10,7 @@ from controlplane.reconcilers.growing import between_tasks, grows, next_needs
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.split_data import why_data_is_apart
 from controlplane.reconcilers.survey import Survey
+from controlplane.scheduler.affinity import has_served
 from controlplane.state import colocation
 from controlplane.state.cordons import takes
 from controlplane.state.homes import data_home
@@ -55,6 +56,15 @@ def finds_node(survey: Survey, place: Place) -> bool:
     if key not in survey.finds_node:
         survey.finds_node[key] = not successor.objection
     return survey.finds_node[key]
+
+
+def prevents_return(survey: Survey, place: Place) -> bool:
+    """Whether a replica that has served would get a node for its waiting task, but none for one of
+    the newest revision. The node with its data counts although it is away."""
+    if not has_served(survey.state, place.replica.key):
+        return False
+    old = _Successor(survey, place, place.wanted[-1].revision, _tasks_of([place]), is_patient=True)
+    return not old.objection and bool(replace(old, revision=place.service.revision).objection)
 
 
 def fitting_together(survey: Survey, stuck: Sequence[Place]) -> Sequence[Place]:
@@ -128,6 +138,8 @@ class _Successor:
     """The tasks that will have stopped: those of this replica, and of those that stop with it."""
     planned: tuple[_Planned, ...] = ()
     """The new tasks of the group that already have a planned node."""
+    is_patient: bool = False
+    """Whether it may wait until its only allowed node takes tasks again."""
 
     @cached_property
     def spec(self) -> TaskSpec:
@@ -197,9 +209,10 @@ class _Successor:
     def of_node(self, node: Node) -> str:
         """Why the node does not take the task; empty if it does."""
         survey, spec = self.survey, self.spec
-        if not takes(survey.state, node, self.place.replica.key, self.going):
+        may_wait = self.is_patient and self.home is not None
+        if not may_wait and not takes(survey.state, node, self.key, self.going):
             return f"{node.name} takes no tasks now"
-        if node.facts.disk_full:
+        if not may_wait and node.facts.disk_full:
             return f"the disk of {node.name} is full"
         if not survey.suitability.suits(spec.placement, node.name):
             return f"{node.name} does not satisfy its constraints or platform"
@@ -250,9 +263,9 @@ class _Successor:
         if not (others := between_tasks(survey, node.name)):
             return False
         mine, room = colocation.priority(survey.state, self.key.owner), self.room_on(node)
-        own = (survey.state.spec_of(task) for task in self.place.wanted if task.node == node.name)
-        now = room - sum((spec.reservations for spec in own), Resources())
-        for other in others:
+        own = (task for task in self.place.wanted if task.node in {None, node.name})
+        now = room - sum((survey.state.spec_of(task).reservations for task in own), Resources())
+        for other in (each for each in others if each.replica.key != self.key):
             needs = next_needs(survey, other)
             if needs.fits(now) and colocation.priority(survey.state, other.service.key) >= mine:
                 room -= needs

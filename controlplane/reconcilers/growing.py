@@ -12,9 +12,9 @@ from orb.resources import Resources
 
 
 def grows(survey: Survey, place: Place, revision: int) -> bool:
-    """Whether a task of *revision* reserves more than the one that runs now."""
+    """Whether a task of *revision* reserves more than the one that runs or waits now."""
     new = survey.state.specs[place.service.key, revision].reservations
-    old = [survey.state.spec_of(task).reservations for task in place.wanted if task.node]
+    old = [survey.state.spec_of(task).reservations for task in place.wanted]
     return bool(old) and not any(map(new.fits, old))
 
 
@@ -24,7 +24,8 @@ def one_per_node(survey: Survey, places: Iterable[Place]) -> Iterator[Place]:
     used: dict[NodeName, None] = {}
     for place in places:
         if place.service.stops_first and grows(survey, place, place.service.revision):
-            nodes = {task.node: None for task in place.wanted if task.node}
+            tasks = [task for task in place.wanted if task.node] or [_last_placed(survey, place)]
+            nodes = {task.node: None for task in tasks if task and task.node}
             if not used.keys().isdisjoint(nodes):
                 continue
             used.update(nodes)

@@ -9,6 +9,7 @@ from controlplane.reconcilers.fitting import (
     finds_data,
     finds_node,
     fitting_together,
+    prevents_return,
     why_it_fits_nowhere,
 )
 from controlplane.reconcilers.growing import one_per_node
@@ -148,11 +149,11 @@ def _may_try(survey: Survey, place: Place) -> bool:
 
 def _fits(survey: Survey, place: Place) -> bool:
     """Whether the new task would find a node; if no running task must stop first, whether it would
-    find its data."""
+    find its data, and would not keep the replica down."""
     if not place.service.stops_first:
         return True
     if all(task.node is None for task in place.wanted):
-        return finds_data(survey, place)
+        return finds_data(survey, place) and not prevents_return(survey, place)
     return not why_it_fits_nowhere(survey, place, place.service.revision)
 
 
