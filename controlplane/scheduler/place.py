@@ -94,6 +94,8 @@ class Pass:
     _refusals: dict[Demand, str] = field(default_factory=dict)
     """Demands without room, reservation or victims, with the reason."""
     _rows_explained: int = 0
+    _down: int = 0
+    """The number of groups of replicas that are down and whose turn is still to come."""
 
     def run(self, waiting: Iterable[PlacementRequest]) -> None:
         """Decide about all tasks in order.
@@ -103,9 +105,11 @@ class Pass:
         """
         turns = [(request.sort_key, request) for request in waiting]
         heapify(turns)
+        self._down = sum(request.is_down for _, request in turns)
         while turns:
             _, request = heappop(turns)
             self.reservations.restore(request.rank)
+            self._down -= request.is_down and not request.settled
             request.settled += self._settle(request)
             if request.settled < len(request.tasks):
                 heappush(turns, (request.sort_key, request))
@@ -141,6 +145,8 @@ class Pass:
         row = None if request.home is None else self.room.candidates.row_of.get(request.home)
         members = [each.replica for each in (request, *request.companions)]
         mine = self.reservations.release(self.reservations.of(members, row))
+        if self._down and row is not None and self._place_without_newcomers(request, mine):
+            return 1
         if went := self._place(request) or (self._lift(request) and self._place(request)):
             self.reservations.hold(kept for kept in mine if kept.row not in went)
             return 1
@@ -166,6 +172,24 @@ class Pass:
             left = [task for task in request.companion_tasks if task not in former.companion_tasks]
             self.pending.update(dict.fromkeys(left, str(refusal(self.room, request))))
         return went
+
+    def _place_without_newcomers(
+        self, request: PlacementRequest, mine: Sequence[Reservation]
+    ) -> bool:
+        """Like `_place_as_before`, while other replicas are down: members that are new or have
+        grown get the room that these leave, in the next pass."""
+        if not request.is_down or not request.companions:
+            return False
+        former = affinity.as_it_served(self.state, self.room.demands, request)
+        if former.demand.needs == request.demand.needs:
+            return False
+        if not self._place(former) and not (self._lift(request) and self._place(former)):
+            return False
+        served = {each.replica: None for each in (former, *former.companions)}
+        self.reservations.hold(kept for kept in mine if kept.replica not in served)
+        left = [task for task in request.companion_tasks if task not in former.companion_tasks]
+        self.pending.update(dict.fromkeys(left, "waits until replicas that are down have a node"))
+        return True
 
     def _place_alone(
         self, request: PlacementRequest, row: int, mine: Sequence[Reservation]
