@@ -13,6 +13,7 @@ from typing import NamedTuple
 from controlplane.scheduler.affinity import (
     data_node,
     has_done_its_work,
+    has_served,
     last_served,
     request_of_next_task,
 )
@@ -180,13 +181,19 @@ def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
     if has_failed and service.spec.restart.attempts_max:
         return None  # it may have been the last attempt
     if is_global and tasks[-1].revision != service.revision:
-        return None  # the new version may exclude this node
+        return _node_of_old_global_task(state, service, tasks[-1])
     if service.stops_first and not is_global and homes.has_local_data(state, service):
         return homes.data_home(state, key)
-    has_served = any(task.served_since is not None for task in tasks)
     was_stopped = service.stops_first and tasks[-1].desired is not RUN
     is_updated = was_stopped and service.is_open and tasks[-1].revision != service.revision
-    return tasks[-1].node if (has_failed or is_updated) and has_served else None
+    return tasks[-1].node if (has_failed or is_updated) and has_served(state, key) else None
+
+
+def _node_of_old_global_task(state: State, service: Service, last: Task) -> NodeName | None:
+    """Its node, unless the new version may exclude that, or the task had to leave it."""
+    may_stay = state.spec_of(last).placement == service.spec.task.placement
+    is_replaced = last.desired is RUN or bool(last.successor)
+    return last.node if may_stay and is_replaced and has_served(state, last.replica) else None
 
 
 def _needs_no_task(state: State, service: Service, tasks: Sequence[Task]) -> bool:
