@@ -159,7 +159,7 @@ def _returning(state: State) -> Iterator[tuple[ReplicaKey, NodeName]]:
     task that waits took their place meanwhile, a service would end that had served."""
     for key, tasks in state.tasks_of_replica.items():
         last = state.tasks[next(reversed(tasks))]
-        if last.desired is RUN and last.state not in TERMINAL:
+        if last.desired is RUN and last.state not in TERMINAL and not last.avoid:
             continue  # nearly all; this loop runs in each pass
         node = _node_of_next_task(state, key)
         if node is not None:
@@ -168,13 +168,15 @@ def _returning(state: State) -> Iterator[tuple[ReplicaKey, NodeName]]:
 
 def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
     """The node with the data of a replica without a task, or where its last task failed or was
-    stopped for an update."""
+    stopped for an update. While it finds no other node than one that it avoids: that one."""
     service, tasks = state.services.get(key.owner), state.tasks_in(key)
     if service is None:
         return None
     is_global = service.spec.is_global
     if key.number > service.spec.replicas and not is_global:
         return None
+    if tasks[-1].avoid and tasks[-1].node is None and (node := _avoided(state, tasks)):
+        return node
     if any(task.wanted for task in tasks) or _needs_no_task(state, service, tasks):
         return None
     has_failed = tasks[-1].ended and tasks[-1].desired is RUN
@@ -194,6 +196,17 @@ def _node_of_old_global_task(state: State, service: Service, last: Task) -> Node
     may_stay = state.spec_of(last).placement == service.spec.task.placement
     is_replaced = last.desired is RUN or bool(last.successor)
     return last.node if may_stay and is_replaced and has_served(state, last.replica) else None
+
+
+def _avoided(state: State, tasks: Sequence[Task]) -> NodeName | None:
+    """The node where a replica that is down has served, if that takes tasks and its waiting ones
+    avoid it. `restart` soon replaces them with one that may go there."""
+    served = last_served(state, tasks[-1].replica)
+    node = None if served is None or served.node is None else state.nodes.get(served.node)
+    if node is None or not node.schedulable or node.name not in tasks[-1].avoid:
+        return None
+    stays_away = all(task.node is None and node.name in task.avoid for task in tasks if task.wanted)
+    return node.name if stays_away else None
 
 
 def _needs_no_task(state: State, service: Service, tasks: Sequence[Task]) -> bool:
