@@ -168,7 +168,8 @@ def _must_complete(state: State, service: Service) -> bool:
 
 
 def _shorten_waits(course: Course) -> None:
-    """Remove delays and monitoring periods, and limit the number of rounds."""
+    """Remove delays and monitoring periods, and limit the number of rounds. A short deadline goes
+    too: the rollback would hide what the release waits for."""
     for service in _services(course.after, course.app):
         spec, rounds = service.spec, max(1, service.spec.replicas // ROUNDS_MAX)
         parallelism = spec.update.parallelism
@@ -179,7 +180,8 @@ def _shorten_waits(course: Course) -> None:
         update = replace(
             spec.update, delay_ms=Millis(0), monitor_ms=Millis(0), parallelism=parallelism
         )
-        eased = replace(service, spec=replace(spec, update=update))
+        rollout = spec.rollout and replace(spec.rollout, deadline_ms=Millis(0))
+        eased = replace(service, spec=replace(spec, update=update, rollout=rollout))
         course.after.services[service.key] = eased
 
 

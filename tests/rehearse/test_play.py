@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from controlplane.rehearse.outcome import plan_of
 from controlplane.rehearse.play import play
 from controlplane.state import snapshots
@@ -17,11 +19,12 @@ from controlplane.state.commands import (
 )
 from controlplane.state.tables import Task
 from orb.cluster import Amounts, PlannedReplica, PlanView
-from orb.ids import AppKey, NodeName
+from orb.ids import AppKey, Millis, NodeName
 from orb.lifecycle import Availability, TaskState
 from orb.spec import (
     Condition,
     Dependency,
+    FailureAction,
     Mode,
     Port,
     RestartCondition,
@@ -314,3 +317,18 @@ def test_what_stopped_after_a_good_release_would_start_again() -> None:
     plan = planned(toy, applied(once))
     assert plan.changes == ("web had stopped, and is started again",)
     assert (fates(plan), plan.kept) == ([("web/1", "create", True, False)], 1)
+
+
+@pytest.mark.parametrize("action", list(FailureAction))
+def test_what_would_not_fit_is_said_although_the_deadline_is_short(action: FailureAction) -> None:
+    web = a_service_spec(replicas=1)
+    big = a_service_spec(
+        replicas=1, needs=some_resources(cpus=70), update=UpdateConfig(failure_action=action)
+    )
+    patient = planned(a_toy(web), applied(replace(big, rollout=RolloutSpec())))
+    hasty = replace(big, rollout=RolloutSpec(deadline_ms=Millis(60_000)))
+
+    plan = planned(a_toy(web), applied(hasty))
+
+    assert patient.lacking
+    assert replace(plan, changes=patient.changes) == patient
