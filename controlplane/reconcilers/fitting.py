@@ -10,9 +10,10 @@ from controlplane.reconcilers.growing import between_tasks, grows, next_needs
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.split_data import why_data_is_apart
 from controlplane.reconcilers.survey import Survey
-from controlplane.scheduler.affinity import has_served
+from controlplane.scheduler.affinity import has_served, tasks_joining
 from controlplane.state import colocation
 from controlplane.state.cordons import takes
+from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import data_home
 from controlplane.state.tables import Node, Task
 from orb.ids import NodeName, ReplicaKey, TaskId
@@ -234,9 +235,24 @@ class _Successor:
                 yield task
 
     def promised(self, node: Node) -> Resources:
-        """The resources of planned tasks on the node."""
+        """The resources of planned tasks on the node, and of those that would follow it there."""
         there = (each.spec.reservations for each in self.planned if each.node == node.name)
-        return sum(there, Resources())
+        joining = (needs for task, needs in self.followers if task.node != node.name)
+        return sum(chain(there, joining), Resources())
+
+    @cached_property
+    def followers(self) -> Sequence[tuple[Task, Resources]]:
+        """A task of each replica that has joined its container and stays, with the least that the
+        next one reserves."""
+        state, found = self.survey.state, {}
+        for name in tasks_joining(state, (task.id for task in self.place.wanted)):
+            task = state.tasks[name]
+            owner = task.replica.owner
+            if task.node and name not in self.going and not is_outgoing(state, owner):
+                old, new = state.spec_of(task), state.services[owner].spec.task
+                least = new if new.reservations.fits(old.reservations) else old
+                found[task.replica] = task, least.reservations
+        return [] if self.place.service.spec.is_global else list(found.values())
 
     def room_on(self, node: Node) -> Resources:
         """The free resources after the old task has stopped. Tasks of lower priority count as free

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from orb.lifecycle import Availability
 from orb.spec import Mode, ServiceSpec, UpdateConfig, UpdateOrder
 from tests.factories import a_service_spec, joining, some_resources
 from tests.reconcilers.test_joiners import Real
@@ -103,3 +104,24 @@ def test_a_stand_in_that_found_no_node_does_not_lose_the_one_that_returns() -> N
     cluster = after_releases(old[:1], old, [*old, plain("web", 40)], nodes=2)
     restart_node(cluster)
     assert cluster.living() == ["api/1@n1 r1 RUNNING", "db/1@n2 r2 RUNNING", "web/1@None r3 NEW"]
+
+
+def test_one_that_stops_first_stays_if_no_node_has_room_for_it_and_its_sidecar() -> None:
+    side = joining("side", "api", replicas=1, needs=some_resources(cpus=30))
+    releases = ([replace(plain("api", cpus), update=STOP_FIRST), side] for cpus in (1, 45))
+    cluster = after_releases(*releases, nodes=2)
+    assert cluster.living() == ["api/1@n1 r1 RUNNING", "side/1@n1 r1 RUNNING"]
+
+
+def test_a_drain_stops_neither_of_them_then() -> None:
+    side = joining("side", "api", replicas=1, needs=some_resources(cpus=30))
+    both = [replace(plain("api", 20), update=STOP_FIRST), side]
+    cluster = after_releases(both, [*both, plain("web", 30)], nodes=2)
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(20)
+    assert cluster.living() == [
+        "api/1@n1 r1 RUNNING",
+        "side/1@None r1 NEW",
+        "side/1@n1 r1 RUNNING",
+        "web/1@n2 r2 RUNNING",
+    ]
