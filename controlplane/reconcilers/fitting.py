@@ -282,9 +282,8 @@ class _Successor:
         own = (task for task in self.place.wanted if task.node in {None, node.name})
         now = room - sum((survey.state.spec_of(task).reservations for task in own), Resources())
         for other in (each for each in others if each.replica.key != self.key):
-            needs = next_needs(survey, other)
-            if needs.fits(now) and colocation.priority(survey.state, other.service.key) >= mine:
-                room -= needs
+            if colocation.priority(survey.state, other.service.key) >= mine:
+                room -= next_needs(survey, other, now)
         return not self.spec.reservations.fits(room)
 
     def taken_ports(self, node: Node) -> Iterator[int]:

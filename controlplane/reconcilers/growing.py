@@ -45,12 +45,15 @@ def between_tasks(survey: Survey, node: NodeName) -> Sequence[Place]:
     return survey.between_tasks[node]
 
 
-def next_needs(survey: Survey, place: Place) -> Resources:
-    """What the next task of such a replica reserves: after a failure, as much as the last one."""
-    last = place.wanted[-1] if place.wanted else _last_placed(survey, place)
-    if last is None or last.desired is Desired.STOP:
-        return place.service.spec.task.reservations
-    return survey.state.spec_of(last).reservations
+def next_needs(survey: Survey, place: Place, free: Resources) -> Resources:
+    """What the next task of such a replica takes of *free*: after a failure, as much as the last
+    one, unless another one waits and fits. Nothing if none fits."""
+    state, last = survey.state, _last_placed(survey, place)
+    specs = [state.spec_of(task) for task in reversed(place.wanted)]
+    if last is not None and last.desired is Desired.RUN:
+        specs.append(state.spec_of(last))
+    each = (spec.reservations for spec in specs or [place.service.spec.task])
+    return next((needs for needs in each if needs.fits(free)), Resources())
 
 
 def _last_placed(survey: Survey, place: Place) -> Task | None:

@@ -131,14 +131,16 @@ def _kept_on(
     served = last_served(state, key) if request.is_down else None
     found: dict[NodeName, PlacementRequest] = {}
     for node in nodes:
-        if _may_fit(state, request, spec, node):
+        if _may_fit(state, key, request.priority, spec, node):
             found[node] = request
-        elif served is not None and _may_fit(state, request, old := state.spec_of(served), node):
-            found[node] = replace(request, demand=demands.of(spec_key(served), old))
+        elif served is not None:
+            old = state.spec_of(served)
+            if _may_fit(state, key, request.priority, old, node):
+                found[node] = replace(request, demand=demands.of(spec_key(served), old))
     return found
 
 
-def _may_fit(state: State, request: PlacementRequest, spec: TaskSpec, name: NodeName) -> bool:
+def _may_fit(state: State, key: ReplicaKey, priority: int, spec: TaskSpec, name: NodeName) -> bool:
     """Whether the node has room once each other replica has one task left, and those of lower
     priorities have none."""
     node = state.nodes.get(name)
@@ -149,7 +151,7 @@ def _may_fit(state: State, request: PlacementRequest, spec: TaskSpec, name: Node
     staying = {
         task.replica: state.spec_of(task).reservations
         for task in state.tasks_at(name)
-        if task.wanted and task.replica != request.replica and task.priority >= request.priority
+        if task.wanted and task.replica != key and task.priority >= priority
     }
     return spec.reservations.fits(node.facts.capacity - sum(staying.values(), Resources()))
 
@@ -159,7 +161,8 @@ def _returning(state: State) -> Iterator[tuple[ReplicaKey, NodeName]]:
     task that waits took their place meanwhile, a service would end that had served."""
     for key, tasks in state.tasks_of_replica.items():
         last = state.tasks[next(reversed(tasks))]
-        if last.desired is RUN and last.state not in TERMINAL and not last.avoid:
+        is_wanted = last.desired is RUN and last.state not in TERMINAL
+        if is_wanted and (last.node is not None or len(tasks) == 1):
             continue  # nearly all; this loop runs in each pass
         node = _node_of_next_task(state, key)
         if node is not None:
@@ -177,6 +180,7 @@ def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
         return None
     if tasks[-1].avoid and tasks[-1].node is None and (node := _avoided(state, tasks)):
         return node
+    tasks = _without_hopeless(state, service, tasks)
     if any(task.wanted for task in tasks) or _needs_no_task(state, service, tasks):
         return None
     has_failed = tasks[-1].ended and tasks[-1].desired is RUN
@@ -189,6 +193,19 @@ def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
     was_stopped = service.stops_first and tasks[-1].desired is not RUN
     is_updated = was_stopped and service.is_open and tasks[-1].revision != service.revision
     return tasks[-1].node if (has_failed or is_updated) and has_served(state, key) else None
+
+
+def _without_hopeless(state: State, service: Service, tasks: Sequence[Task]) -> Sequence[Task]:
+    """The tasks without the last one, if that is of the newest revision and does not fit where the
+    old one has failed. `restart` then brings the old revision back."""
+    if len(tasks) == 1 or service.stops_first:
+        return tasks
+    old, new = tasks[-2:]
+    waits = new.wanted and new.node is None and old.revision < new.revision == service.revision
+    if not waits or old.node is None or not old.ended or old.desired is not RUN:
+        return tasks
+    fits = _may_fit(state, new.replica, new.priority, service.spec.task, old.node)
+    return tasks if fits else tasks[:-1]
 
 
 def _node_of_old_global_task(state: State, service: Service, last: Task) -> NodeName | None:

@@ -7,7 +7,7 @@ import pytest
 from orb.lifecycle import Availability
 from orb.spec import Mode, ServiceSpec, UpdateConfig, UpdateOrder
 from tests.factories import a_service_spec, joining, some_resources
-from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_joiners import Real, breaks
 from tests.reconcilers.test_room_of_data import with_own_data
 from tests.reconcilers.test_room_of_newcomers import crash, with_data
 
@@ -125,3 +125,26 @@ def test_a_drain_stops_neither_of_them_then() -> None:
         "side/1@n1 r1 RUNNING",
         "web/1@n2 r2 RUNNING",
     ]
+
+
+@pytest.mark.parametrize(
+    ("others", "waiting"),
+    [
+        ([with_own_data("db", 1), plain("web", 40)], ["web/1@None r2 NEW"]),
+        ([with_own_data("db", 40)], []),
+    ],
+    ids=["a new service waits", "a database wants to grow"],
+)
+def test_one_that_crashed_returns_while_its_new_version_waits_for_room(
+    others: list[ServiceSpec], waiting: list[str]
+) -> None:
+    old = [plain("api", 30), with_own_data("db", 1)]
+    cluster = after_releases(old, [plain("api", 70), *others])
+    first = next(task for task in cluster.state.tasks.values() if task.replica.service == "api")
+
+    cluster.behaviour = breaks(first.id)
+    cluster.run(20)
+
+    assert cluster.state.tasks[first.id].ended
+    running = ["api/1@n1 r1 RUNNING", "db/1@n1 r1 RUNNING"]
+    assert cluster.living() == ["api/1@None r2 NEW", *running, *waiting]
