@@ -32,6 +32,7 @@ class Bug(NamedTuple):
 
 SIMULATION = "tests/simulation/test_seeds.py tests/simulation/test_mixed.py"
 MIXED = "tests/simulation/test_mixed.py"
+FULL_NODES = "tests/reconcilers/test_full_nodes.py"
 BUGS = (
     Bug(
         "data-twice",
@@ -179,6 +180,34 @@ BUGS = (
         "return sum(at >= since for at in replica.failures) > allowed",
         "return replica.restarts >= allowed >= 20",
         MIXED,
+    ),
+    Bug(
+        "grows-into-the-room-of-others",
+        "controlplane/reconcilers/fitting.py",
+        " or self.displaces(node):",
+        ":",
+        FULL_NODES,
+    ),
+    Bug(
+        "a-waiting-replica-gets-what-fits-nowhere",
+        "controlplane/reconcilers/rollout.py",
+        " and not prevents_return(survey, place)",
+        "",
+        FULL_NODES,
+    ),
+    Bug(
+        "a-sidecar-needs-no-room",
+        "controlplane/reconcilers/fitting.py",
+        "chain(there, joining)",
+        "there",
+        FULL_NODES,
+    ),
+    Bug(
+        "newcomers-return-with-a-node",
+        "controlplane/scheduler/place.py",
+        "if self._down and row",
+        "if False and row",
+        FULL_NODES,
     ),
 )
 
