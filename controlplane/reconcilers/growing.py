@@ -24,8 +24,9 @@ def one_per_node(survey: Survey, places: Iterable[Place]) -> Iterator[Place]:
     used: dict[NodeName, None] = {}
     for place in places:
         if place.service.stops_first and grows(survey, place, place.service.revision):
-            tasks = [task for task in place.wanted if task.node] or [_last_placed(survey, place)]
-            nodes = {task.node: None for task in tasks if task and task.node}
+            nodes = {task.node: None for task in place.wanted if task.node}
+            if not nodes and (last := _last_placed(survey, place)) is not None and last.node:
+                nodes = {last.node: None}
             if not used.keys().isdisjoint(nodes):
                 continue
             used.update(nodes)

@@ -195,7 +195,7 @@ def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
     return tasks[-1].node if (has_failed or is_updated) and has_served(state, key) else None
 
 
-def _without_hopeless(state: State, service: Service, tasks: Sequence[Task]) -> Sequence[Task]:
+def _without_hopeless(state: State, service: Service, tasks: list[Task]) -> list[Task]:
     """The tasks without the last one, if that is of the newest revision and does not fit where the
     old one has failed. `restart` then brings the old revision back."""
     if len(tasks) == 1 or service.stops_first:
