@@ -1,12 +1,13 @@
 """Resolves the images of an app to exact digests before it is applied."""
 
 import asyncio
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from threading import Event
 from typing import TYPE_CHECKING, Final
 
 from cli import build, engine
+from cli.image_choice import Pin, chosen, may_be_outdated, not_updated
 from cli.image_push import send_image
 from cli.queries import ImageAnswer, ImageQuestion
 from cli.screen import note
@@ -15,7 +16,6 @@ from orb.images import (
     digest_in,
     full_name,
     host_of,
-    is_identity,
     names_host,
     registry_pins,
     repository_of,
@@ -43,21 +43,6 @@ class ImageOptions:
     """Use this machine's images, even if a registry has them too."""
     only_look: bool = False
     """Build and distribute nothing, for a plan."""
-
-
-@dataclass(frozen=True, slots=True)
-class _Pin:
-    """A resolved image."""
-
-    digest: str
-    platform: str = ""
-    """The platform of an image that no registry has, and which fits no other."""
-    local: engine.LocalImage | None = None
-    """The local image, if it must be sent to the nodes from this machine."""
-    is_copy: bool = False
-    """Whether a registry may have a newer image with that name."""
-    is_own: bool = False
-    """Whether it can be built here, and a registry has it too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +111,7 @@ def _name(image: str) -> str:
     return full_name(image) + with_tag(image).removeprefix(repository_of(image))
 
 
-def _with_pin(service: ServiceSpec, pin: _Pin) -> ServiceSpec:
+def _with_pin(service: ServiceSpec, pin: Pin) -> ServiceSpec:
     task = service.task
     container = replace(task.container, image_digest=pin.digest)
     platform = task.placement.platform or pin.platform
@@ -141,17 +126,17 @@ def _question(service: ServiceSpec) -> ImageQuestion:
 
 async def _find(
     client: "Client", environment: str, loaded: "Loaded", here: "_Here"
-) -> dict[ImageQuestion, _Pin]:
+) -> dict[ImageQuestion, Pin]:
     """Resolve each image: on this machine if possible, else by registries and nodes."""
     services: dict[ImageQuestion, list[str]] = {}
     for service in loaded.app.services:
         services.setdefault(_question(service), []).append(service.name)
-    found: dict[ImageQuestion, _Pin] = {}
+    found: dict[ImageQuestion, Pin] = {}
     for question in services:
         if (pin := await asyncio.to_thread(here.find, question)) is not None:
             found[question] = pin
-    local = {pin.digest for pin in found.values() if pin.local or pin.is_own}
-    runs = await _running(client, environment, loaded.app.name, local) if found else {}
+    local = [pin for pin in found.values() if pin.local or pin.is_own]
+    runs = await _running(client, environment, loaded.app.name, local)
     older = {question: pin for question, pin in found.items() if not here.is_final(question, pin)}
     found |= await _pins_of_registries(client, environment, older, runs)
     asked = [question for question in services if question not in found]
@@ -159,15 +144,16 @@ async def _find(
     missing = {}
     for question, answer in zip(asked, answers, strict=True):
         if answer.pin:
-            found[question] = _Pin(answer.pin, answer.platform)
+            found[question] = Pin(answer.pin, answer.platform)
         else:
             missing[question] = f"{here.why}; {answer.why}"
     _refuse(missing, services, loaded)
-    return found
+    remote = {question: found[question] for question in asked}
+    return found | await _kept_from_copies(client, environment, remote, runs)
 
 
 async def _running(
-    client: "Client", environment: str, app: str, local: Container[str]
+    client: "Client", environment: str, app: str, local: Sequence[Pin]
 ) -> dict[str, str]:
     """The current digests of the app's images, by name; empty for a new app. If services differ, a
     digest in *local* counts: that image of this machine was deployed on purpose."""
@@ -176,16 +162,16 @@ async def _running(
     except NotFound:
         return {}
     containers = [service.task.container for service in now.services] if now else []
-    containers.sort(key=lambda one: one.image_digest in local)
+    containers.sort(key=lambda one: any(pin.is_same(one.image_digest) for pin in local))
     return {_name(one.image): one.image_digest for one in containers if one.image_digest}
 
 
 async def _pins_of_registries(
     client: "Client",
     environment: str,
-    found: Mapping[ImageQuestion, _Pin],
+    found: Mapping[ImageQuestion, Pin],
     runs: Mapping[str, str],
-) -> dict[ImageQuestion, _Pin]:
+) -> dict[ImageQuestion, Pin]:
     """Update this machine's copies: their registries decide what a tag means.
 
     If a registry does not answer, the running image is kept, so that no older copy replaces it
@@ -194,34 +180,46 @@ async def _pins_of_registries(
     copies = [
         question
         for question, pin in found.items()
-        if _may_be_outdated(pin, runs.get(_name(question.image), ""))
+        if may_be_outdated(question, pin, runs.get(_name(question.image), ""))
     ]
-    asked = [question._replace(pull_policy="always") for question in copies]
+    answers = await _ask_registries(client, environment, copies)
+    return {
+        question: chosen(question, found[question], runs.get(_name(question.image), ""), answer)
+        for question, answer in answers.items()
+    }
+
+
+async def _kept_from_copies(
+    client: "Client",
+    environment: str,
+    found: Mapping[ImageQuestion, Pin],
+    runs: Mapping[str, str],
+) -> dict[ImageQuestion, Pin]:
+    """The running images that a copy of the nodes would replace, which may be older. Servers answer
+    with such a copy if the registry does not answer."""
+    changed = [
+        question
+        for question, pin in found.items()
+        if question.pull_policy not in {"always", "never"}
+        and "@" in pin.digest
+        and "@" in (running := runs.get(_name(question.image), ""))
+        and not pin.is_same(running)
+    ]
+    kept = {}
+    for question, answer in (await _ask_registries(client, environment, changed)).items():
+        if not answer.pin:
+            kept[question] = Pin(runs[_name(question.image)])
+            note(not_updated(question.image, answer))
+    return kept
+
+
+async def _ask_registries(
+    client: "Client", environment: str, questions: Sequence[ImageQuestion]
+) -> dict[ImageQuestion, ImageAnswer]:
+    """The answers of registries alone."""
+    asked = [question._replace(pull_policy="always") for question in questions]
     answers = await _ask(client, environment, asked) if asked else ()
-    newest: dict[ImageQuestion, _Pin] = {}
-    for question, answer in zip(copies, answers, strict=True):
-        image, copy = question.image, found[question]
-        running = runs.get(_name(image), copy.digest)
-        if answer.pin:
-            newest[question] = _Pin(answer.pin)
-            if copy.local:
-                note(
-                    f"{image}: using the image of its registry; `--from-here` uses the image "
-                    "of this machine"
-                )
-        elif running != copy.digest and not is_identity(running):
-            newest[question] = _Pin(running)
-            note(
-                f"{image} is not updated because its registry does not answer ({answer.why}); "
-                "`--from-here` uses the image of this machine"
-            )
-    return newest
-
-
-def _may_be_outdated(pin: _Pin, running: str) -> bool:
-    """Whether it is a copy, or would replace an image that runs and came from a registry."""
-    replaces = "@" in running and running != pin.digest
-    return pin.is_copy or (replaces and (pin.is_own or pin.local is not None))
+    return dict(zip(questions, answers, strict=True))
 
 
 async def _ask(
@@ -268,19 +266,19 @@ class _Here:
         """Why nothing was found here."""
         return self._silent or "this machine's engine does not have it"
 
-    def is_final(self, question: ImageQuestion, pin: _Pin) -> bool:
+    def is_final(self, question: ImageQuestion, pin: Pin) -> bool:
         """Whether the command asks for this very image, so that no registry may replace it."""
         return self._is_required(question.image) or pin.digest in self._built.identities
 
     def _is_required(self, image: str) -> bool:
         return self._from_here or _name(image) in self._built.names
 
-    def find(self, question: ImageQuestion) -> _Pin | None:
+    def find(self, question: ImageQuestion) -> Pin | None:
         """Resolve the name here; None if it is missing or must not be resolved here. Raises
         Unavailable or InvalidInput if no other image may be used instead."""
         image, _, policy = question
         if written := digest_in(image):
-            return _Pin(f"{repository_of(image)}@{written}")
+            return Pin(f"{repository_of(image)}@{written}")
         is_required = self._is_required(image)
         is_ours = is_required or _name(image) in self._own
         if (self._silent and not is_required) or (policy == "always" and not is_ours):
@@ -294,8 +292,8 @@ class _Here:
             self._silent = error.message
             return None
 
-    def _pin_local_image(self, question: ImageQuestion) -> _Pin | None:
-        image, platform, policy = question
+    def _pin_local_image(self, question: ImageQuestion) -> Pin | None:
+        image, platform, _ = question
         name = _name(image)
         local = engine.image(self._at, with_tag(image))
         if local is None:
@@ -309,14 +307,13 @@ class _Here:
                 )
             return None
         if self._from_here:
-            return _Pin(local.identity, local.platform, local)
-        is_own, may_pull = name in self._own, policy != "never"
-        is_copy = may_pull and not is_own
+            return Pin(local.identity, local.platform, local)
+        is_own = name in self._own
         for pin in registry_pins(image, local.digests):
             if self._is_of_registry(name, pin, local):
-                return _Pin(pin, is_copy=is_copy, is_own=may_pull and is_own)
-        is_copy = is_copy and name not in self._tags and names_host(image)
-        return _Pin(local.identity, local.platform, local, is_copy)
+                return Pin(pin, source=local, is_copy=not is_own, is_own=is_own)
+        is_copy = not is_own and name not in self._tags and names_host(image)
+        return Pin(local.identity, local.platform, local, is_copy)
 
     def _is_of_registry(self, name: str, pin: str, local: engine.LocalImage) -> bool:
         """Whether nodes can pull the image. Some engines also give local builds a registry digest,

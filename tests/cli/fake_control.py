@@ -101,6 +101,8 @@ class FakeCluster:
     """The error that ends a command after its replies."""
     images: dict[str, pb.ImageAnswer] = field(default_factory=dict)
     """What the nodes and registries know, by name."""
+    registries: dict[str, pb.ImageAnswer] = field(default_factory=dict)
+    """The answers of registries alone, where they differ."""
     received: bytes = b""
     """What was pushed of an image."""
     breaks: int = 0
@@ -174,7 +176,11 @@ class FakeControl(ControlServicer):
         self._note("FindImages", request, context)
         known = self.cluster.images
         unknown = pb.ImageAnswer(why="it is on no node")
-        answers = [known.get(question.image, unknown) for question in request.questions]
+        pulled = {**known, **self.cluster.registries}
+        answers = [
+            (pulled if question.pull_policy == "always" else known).get(question.image, unknown)
+            for question in request.questions
+        ]
         return pb.FindImagesReply(answers=answers)
 
     def PushImage(  # noqa: N802 - named by the contract

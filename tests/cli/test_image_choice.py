@@ -104,3 +104,86 @@ def test_only_images_that_were_asked_for_and_have_a_name_are_pushed(
     add_service(home, f"base: {base}")
     assert orbctl("apply", "-d", "--build", "--push", *words).exit_code == 0
     assert notes.read_text().splitlines()[2:] == [f" --host {engine.host} push {IMAGE}"]
+
+
+USES_REGISTRY = (
+    f"{IMAGE}: using the image of its registry; `--from-here` uses the image of this machine"
+)
+KEEPS = (
+    f"{IMAGE}: keeping the image of this machine, but its registry has another one; "
+    f"`docker pull {IMAGE}` before `apply` deploys that"
+)
+NOT_UPDATED = f"{IMAGE} is not updated because its registry does not answer (timeout)"
+IDENTITY = f"sha256:{1:064x}"
+"""The ID of the first image of an engine."""
+
+
+def notes_in(stderr: str) -> list[str]:
+    return [line for line in stderr.splitlines() if "registry" in line]
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        (NEWER, NEWER, "missing", NEWER, [USES_REGISTRY]),
+        ("", NEWER, "missing", NEWER, [USES_REGISTRY]),
+        (OLDER, NEWER, "missing", OLDER, [KEEPS]),
+        (IDENTITY, NEWER, "missing", IDENTITY, [KEEPS]),
+        (OLDER, NEWER, "always", NEWER, [USES_REGISTRY]),
+        (NEWER, NEWER, "never", OLDER, []),
+        (OLDER, OLDER, "missing", OLDER, []),
+        ("", "", "missing", OLDER, []),
+    ],
+)
+def test_apply_says_when_a_pushed_build_of_this_machine_and_its_registry_differ(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    engine: FakeEngine,
+    home: Path,
+    case: tuple[str, str, str, str, list[str]],
+) -> None:
+    running, answer, policy, deployed, notes = case
+    engine.add(IMAGE, ARCHIVE, OLDER)
+    engine.registry.add(OLDER)
+    runs(cluster, IMAGE, running)
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=answer)
+    write(home, f"image: {IMAGE}", "build: .", f"pull_policy: {policy}")
+    result = orbctl("apply")
+    assert (result.exit_code, pinned(cluster)[0], notes_in(result.stderr)) == (0, deployed, notes)
+
+
+def test_with_never_the_registry_does_not_replace_the_image_of_this_machine(
+    orbctl: Orbctl, cluster: FakeCluster, engine: FakeEngine, home: Path
+) -> None:
+    identity = engine.add(IMAGE, ARCHIVE)
+    runs(cluster, IMAGE, OLDER)
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=NEWER)
+    write(home, f"image: {IMAGE}", "pull_policy: never")
+    assert orbctl("apply").exit_code == 0
+    assert (pinned(cluster), cluster.asked("FindImages")) == ((identity, "linux/amd64"), [])
+
+
+@pytest.mark.parametrize("running", [(OLDER, ""), (IDENTITY, "linux/amd64")])
+def test_the_same_image_stays_as_it_runs_while_its_registry_does_not_answer(
+    orbctl: Orbctl, cluster: FakeCluster, engine: FakeEngine, home: Path, running: tuple[str, str]
+) -> None:
+    engine.add(IMAGE, ARCHIVE, OLDER)
+    runs(cluster, IMAGE, running[0])
+    cluster.images[IMAGE] = pb.ImageAnswer(why="timeout")
+    write(home, f"image: {IMAGE}")
+    result = orbctl("apply")
+    assert (pinned(cluster), notes_in(result.stderr)) == (running, [NOT_UPDATED])
+
+
+@pytest.mark.parametrize("case", [("", NEWER, [NOT_UPDATED]), (OLDER, OLDER, [])])
+@pytest.mark.usefixtures("engine")
+def test_a_copy_of_the_nodes_does_not_replace_what_runs_unless_the_registry_agrees(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, case: tuple[str, str, list[str]]
+) -> None:
+    answer, deployed, notes = case
+    runs(cluster, IMAGE, NEWER)
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=OLDER)
+    cluster.registries[IMAGE] = pb.ImageAnswer(pin=answer, why="timeout")
+    write(home, f"image: {IMAGE}")
+    result = orbctl("apply")
+    assert (pinned(cluster), notes_in(result.stderr)) == ((deployed, ""), notes)

@@ -1,0 +1,80 @@
+"""Chooses between the image of this machine, that of its registry, and the one that runs."""
+
+from dataclasses import dataclass
+
+from cli.engine import LocalImage
+from cli.queries import ImageAnswer, ImageQuestion
+from cli.screen import note
+from orb.images import digest_in, is_identity
+
+
+@dataclass(frozen=True, slots=True)
+class Pin:
+    """A resolved image."""
+
+    digest: str
+    platform: str = ""
+    """The platform of an image that no registry has, and which fits no other."""
+    source: LocalImage | None = None
+    """The image of this machine that it stands for."""
+    is_copy: bool = False
+    """Whether a registry may have a newer image with that name."""
+    is_own: bool = False
+    """Whether it can be built here, and a registry has it too."""
+
+    @property
+    def local(self) -> LocalImage | None:
+        """The local image, if it must be sent to the nodes from this machine."""
+        return self.source if is_identity(self.digest) else None
+
+    def is_same(self, other: str) -> bool:
+        """Whether the pin *other* means this image, by its ID or by a registry's digest."""
+        known = (self.source.identity, *self.source.digests) if self.source else ()
+        return _digest(other) in map(_digest, (self.digest, *known))
+
+
+def may_be_outdated(question: ImageQuestion, pin: Pin, running: str) -> bool:
+    """Whether a registry has it too, or it would replace an image that came from a registry."""
+    replaces = "@" in running and pin.local is not None
+    return question.pull_policy != "never" and (pin.is_copy or pin.is_own or replaces)
+
+
+def chosen(question: ImageQuestion, here: Pin, running: str, answer: ImageAnswer) -> Pin:
+    """The image to deploy, given the *answer* of its registry. Says if another may be expected."""
+    image = question.image
+    if here.is_own and here.is_same(running) and question.pull_policy != "always":
+        # `--build` or `--from-here` may have deployed it on purpose.
+        if answer.pin and not here.is_same(answer.pin):
+            note(
+                f"{image}: keeping the image of this machine, but its registry has another one; "
+                f"`docker pull {image}` before `apply` deploys that"
+            )
+        return _as_it_runs(here, running)
+    if answer.pin:
+        if (here.local or here.is_own) and not here.is_same(answer.pin):
+            note(
+                f"{image}: using the image of its registry; `--from-here` uses the image "
+                "of this machine"
+            )
+        return Pin(answer.pin)
+    if "@" in running or (here.local is None and here.is_same(running)):
+        remedy = "" if here.is_same(running) else "; `--from-here` uses the image of this machine"
+        note(not_updated(image, answer) + remedy)
+        return _as_it_runs(here, running)
+    return here
+
+
+def not_updated(image: str, answer: ImageAnswer) -> str:
+    """The message that the running image stays."""
+    return f"{image} is not updated because its registry does not answer ({answer.why})"
+
+
+def _as_it_runs(here: Pin, running: str) -> Pin:
+    """The running pin. An ID stays one: the nodes may reach no registry."""
+    if here.source is not None and running == here.source.identity:
+        return Pin(running, here.source.platform, here.source)
+    return Pin(running)
+
+
+def _digest(pin: str) -> str:
+    return digest_in(pin) or pin
