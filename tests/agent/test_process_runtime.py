@@ -266,6 +266,20 @@ def test_a_stop_is_the_signal_first(tmp_path: Path, said: str, declared: str) ->
     with_runtime(tmp_path, story)
 
 
+@pytest.mark.parametrize("name", ["SIGABRT", "SIGPIPE", "SIGSEGV", "63"])
+def test_a_signal_that_the_supervisor_does_not_forward_reaches_the_command(
+    tmp_path: Path, name: str
+) -> None:
+    async def story(runtime: ProcessRuntime) -> None:
+        trap = f"trap 'exit 4' {name.removeprefix('SIG')}"
+        await runtime.start(shell(f"{trap}; echo up; while :; do sleep 0.05; done"))
+        await waits_for("up", runtime)
+        await runtime.stop(TASK, name, Millis(5_000))
+        assert (await ended(runtime)).exit_code == 4
+
+    with_runtime(tmp_path, story)
+
+
 def test_what_ignores_its_signal_is_killed_with_all_that_came_from_it(tmp_path: Path) -> None:
     async def story(runtime: ProcessRuntime) -> None:
         line = "trap '' TERM; setsid sleep 300 & echo $!; sleep 301 & while :; do sleep 1; done"

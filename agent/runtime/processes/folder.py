@@ -123,17 +123,16 @@ class Folder:
     def open_supervisor(self) -> int | None:
         """A pidfd of the running supervisor, which the caller closes; None if it has ended."""
         state = self.state()
-        if state is None or state.boot != boot():
-            return None
-        try:
-            descriptor = os.pidfd_open(state.supervisor)
-        except ProcessLookupError:
-            return None
-        # Compare after opening: only then is it certain that the PID was not reused.
-        if start_time(state.supervisor) == state.supervisor_start:
-            return descriptor
-        os.close(descriptor)
-        return None
+        return None if state is None else _open(state, state.supervisor, state.supervisor_start)
+
+    def signal_command(self, number: int) -> None:
+        """Send a signal to the command itself, if it still runs."""
+        state = self.state()
+        descriptor = None if state is None else _open(state, state.pid, state.pid_start)
+        if descriptor is not None:
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                signal.pidfd_send_signal(descriptor, number)
+            os.close(descriptor)
 
     def kill_leftovers(self) -> int:
         """Kill all processes that have the task's mark or are in its control groups. Returns their
@@ -216,6 +215,21 @@ def check_not_copied(data: Path) -> None:
                         "`orbctl scale`, stop the agent, and move the folder then"
                     ),
                 )
+
+
+def _open(state: State, pid: int, start: int) -> int | None:
+    """A pidfd of a process in the record; None if it has ended."""
+    if state.boot != boot():
+        return None
+    try:
+        descriptor = os.pidfd_open(pid)
+    except ProcessLookupError:
+        return None
+    # Compare after opening: only then is it certain that the PID was not reused.
+    if start_time(pid) == start:
+        return descriptor
+    os.close(descriptor)
+    return None
 
 
 def _lost(state: State) -> str:

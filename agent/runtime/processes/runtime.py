@@ -106,8 +106,12 @@ class ProcessRuntime:
         try:
             signal = signal or (plan.stop_signal if plan else "SIGTERM")
             number = process_plan.signal_number(signal)
-            # SIGKILL would end only the supervisor, so another signal tells it to kill the command.
-            _send(descriptor, supervisor.KILL_SIGNAL if number == signals.SIGKILL else number)
+            if number == signals.SIGKILL:  # it would end only the supervisor
+                _send(descriptor, supervisor.KILL_SIGNAL)
+            elif number in supervisor.FORWARDED - {supervisor.KILL_SIGNAL}:
+                _send(descriptor, number)
+            else:
+                folder.signal_command(number)
             if await _ends(descriptor, grace_ms / 1000):
                 return
             _send(descriptor, supervisor.KILL_SIGNAL)

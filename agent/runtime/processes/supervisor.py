@@ -44,7 +44,7 @@ DRAIN_SECONDS = 1.0
 EXIT_CANNOT_RUN, EXIT_NOT_FOUND = 126, 127
 TERMINAL_OPTION, OTHERWISE = "--terminal", "ORB_ENTER"
 
-_FORWARDED = (
+FORWARDED = (
     set(signal.valid_signals())
     - {signal.SIGKILL, signal.SIGSTOP, signal.SIGCHLD, signal.SIGPIPE, signal.SIGSEGV}
     - {signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGABRT, signal.SIGTRAP}
@@ -135,7 +135,7 @@ class Supervisor:
     def supervise(self, said: int) -> None:
         """Start the command, report the result to *said*, and wait for the end."""
         prctl(_PR_SET_CHILD_SUBREAPER, 1)
-        signal.pthread_sigmask(signal.SIG_BLOCK, _FORWARDED | {signal.SIGCHLD})
+        signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED | {signal.SIGCHLD})
         output: dict[int, Lines] = {}
         error = self.start(output)
         if error:
@@ -310,9 +310,9 @@ def wake_on_signals() -> int:
     for descriptor in (waking, wake):
         os.set_blocking(descriptor, False)
     signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
-    for number in _FORWARDED | {signal.SIGCHLD}:
+    for number in FORWARDED | {signal.SIGCHLD}:
         signal.signal(number, lambda *_: None)
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, _FORWARDED | {signal.SIGCHLD})
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, FORWARDED | {signal.SIGCHLD})
     return waking
 
 
