@@ -6,7 +6,7 @@ import pwd
 import re
 import signal
 import socket
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
@@ -120,14 +120,17 @@ def _has_path(mount: Mount, assignment: Assignment) -> bool:
     return may_make or is_needless(mount) or Path(mount.source).exists()
 
 
-def plan(assignment: Assignment, place: Place, cgroups: Sequence[Path]) -> Plan:
-    """Plan a task and create its folders. Raises RuntimeFailure."""
+def plan(
+    assignment: Assignment, place: Place, cgroups: Sequence[Path], given: Iterable[int] = ()
+) -> Plan:
+    """Plan a task and create its folders. *given* are the ports of other tasks, which may not have
+    opened them yet. Raises RuntimeFailure."""
     container = assignment.spec.container
     folder = place.folder(assignment.task)
     work = folder / "work"
     user = user_of(container.user)
     _make_folder(work, user)
-    ports = list(_bind(assignment.spec.ports, place))
+    ports = list(_bind(assignment.spec.ports, place, set(given)))
     return Plan(
         command=_command(container),
         environment={
@@ -209,7 +212,7 @@ def _group(name: str) -> int:
         raise RuntimeFailure(f"the group {name} does not exist on this machine") from None
 
 
-def _bind(ports: Sequence[Port], place: Place) -> Iterator[BoundPort]:
+def _bind(ports: Sequence[Port], place: Place, given: set[int]) -> Iterator[BoundPort]:
     """A port that the service names several times gets one number: it has only one variable."""
     fixed = {(port.target, port.protocol): _fixed(port) for port in ports if _fixed(port)}
     chosen: dict[int, int] = {}
@@ -217,7 +220,7 @@ def _bind(ports: Sequence[Port], place: Place) -> Iterator[BoundPort]:
         host = _fixed(port) or fixed.get((port.target, port.protocol)) or chosen.get(port.target)
         if not host:
             protocols = {each.protocol for each in ports if each.target == port.target}
-            taken = {*chosen.values(), *fixed.values()}
+            taken = {*given, *chosen.values(), *fixed.values()}
             host = chosen[port.target] = _free(protocols, place, taken)
         protocol = port.protocol.name.lower()
         yield BoundPort(container=port.target, host=host, address=place.address, protocol=protocol)

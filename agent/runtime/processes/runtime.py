@@ -71,6 +71,12 @@ class ProcessRuntime:
         self._watched: dict[TaskId, int] = {}
         self._ended: dict[TaskId, Running] = {}
         """Ended tasks, which never change and are read once."""
+        self._ports = {
+            folder.task: plan.ports
+            for folder in folders(self._place.data / "tasks")
+            if (plan := folder.plan()) is not None
+        }
+        """The ports of each task, until it is removed."""
 
     async def facts(self) -> tuple[str, Sequence[str]]:
         """No version; the named volumes on this machine."""
@@ -87,11 +93,14 @@ class ProcessRuntime:
         if not folder.has_record and folder.plan() is None:
             assignment = with_placeholders(assignment, self._node)
             cgroups = self._cgroups.make(str(assignment.task), assignment.spec)
+            given = (port.host for ports in self._ports.values() for port in ports)
             try:
                 folder.path.mkdir(parents=True, exist_ok=True)
-                folder.write_plan(process_plan.plan(assignment, self._place, cgroups))
+                plan = process_plan.plan(assignment, self._place, cgroups, given)
+                folder.write_plan(plan)
             except OSError as error:
                 raise not_written("the folder of the task", error) from error
+            self._ports[folder.task] = plan.ports
         if not folder.has_record:
             await self._launch(folder)
         return self._require(folder)
@@ -135,6 +144,7 @@ class ProcessRuntime:
             await self._cgroups.remove(plan.cgroups)
         await asyncio.to_thread(folder.remove)
         self._ended.pop(task, None)
+        self._ports.pop(task, None)
 
     async def list(self) -> Sequence[Running]:
         """All tasks that have a folder here."""
