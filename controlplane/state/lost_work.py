@@ -47,10 +47,8 @@ def _is_awaited(state: State, service: Service) -> bool:
 
 
 def abandoned(lost: Task) -> Task:
-    """The *lost* task as a failed one, with the reason."""
-    key = lost.replica
-    message = (
-        f"{lost.message}, so it may or may not have finished; "
-        f"`orbctl rollout restart {key.app}.{key.service}` repeats it"
-    )
+    """The *lost* task as a failed one, with the reason. It suggests no restart: after a rollback,
+    that would run the previous version."""
+    advice = "check that, then apply again to repeat it"
+    message = f"{lost.message}, so it may or may not have finished; {advice}"
     return changed(lost, state=TaskState.FAILED, exit_code=None, message=message, abandoned=True)

@@ -198,9 +198,13 @@ def start_stopped(state: State, service: Service) -> int:
     returns how many. Completed work is not repeated."""
     policy = service.spec.restart
     is_limited = policy.condition is RestartCondition.NONE or policy.attempts_max > 0
-    if state.rules < STARTS_STOPPED_RULES or not is_limited:
+    if state.rules < STARTS_STOPPED_RULES or not (is_limited or policy.ends_if_lost):
         return 0
-    stopped = [each for each in state.replicas_in(service.key) if _has_stopped(state, each)]
+    stopped = [
+        each
+        for each in state.replicas_in(service.key)
+        if _has_stopped(state, each) and (is_limited or state.tasks_in(each.key)[-1].abandoned)
+    ]
     for replica in stopped:
         _reset(state, replica)
     return len(stopped)

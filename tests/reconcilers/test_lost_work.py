@@ -10,7 +10,16 @@ from controlplane.state.lost_work import ABANDONS_RULES
 from controlplane.state.tables import Task
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import Condition, Dependency, Mode, RestartCondition, RestartPolicy, ServiceSpec
+from orb.spec import (
+    Condition,
+    Dependency,
+    FailureAction,
+    Mode,
+    RestartCondition,
+    RestartPolicy,
+    ServiceSpec,
+    UpdateConfig,
+)
 from orb.work import Report
 from tests.factories import a_service_spec
 from tests.reconcilers.seeing import a_survey
@@ -24,7 +33,7 @@ WEB = a_service_spec(replicas=1, depends_on=NEEDS)
 SHOP = AppKey("default", "shop")
 WHY = (
     "migrate/1 failed on n1: node n1 is down, so it may or may not have finished; "
-    "`orbctl rollout restart shop.migrate` repeats it"
+    "check that, then apply again to repeat it"
 )
 
 
@@ -144,3 +153,26 @@ def test_after_an_upgrade_the_same_manifest_needs_no_release() -> None:
     assert (len(runs(toy)), toy.release()) == (1, (1, ReleaseStatus.DONE, ""))
     toy.apply_app(migrate(ON_FAILURE), WEB)
     assert toy.state.releases[SHOP][2].changes == ("migrate: restart (none) -> on-failure",)
+
+
+@pytest.mark.parametrize("policy", [ONCE, UNNAMED])
+@pytest.mark.parametrize(
+    "update",
+    [UpdateConfig(max_failure_ratio=1.0)]
+    + [UpdateConfig(failure_action=action) for action in FailureAction],
+)
+def test_applying_again_repeats_it_however_its_release_ended(
+    policy: RestartPolicy, update: UpdateConfig
+) -> None:
+    toy = Toy(behaviour=completes)
+    toy.apply_app(migrate(policy), WEB)
+    toy.run(20)
+    toy.behaviour = lambda task: None if task.revision == 2 else completes(task)
+    services = replace(migrate(policy, version=2), update=update), WEB
+    toy.apply_app(*services)
+    cut_off(toy)
+    toy.behaviour = completes
+    toy.apply_app(*services)
+    toy.run(60)
+    new = [task for task in runs(toy) if toy.state.spec_of(task).container.image == "m:v2"]
+    assert [task.state for task in new] == [TaskState.FAILED, TaskState.STOPPED]
