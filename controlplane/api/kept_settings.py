@@ -28,9 +28,17 @@ def with_newer_keys(state: State, command: ApplyApp) -> ApplyApp:
     app = state.apps.get(app_named(command))
     if app is None:
         return command
-    return replace(
-        command, spec=_with_newer(command.spec, state.releases[app.key][app.release].spec)
-    )
+    current = state.releases[app.key][app.release].spec
+    spec, known = _with_newer(command.spec, current), diffs.by_name(current)
+    services = tuple(_with_named_policy(one, known.get(one.name)) for one in spec.services)
+    return replace(command, spec=replace(spec, services=services))
+
+
+def _with_named_policy(new: ServiceSpec, old: ServiceSpec | None) -> ServiceSpec:
+    """*new* without the rules for a service that names no restart policy, if its policy changes."""
+    if old is None or new.restart == old.restart:
+        return new
+    return replace(new, restart=replace(new.restart, ends_if_lost=False), may_finish=False)
 
 
 def _with_newer(new: Any, old: Any) -> Any:

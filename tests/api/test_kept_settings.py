@@ -6,7 +6,14 @@ from controlplane.api.kept_settings import with_kept_reservations, with_kept_set
 from controlplane.state.commands import ApplyApp
 from orb.autoscale import Autoscale
 from orb.resources import Resources
-from orb.spec import DEFAULT_RESERVATION, IDLE_RESERVATION, Port, ServiceSpec
+from orb.spec import (
+    DEFAULT_RESERVATION,
+    IDLE_RESERVATION,
+    Port,
+    RestartCondition,
+    RestartPolicy,
+    ServiceSpec,
+)
 from orb.traffic import Ingress
 from orb.v1 import control_pb2 as pb
 from tests.factories import a_service_spec, an_app_spec
@@ -72,3 +79,20 @@ def test_an_older_client_removes_no_keys_that_it_does_not_know() -> None:
         full, replicas=7, ingress=rules[1:]
     )
     assert meant(read, 1) == read, "who knows them has removed them"
+
+
+def test_a_policy_that_an_older_client_changes_is_no_longer_the_unnamed_one() -> None:
+    policy = RestartPolicy(condition=RestartCondition.ON_FAILURE)
+    migration = a_service_spec("migrate", restart=replace(policy, ends_if_lost=True))
+    setup = replace(a_service_spec("setup"), may_finish=True)
+    toy = Toy(nodes=1)
+    toy.apply_app(migration, setup)
+
+    def meant(*services: ServiceSpec) -> tuple[ServiceSpec, ...]:
+        command = ApplyApp(environment="default", spec=an_app_spec(*services))
+        return with_kept_settings(toy.state, command, pb.ApplyRequest()).spec.services
+
+    read = a_service_spec("migrate", restart=policy), a_service_spec("setup")
+    assert meant(*read) == (migration, setup)
+    changed = a_service_spec("migrate"), a_service_spec("setup", restart=policy)
+    assert meant(*changed) == changed
