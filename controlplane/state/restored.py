@@ -5,7 +5,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Final
 
-from controlplane.state import diffs, externals
+from controlplane.state import counts, diffs, externals
 from controlplane.state.commands import UndoRelease
 from controlplane.state.former_revisions import last_done
 from controlplane.state.indexes import DISKS_RULES
@@ -64,6 +64,14 @@ def is_unchanged(state: State, command: UndoRelease, now: Release) -> bool:
     kept = state.releases[now.app]
     specs = [_spec(state, command, each) for number, each in kept.items() if number < now.number]
     return bool(specs) and all(_is_same(state, spec, now.spec) for spec in specs)
+
+
+def is_other_version(state: State, old: Release, now: Release) -> bool:
+    """Whether an undo to *old* would change more than numbers of replicas."""
+    if state.rules < IGNORES_NOTATION_RULES:
+        return not counts.same_but_counts(old.spec, now.spec)
+    then = _with_counts_of(now.spec, with_current_secrets(state, old))
+    return not _is_same(state, then, now.spec)
 
 
 def _is_same(state: State, old: _Version, new: _Version) -> bool:

@@ -30,6 +30,8 @@ from controlplane.state.former_revisions import PAUSES_SERVICES_RULES, last_done
 from controlplane.state.records import Rollout
 from controlplane.state.releases import Blame, Origin
 from controlplane.state.restored import (
+    IGNORES_NOTATION_RULES,
+    is_other_version,
     is_restored,
     is_unchanged,
     target,
@@ -84,7 +86,8 @@ def undo(state: State, stamp: Stamp, command: UndoRelease) -> Answer:
     origin = Origin(restores=found.number)
     made = releases.release(state, stamp, command.app, spec, reason, origin)
     late = externals.outdated(state, command.app.environment, spec)
-    stays = _note_on_version(state, now, found) if command.to is None else ()
+    then = spec if state.rules >= IGNORES_NOTATION_RULES else found.spec
+    stays = _note_on_version(state, now, replace(found, spec=then)) if command.to is None else ()
     data = _notes_on_data(now.spec, found.spec)
     return replace(made, details=(*made.details, *data, *late, *stays))
 
@@ -111,7 +114,7 @@ def _note_on_version(state: State, now: Release, found: Release) -> Iterator[str
             for number, each in state.releases[now.app].items()
             if number < found.number
             and each.status is ReleaseStatus.DONE
-            and not counts.same_but_counts(each.spec, now.spec)
+            and is_other_version(state, each, now)
         ]
         if others:
             back = f"`orbctl undo {now.app.app} {max(others)}` goes back from it"

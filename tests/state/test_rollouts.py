@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from controlplane.state import invariants, shares
 from controlplane.state.apply import apply
 from controlplane.state.codec import encode_entry
@@ -119,6 +121,25 @@ def test_an_undo_of_a_count_says_how_to_go_back_from_the_version() -> None:
     )
     assert do(state, UndoRelease(app=SHOP, to=3)) == Applied(
         number=5, details=("web: replicas 3 -> 5",)
+    )
+
+
+@pytest.mark.parametrize("scales_first", [False, True])
+def test_another_stored_secret_is_no_version_to_go_back_to(*, scales_first: bool) -> None:
+    state = State()
+    do(state, SetSecret(environment="default", name="pass", content=b"old"))
+    stored = a_grant("pass", b"", kind=FileKind.SECRET)
+    for image in ("app:v1", "app:v2"):
+        service = with_files(a_service_spec(image=image, replicas=3), stored)
+        declare(state, an_app_with_files(service, external=("pass",)))
+    secret = SetSecret(environment="default", name="pass", content=b"new")
+    scale = ScaleService(service=WEB, replicas=5)
+    for command in (scale, secret) if scales_first else (secret, scale):
+        do(state, command)
+        do(state, SetReleaseStatus(app=SHOP, number=current(state).number, status=S.DONE))
+    hint = "only replicas were undone, the version stays: `orbctl undo shop 1` goes back from it"
+    assert do(state, UndoRelease(app=SHOP)) == Applied(
+        number=5, details=("web: replicas 5 -> 3", hint)
     )
 
 
