@@ -16,6 +16,7 @@ from controlplane.state.former_revisions import (
     volumes_of,
 )
 from controlplane.state.tables import Replica, Service, SpecKey, State, Task
+from controlplane.state.written_volumes import may_meet
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.spec import TaskSpec
 
@@ -61,14 +62,15 @@ class DataMoves:
             return
         state, app = self._state, service.key.owner
         yield from self._data_users(app, left)
-        names = left & _with_own_name(state.specs[service.key, revision])
+        old = state.specs[service.key, revision]
+        names = left & _with_own_name(old)
         if not names:
             return
         since = self._given_up_at(service, names)
         for other in state.services.values():
             is_later = other.key.owner != app and other.since >= since
             runs = other.spec.replicas or other.spec.is_global
-            if is_later and runs and names & _with_own_name(other.spec.task):
+            if is_later and runs and names & _in_reach(old, other.spec.task):
                 yield other
 
     def _given_up_at(self, service: Service, data: frozenset[str]) -> Millis:
@@ -232,6 +234,14 @@ def leaving(
         has = _with_own_name(state.spec_of(task))
         if has and (is_removed or not has <= used):
             yield task
+
+
+def _in_reach(spec: TaskSpec, other: TaskSpec) -> frozenset[str]:
+    """The volumes of *spec* that *other* may write to. Each node has a local volume of its own."""
+    names = _with_own_name(other)
+    if not names or may_meet(spec, other):
+        return names
+    return names - {own_name(mount) for mount in spec.container.mounts if mount.is_local}
 
 
 def _with_own_name(spec: TaskSpec) -> frozenset[str]:

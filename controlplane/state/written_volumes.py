@@ -60,7 +60,7 @@ def conflict(state: State, app: AppKey, spec: AppSpec) -> Conflict | None:
         for key, service in state.services.items()
         if key.owner != app
         for use, task in _held(state, service, wanted)
-        if _may_meet(wanted.get(use), task) and not _may_meet(before.get(use), task)
+        if may_meet(wanted.get(use), task) and not may_meet(before.get(use), task)
     )
     return min(found, key=lambda one: one.holder, default=None)
 
@@ -105,7 +105,7 @@ def _uses(service: ServiceSpec, task: TaskSpec) -> Iterator[Use]:
             yield Use(volume.outside_name, service.name, mount.target)
 
 
-def _may_meet(first: TaskSpec | None, second: TaskSpec) -> bool:
+def may_meet(first: TaskSpec | None, second: TaskSpec) -> bool:
     """Whether the constraints of both tasks allow them on the same node."""
     if first is None:
         return False

@@ -16,12 +16,13 @@ VOLUME = VolumeSpec(name="data", outside_name="pgdata")
 PGDATA = Mount(kind=MountKind.VOLUME, target="/data", source="data", volume=VOLUME)
 OLD = a_service_spec("db", replicas=2, mounts=(PGDATA,))
 NEW = a_service_spec("db", replicas=2)
+NFS = {"type": "nfs", "o": "addr=files", "device": ":/pgdata"}
 ON_N1 = Placement(constraints=("node.hostname==n1",))
 TAKER = a_service_spec("store", replicas=1, mounts=(PGDATA,))
 
 
 def apply(toy: Toy, app: str, service: ServiceSpec) -> None:
-    volumes = (VOLUME,) if service.task.container.mounts else ()
+    volumes = tuple(one.volume for one in service.task.container.mounts if one.volume)
     spec = replace(an_app_spec(service), name=app, volumes=volumes)
     toy.do(ApplyApp(environment="default", spec=spec))
 
@@ -63,3 +64,28 @@ def test_an_old_version_does_not_return_to_data_that_another_app_took_over(
     lose_the_old_tasks(toy)
     toy.run(10)
     assert users(toy) == ({"blog", "shop"} if is_shared else {"blog"})
+
+
+@pytest.mark.parametrize(("options", "expected"), [({}, {"blog", "shop"}), (NFS, {"blog"})])
+def test_it_returns_if_the_other_app_has_its_own_volume_on_another_node(
+    options: dict[str, str], expected: set[str]
+) -> None:
+    def pinned(service: ServiceSpec, node: str) -> ServiceSpec:
+        volume = replace(VOLUME, driver_opts=options)
+        mounts = tuple(replace(one, volume=volume) for one in service.task.container.mounts)
+        container = replace(service.task.container, mounts=mounts)
+        placement = Placement(constraints=(f"node.hostname=={node}",))
+        return replace(
+            service, task=replace(service.task, container=container, placement=placement)
+        )
+
+    toy = Toy(behaviour=starts_slowly)
+    apply(toy, "shop", pinned(OLD, "n1"))
+    toy.run(60)
+    apply(toy, "shop", pinned(NEW, "n1"))
+    toy.run(5)
+    apply(toy, "blog", pinned(TAKER, "n2"))
+    toy.run(5)
+    lose_the_old_tasks(toy)
+    toy.run(10)
+    assert users(toy) == expected
