@@ -175,8 +175,13 @@ class Channels:
         if not self.follow(error):
             self._servers.sort(key=address.__eq__)
             await self._forget(address, error)
+        kind = _kind(error)
+        if kind not in {None, errors.NotLeader}:
+            patience.answers[address] = told
         if patience.is_over:
-            if _kind(error) is errors.NotLeader:
+            if kind is errors.NotLeader and self._leader in patience.answers:
+                raise patience.answers[self._leader] from error  # a follower only sent us back
+            if kind is errors.NotLeader:
                 told.message += await self._why_no_leader(address)
             raise told from error
         await self._clock.sleep(PAUSE_S)
@@ -270,6 +275,8 @@ class _TimeLimit:
     def __init__(self, clock: Clock, seconds: float) -> None:
         self._clock = clock
         self._end = clock.monotonic() + seconds
+        self.answers: dict[str, OrbError] = {}
+        """The last reason that each server gave for a failed attempt, by address."""
 
     @property
     def left(self) -> float:

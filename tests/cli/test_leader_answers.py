@@ -1,0 +1,51 @@
+"""Which error orbctl shows when several servers have refused a request."""
+
+import asyncio
+from collections import deque
+
+import pytest
+
+from cli.channels import Channels
+from cli.client import Client
+from cli.contexts import Context
+from orb.clock import SystemClock
+from orb.errors import Unavailable
+from orb.tls import Credentials
+from tests.cli.fake_control import FakeCluster, Loopback, Refusal
+
+
+class OverAfterOnePause(SystemClock):
+    """The second attempt of a request is its last."""
+
+    seconds = 0.0
+
+    def monotonic(self) -> float:
+        return self.seconds
+
+    async def sleep(self, seconds: float) -> None:
+        self.seconds += 3_600 + seconds
+
+
+@pytest.mark.usefixtures("patience")
+def test_the_reason_of_the_leader_is_shown_although_a_follower_answered_last(
+    cluster: FakeCluster, server: Loopback, certificates: dict[str, Credentials]
+) -> None:
+    cluster.refusals.append(Refusal(error="Unavailable", details="node n2 is down"))
+    back = Refusal(error="NotLeader", leader=server.address)
+    follower = Loopback(FakeCluster(refusals=deque([back])), certificates["server"])
+    servers = (server.address, follower.address)
+    context = Context(name="c", servers=servers, certificates=certificates["user"].ca.parent)
+
+    async def ask() -> None:
+        client = Client(context)
+        client.channels = Channels(context, OverAfterOnePause())
+        try:
+            await client.nodes()
+        finally:
+            await client.close()
+
+    try:
+        with pytest.raises(Unavailable, match=r"^node n2 is down$"):
+            asyncio.run(ask())
+    finally:
+        follower.stop()
