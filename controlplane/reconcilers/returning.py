@@ -43,7 +43,7 @@ def returns_to(
     is_paused = status is ReleaseStatus.PAUSED
     may_return = is_paused and not place.wanted and _has_just_failed(place)
     if last is not None and _was_not_replaced(state, last):
-        if last.state is TaskState.LOST or last.served_since is not None:
+        if last.state is TaskState.LOST or last.node is None or last.served_since is not None:
             return _is_beside(place) or not place.wanted
         return may_return and place.ended[-1] is not last  # they take turns until one can start
     return _is_beside(place) or may_return
