@@ -94,8 +94,8 @@ class Pass:
     _refusals: dict[Demand, str] = field(default_factory=dict)
     """Demands without room, reservation or victims, with the reason."""
     _rows_explained: int = 0
-    _down: int = 0
-    """The number of groups of replicas that are down and whose turn is still to come."""
+    _down: set[PlacementRequest] = field(default_factory=set)
+    """The groups of replicas that are down and whose turn is still to come."""
 
     def run(self, waiting: Iterable[PlacementRequest]) -> None:
         """Decide about all tasks in order.
@@ -105,11 +105,11 @@ class Pass:
         """
         turns = [(request.sort_key, request) for request in waiting]
         heapify(turns)
-        self._down = sum(request.is_down for _, request in turns)
+        self._down = {request for _, request in turns if request.is_down}
         while turns:
             _, request = heappop(turns)
             self.reservations.restore(request.rank)
-            self._down -= request.is_down and not request.settled
+            self._down.discard(request)
             request.settled += self._settle(request)
             if request.settled < len(request.tasks):
                 heappush(turns, (request.sort_key, request))

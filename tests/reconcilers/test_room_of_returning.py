@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.state.commands import ApplyApp
 from orb.lifecycle import Availability
-from orb.spec import Mode, ServiceSpec, UpdateConfig, UpdateOrder
-from tests.factories import a_service_spec, joining, some_resources
+from orb.spec import Mode, Placement, ServiceSpec, UpdateConfig, UpdateOrder
+from tests.factories import a_service_spec, an_app_spec, joining, some_resources
 from tests.reconcilers.test_joiners import Real, breaks
 from tests.reconcilers.test_room_of_data import with_own_data
 from tests.reconcilers.test_room_of_newcomers import crash, with_data
@@ -16,6 +17,10 @@ STOP_FIRST = UpdateConfig(order=UpdateOrder.STOP_FIRST)
 
 def plain(name: str, cpus: int, mode: Mode = Mode.REPLICATED) -> ServiceSpec:
     return a_service_spec(name, replicas=1, needs=some_resources(cpus=cpus), mode=mode)
+
+
+def only(constraint: str, spec: ServiceSpec) -> ServiceSpec:
+    return replace(spec, task=replace(spec.task, placement=Placement(constraints=(constraint,))))
 
 
 def after_releases(*releases: list[ServiceSpec], nodes: int = 1, slow: bool = False) -> Real:
@@ -82,6 +87,22 @@ def test_a_new_member_of_a_unit_leaves_the_room_to_others_that_return_with_the_n
     cluster = after_releases(old, [*old, with_data("backup", 45)], nodes=2)
     restart_node(cluster)
     assert cluster.living() == ["a/1@n1 r1 RUNNING", "b/1@n1 r1 RUNNING", "backup/1@None r2 NEW"]
+
+
+@pytest.mark.parametrize("count", [1, 2, 3])
+def test_so_it_does_while_a_database_of_another_node_stays_down(count: int) -> None:
+    cluster = Real(nodes=3)
+    blog = an_app_spec(only("node.name==n2", with_data("archive", 1)), name="blog")
+    cluster.do(ApplyApp(environment="default", spec=blog))
+    old = [with_data("a", 10), *(with_own_data(f"b{n}", 30 // count) for n in range(count))]
+    old = [only("node.name==n1", each) for each in old]
+    for services in (old, [*old, with_data("backup", 45)]):
+        cluster.apply_app(*services)
+        cluster.run(10)
+    for silent in (["n2"], ["n1", "n2"], ["n2"]):
+        cluster.silent = silent
+        cluster.run(30, 1_000)
+    assert [cluster.where(f"{each.name}/1") for each in old] == [["n1"]] * len(old)
 
 
 # 4
