@@ -335,6 +335,12 @@ def suitable(room: Room, request: PlacementRequest, at: slice) -> Mask:
     return mask
 
 
+def meets_placement(room: Room, request: PlacementRequest, row: int) -> bool:
+    """Whether the node has the platform and satisfies the constraints."""
+    masks = (rule.admits(room, request, slice(row, row + 1)) for rule in (PLATFORM, CONSTRAINTS))
+    return all(mask is None or mask.all() for mask in masks)
+
+
 def _all_admit(room: Room, request: PlacementRequest) -> Mask:
     mask: Mask = np.ones(len(room.candidates.names), np.bool_)
     for rule in FIXED:

@@ -17,6 +17,7 @@ from controlplane.scheduler.affinity import (
     last_served,
     request_of_next_task,
 )
+from controlplane.scheduler.filters import meets_placement
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.room import Room
 from controlplane.state import colocation, homes
@@ -57,7 +58,7 @@ class Reservations:
             Reservation(replica, row_of[name], request)
             for replica, nodes in coming.items()
             for name, request in nodes.items()
-            if name in row_of
+            if name in row_of and not _is_given_up(room, request, row_of[name])
         )
 
     def hold(self, several: Iterable[Reservation]) -> None:
@@ -106,6 +107,13 @@ class Reservations:
                 if kept.request.rank < self._open_to:
                     self._room.hold(kept.request, kept.row)
             self._open_to = 0
+
+
+def _is_given_up(room: Room, request: PlacementRequest, row: int) -> bool:
+    """Whether a global service gets no further task on the node. Its replica there may remain, as
+    the record of its data."""
+    is_global = room.state.services[request.service].spec.is_global
+    return is_global and not meets_placement(room, request, row)
 
 
 def coming(state: State, demands: Demands) -> Coming:

@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import ApplyApp
+from controlplane.state.commands import ApplyApp, SetLabels
+from orb.ids import NodeName
 from orb.lifecycle import Availability
 from orb.spec import Mode, Placement, ServiceSpec, UpdateConfig, UpdateOrder
 from tests.factories import a_service_spec, an_app_spec, joining, some_resources
@@ -115,6 +116,20 @@ def test_a_global_service_that_crashed_keeps_its_room_while_its_update_waits() -
     cluster = after_releases([logs(30)], [logs(70), plain("web", 40)])
     crash(cluster, "logs/1")
     assert cluster.living() == ["logs/1@n1 r1 RUNNING", "web/1@None r2 NEW"]
+
+
+def test_it_keeps_no_room_on_a_node_that_no_longer_suits_it() -> None:
+    logs = only("node.labels.logs==yes", replace(with_own_data("logs", 40), mode=Mode.GLOBAL))
+    cluster = Real(nodes=1)
+    cluster.do(SetLabels(node=NodeName("n1"), labels={"logs": "yes"}))
+    cluster.apply_app(logs)
+    cluster.run(10)
+    cluster.behaviour = breaks(next(iter(cluster.state.tasks)))
+    cluster.settle()
+    cluster.do(SetLabels(node=NodeName("n1"), remove=("logs",)))
+    cluster.apply_app(logs, plain("web", 40))
+    cluster.run(20)
+    assert cluster.where("web/1") == ["n1"]
 
 
 # 5
