@@ -313,6 +313,16 @@ def as_it_served(state: State, demands: Demands, unit: PlacementRequest) -> Plac
     return former
 
 
+def one_by_one(state: State, unit: PlacementRequest) -> Iterator[PlacementRequest]:
+    """The tasks that may go to the home of their unit without the others: the first one, and those
+    of replicas that are down and follow none."""
+    yield replace(unit, demand=unit.own_demand or unit.demand, companions=[], companion_tasks=[])
+    for each in unit.companions:
+        is_waiting = bool(each.tasks) and each.is_down
+        if is_waiting and each.replica and not colocation.leaders(state, each.replica):
+            yield replace(each, home=unit.home, home_reason=unit.home_reason)
+
+
 def _all_followers(state: State, heads: Iterable[ReplicaKey]) -> dict[ReplicaKey, None]:
     """The replicas that follow these, directly or not."""
     found: dict[ReplicaKey, None] = {}

@@ -63,7 +63,7 @@ def _units(
 ) -> list[PlacementRequest]:
     """The units of pending tasks that must be with others; those that are followed come first, and
     those that a release removes last: the others must not wait for them. A replica that is down
-    leads its unit, because only the first task can be placed alone."""
+    leads its unit, because the first task is the first to be placed alone."""
     units = affinity.Units(state, demands)
 
     def order(each: tuple[Task, PlacementRequest]) -> tuple[bool, int, bool, TaskId]:

@@ -1,7 +1,7 @@
 """One pass of the scheduler: every pending task gets a node, a reservation, or a reason to wait."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from heapq import heapify, heappop, heappush
 from typing import Final
 
@@ -151,8 +151,12 @@ class Pass:
             self.reservations.hold(kept for kept in mine if kept.row not in went)
             return 1
         waits = self._wait(request.after_stops, self.state.tasks[request.tasks[0]])
-        if waits is None and row is not None and self._place_alone(request, row, mine):
-            return 1
+        if waits is None and row is not None:
+            for alone in affinity.one_by_one(self.state, request):
+                if self._place_alone(alone, row, mine):
+                    left = (task for task in request.undecided_tasks if task not in alone.tasks)
+                    self.pending.update(dict.fromkeys(left, str(refusal(self.room, request))))
+                    return 1
         if waits is None and request.home is None and (went := self._place_as_before(request)):
             self.reservations.hold(kept for kept in mine if kept.row not in went)
             return 1
@@ -191,31 +195,20 @@ class Pass:
         self.pending.update(dict.fromkeys(left, "waits until replicas that are down have a node"))
         return True
 
-    def _place_alone(
-        self, request: PlacementRequest, row: int, mine: Sequence[Reservation]
-    ) -> bool:
+    def _place_alone(self, alone: PlacementRequest, row: int, mine: Sequence[Reservation]) -> bool:
         """Place a task whose unit already has a node without room for all missing tasks: it goes
         there alone, and ignores reservations. Those for a higher rank stay, also those in *mine*,
         the released ones of its unit: such a task would preempt it at once, or stay down."""
-        alone = replace(
-            request,
-            demand=request.own_demand or request.demand,
-            companions=[],
-            companion_tasks=[],
-        )
-        above = [kept for kept in mine if kept.request.rank > request.rank]
+        above = [kept for kept in mine if kept.request.rank > alone.rank]
         self.reservations.hold(above)
-        others = self.reservations.release(self.reservations.on(row, request.rank))
+        others = self.reservations.release(self.reservations.on(row, alone.rank))
         is_placed = bool(self._place(alone))
         self.reservations.hold(others)
         if not is_placed:
             self.reservations.release(above)
             return False
         rest = (kept for kept in mine if kept not in above)
-        self.reservations.hold(kept for kept in rest if kept.replica != request.replica)
-        self.pending.update(
-            dict.fromkeys(request.companion_tasks, str(refusal(self.room, request)))
-        )
+        self.reservations.hold(kept for kept in rest if kept.replica != alone.replica)
         return True
 
     def _leave(self, request: PlacementRequest, reason: str) -> int:

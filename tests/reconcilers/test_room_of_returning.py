@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import ApplyApp, SetLabels
+from controlplane.state.commands import ApplyApp, RegisterNode, SetLabels
 from orb.ids import NodeName
 from orb.lifecycle import Availability
 from orb.spec import Mode, Placement, ServiceSpec, UpdateConfig, UpdateOrder
-from tests.factories import a_service_spec, an_app_spec, joining, some_resources
+from tests.factories import a_service_spec, an_app_spec, joining, some_facts, some_resources
 from tests.reconcilers.test_joiners import Real, breaks
 from tests.reconcilers.test_room_of_data import with_own_data
 from tests.reconcilers.test_room_of_newcomers import crash, with_data
@@ -184,3 +184,16 @@ def test_one_that_crashed_returns_while_its_new_version_waits_for_room(
     assert cluster.state.tasks[first.id].ended
     running = ["api/1@n1 r1 RUNNING", "db/1@n1 r1 RUNNING"]
     assert cluster.living() == ["api/1@None r2 NEW", *running, *waiting]
+
+
+@pytest.mark.parametrize("other", ["backup", "worker"], ids=["before it", "after it"])
+def test_a_database_returns_although_one_that_shares_its_volume_finds_no_room(other: str) -> None:
+    cluster = Real(nodes=2)
+    cluster.apply_app(with_data("db", 10), with_data(other, 30))
+    cluster.run(10)
+    cluster.silent = ["n1"]
+    cluster.run(30, 1_000)
+    cluster.do(RegisterNode(facts=some_facts("n1", cpus=20, memory_gib=64)))
+    cluster.silent = []
+    cluster.run(20, 1_000)
+    assert (cluster.where("db/1"), cluster.where(f"{other}/1")) == (["n1"], ["-"])
