@@ -7,8 +7,11 @@ import sys
 from dataclasses import replace
 from random import Random
 
+from controlplane.reconcilers.health import Health, health_of
+from controlplane.reconcilers.survey import look
 from controlplane.state import colocation
 from controlplane.state.commands import UndoRelease
+from controlplane.state.view import View
 from orb.container import Networking
 from orb.ids import AppKey, ReplicaKey
 from orb.lifecycle import Availability, ReleaseStatus
@@ -34,6 +37,7 @@ CPUS = (1, 5, 10, 20, 30, 45, 70)
 KINDS = ("plain", "own", "own", "shares", "shares", "joins", "stops first", "stops first", "global")
 PORT = Port(target=80, published=80, mode=PublishMode.HOST)
 STEP_MS = 1_000
+PAST_DEADLINE_S = 720
 
 
 class World:
@@ -54,6 +58,8 @@ class World:
             if self.cluster.release()[1] is ReleaseStatus.DONE:
                 break
         self.served = self._serving()
+        self.may_wait: set[ReplicaKey] = set()
+        """The replicas that may lose their room by the fault; docs/releases.md has this limit."""
 
     def change(self) -> None:
         """Make the next version of the app, without applying it."""
@@ -70,7 +76,7 @@ class World:
             self.services["d"] = self._new("d", CPUS)
 
     def play(self) -> list[str]:
-        """Apply the next version and cause a fault; returns the replicas that are down then."""
+        """Apply the next version and cause a fault; returns the replicas that must not be down."""
         self.change()
         self.cluster.apply_app(*self.services.values())
         self.cluster.run(self.chance.choice([1, 2, 20, 20]), STEP_MS)
@@ -78,7 +84,11 @@ class World:
         self.chance.choices(faults, weights=(3, 1, 1, 1))[0]()
         self.cluster.run(30, 2 * STEP_MS)
         down = self.served - self._serving()
-        return sorted(key.name for key in down if not self._may_be_down(key))
+        wrong = {key for key in down - self.may_wait if not self._may_be_down(key)}
+        if down and not wrong:
+            self.cluster.run(PAST_DEADLINE_S, 20 * STEP_MS)
+            wrong = {key for key in self.served - self._serving() if not self._may_stay_down(key)}
+        return sorted(key.name for key in wrong)
 
     def _new(self, name: str, cpus: tuple[int, ...]) -> ServiceSpec:
         chance, kind = self.chance, self.chance.choice(KINDS)
@@ -124,7 +134,7 @@ class World:
     def _drain(self) -> None:
         """Global services stop on purpose, and return with their newest version."""
         self.story.append("n1 is drained for a while")
-        self.served = {key for key in self.served if not self.services[key.service].is_global}
+        self.may_wait = {key for key in self.served if self.services[key.service].is_global}
         self.cluster.set_availability("n1", Availability.DRAINING)
         self.cluster.run(10, STEP_MS)
         self.cluster.set_availability("n1", Availability.ACTIVE)
@@ -133,7 +143,7 @@ class World:
         """Only replicas with data must return: the others compete for the room that is left."""
         self.story.append("n1 is lost and returns")
         services = self.cluster.state.services
-        self.served = {key for key in self.served if services[key.owner].is_stateful}
+        self.may_wait = {key for key in self.served if not services[key.owner].is_stateful}
         self.cluster.silent = ["n1"]
         self.cluster.run(30, 2 * STEP_MS)
         self.cluster.silent = []
@@ -154,8 +164,18 @@ class World:
         revision = state.services[key.owner].revision
         tasks = [task for task in state.tasks.values() if task.replica.owner == key.owner]
         is_proven = any(task.ready and task.revision == revision > 1 for task in tasks)
-        if is_proven and f"{key.name} crashes" in self.story:
-            return True
+        return (is_proven and f"{key.name} crashes" in self.story) or self._is_outranked(key)
+
+    def _may_stay_down(self, key: ReplicaKey) -> bool:
+        """After the deadline, a rollback has brought it back, or `apply` reports it."""
+        state = self.cluster.state
+        health, _ = health_of(look(View(state=state), self.cluster.now), state.services[key.owner])
+        is_done = self.cluster.release()[:2] == (2, ReleaseStatus.DONE)
+        is_excused = (is_done and key in self.may_wait) or self._is_outranked(key)
+        return is_excused and health is Health.FAILING
+
+    def _is_outranked(self, key: ReplicaKey) -> bool:
+        state = self.cluster.state
         mine = colocation.priority(state, key.owner)
         return any(colocation.priority(state, other) > mine for other in state.services)
 
