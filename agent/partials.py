@@ -5,6 +5,7 @@ import hashlib
 import shutil
 from collections.abc import AsyncGenerator
 from pathlib import Path
+from threading import Lock
 from typing import Final
 
 from orb.images import is_identity
@@ -30,6 +31,8 @@ class Partial:
         self._digest = hashlib.sha256()
         self._hashed = 0
         self._news = asyncio.Event()
+        self._working = Lock()
+        """Held by the thread that writes or hashes; it finishes its work after a cancellation."""
 
     @property
     def path(self) -> Path:
@@ -38,14 +41,11 @@ class Partial:
 
     async def digest(self) -> bytes:
         """The SHA-256 of everything received so far."""
-        if self._hashed < self.written:
-            await asyncio.to_thread(self._catch_up)
-        return self._digest.digest()
+        return await asyncio.to_thread(self._whole_digest)
 
     async def write(self, data: bytes) -> None:
         """Append data. Raises OSError."""
         await asyncio.to_thread(self._write, data)
-        self.written += len(data)
         self._news.set()
 
     def end(self) -> None:
@@ -85,15 +85,23 @@ class Partial:
 
     def _write(self, data: bytes) -> None:
         left = memoryview(data)
-        try:
-            while left:
-                left = left[self._file.write(left) :]
-        except OSError:
-            self._file.truncate(self.written)  # a full disk may have written a part of the data
-            raise
-        if self._hashed == self.written:
-            self._digest.update(data)
-            self._hashed += len(data)
+        with self._working:
+            try:
+                while left:
+                    left = left[self._file.write(left) :]
+            except OSError:
+                self._file.truncate(self.written)  # a full disk may have written a part of the data
+                raise
+            if self._hashed == self.written:
+                self._digest.update(data)
+                self._hashed += len(data)
+            self.written += len(data)
+
+    def _whole_digest(self) -> bytes:
+        with self._working:
+            if self._hashed < self.written:
+                self._catch_up()
+            return self._digest.digest()
 
     def _catch_up(self) -> None:
         with self._path.open("rb") as reading:

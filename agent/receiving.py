@@ -165,8 +165,9 @@ class Receiving:
         OSError."""
         partial = await self._opened()
         wish = types_pb2.ImageWish(held_layers=await self._store.held_layers(layers))
+        digest = await partial.digest()  # it waits for the last write of a broken stream
         if partial.written:
-            wish.offset, wish.sha256 = partial.written, await partial.digest()
+            wish.offset, wish.sha256 = partial.written, digest
         return wish
 
     async def head(self, head: types_pb2.ImageHead) -> None:

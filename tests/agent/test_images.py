@@ -7,6 +7,7 @@ import os
 import resource
 import tarfile
 from collections.abc import AsyncIterator, Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -584,6 +585,26 @@ def test_what_a_full_disk_took_of_a_part_does_not_count(tmp_path: Path) -> None:
     asyncio.run(main())
     partial.close()
     assert path.stat().st_size == partial.written == begun + 1
+
+
+def test_a_part_that_is_being_written_when_its_stream_breaks_counts(tmp_path: Path) -> None:
+    partial = Partials(tmp_path).open(PIN)
+
+    async def main() -> bytes:
+        thread = ThreadPoolExecutor(1)
+        asyncio.get_running_loop().set_default_executor(thread)
+        await partial.write(b"first")
+        writing = asyncio.ensure_future(partial.write(b"second"))
+        await asyncio.sleep(0)
+        thread.submit(int).result()  # the part is on the disk, and the loop does not know yet
+        writing.cancel()
+        await asyncio.wait([writing])
+        return await partial.digest()
+
+    digest = asyncio.run(main())
+    partial.close()
+    kept = b"firstsecond"
+    assert (partial.path.read_bytes(), partial.written, digest) == (kept, len(kept), sha256(kept))
 
 
 def test_an_image_that_a_release_may_be_about_to_use_is_needed_again(tmp_path: Path) -> None:
