@@ -42,7 +42,7 @@ Tasks = Callable[[], Mapping[TaskId, ReplicaKey]]
 log = Logger("forwarding")
 
 READ_BYTES: Final = 256 * 1024
-"""Bytes per read; a longer line is split there."""
+"""Bytes per read; a longer line is cut there."""
 
 
 class Place(NamedTuple):
@@ -106,14 +106,21 @@ class Tail:
             return []
         if os.fstat(self._open.fileno()).st_size < self._offset:
             self._offset = 0  # the file was truncated
-        self._open.seek(self._offset)
-        block = self._open.read(READ_BYTES)
+        while block := self._block(self._open):
+            found = (parsed(raw, self._kind, 0) for raw in block.split(b"\n"))
+            if lines := [Written(Millis(one.at), one.stream, one.text) for one in found if one]:
+                return lines
+        return []
+
+    def _block(self, file: IO[bytes]) -> bytes:
+        """The next whole lines, or the next part of a very long one."""
+        file.seek(self._offset)
+        block = file.read(READ_BYTES)
         whole = block[: block.rfind(b"\n") + 1]
         if not whole and len(block) == READ_BYTES:
             whole = block
         self._offset += len(whole)
-        found = (parsed(raw, self._kind, 0) for raw in whole.split(b"\n"))
-        return [Written(Millis(one.at), one.stream, one.text) for one in found if one is not None]
+        return whole
 
 
 @dataclass(slots=True)

@@ -120,8 +120,23 @@ def test_files_of_an_engine_are_read_and_endless_lines_are_passed_over(
     entry = {"log": "hello\n", "stream": "stdout", "time": "1970-01-01T00:00:01.5Z"}
     path.write_text("x" * READ_BYTES + "\n" + json.dumps(entry) + "\n")
     tail = a_tail(path, is_json=True)
-    assert tail.read() == []
     assert tail.read() == [Written(Millis(1_500), "stdout", "hello")]
+    assert tail.read() == []
+
+
+def test_lines_after_a_very_long_one_are_read_also_in_an_older_file(
+    tmp_path: Path, a_tail: Make
+) -> None:
+    path = tmp_path / "output.log"
+    path.write_text(stored("x" * 3 * READ_BYTES, "after"))
+    turn(path)
+    path.write_text(stored("newer"))
+    tail = a_tail(path)
+    assert [text[:5] for _ in range(6) for text in texts(tail.read())] == [
+        "xxxxx",
+        "after",
+        "newer",
+    ]
 
 
 class Files(FakeRuntime):
