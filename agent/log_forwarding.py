@@ -222,7 +222,7 @@ class Forwarding:
                 lines = []
             if lines:
                 found.append((source.who, lines))
-                size += sum(len(line.text) for line in lines)
+                size += sum(len(line.text.encode(errors="replace")) for line in lines)
                 count += len(lines)
                 self._sources[task] = self._sources.pop(task)
             elif task not in here:

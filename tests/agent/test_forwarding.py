@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.log_forwarding import READ_BYTES, START, Forwarding, Place, Tail
+from agent.log_forwarding import MESSAGE_BYTES, READ_BYTES, START, Forwarding, Place, Tail
 from agent.runtime.base import LogFile
 from agent.runtime.fake import FakeRuntime
 from orb.clock import SystemClock
@@ -226,6 +226,24 @@ def test_output_has_the_names_of_who_wrote_it(tmp_path: Path) -> None:
         "deployment.environment.name": "default",
         "host.name": "n1",
     }
+
+
+def test_a_message_fits_a_collector_also_if_characters_take_several_bytes(tmp_path: Path) -> None:
+    line, sizes = "\N{ROCKET}" * 1_000, []
+    tasks = {TaskId(number): a_replica_key(f"web/{number}") for number in range(1, 21)}
+    for task in tasks:
+        (tmp_path / f"{task}.log").write_text(stored(*[line] * 60))
+    (tmp_path / "forwarded.json").write_text("{}")
+
+    class Measuring(Kept):
+        async def logs(self, written: Sequence[tuple[Attributes, Sequence[Written]]]) -> None:
+            sizes.append(sum(len(one.text.encode()) for _, lines in written for one in lines))
+
+    async def story(_: object) -> None:
+        await until(lambda: sum(sizes) == len(tasks) * 60 * len(line.encode()))
+
+    forwarded(tmp_path, Measuring(), story, tasks)
+    assert max(sizes) <= MESSAGE_BYTES + READ_BYTES
 
 
 def test_the_first_time_only_what_is_to_come_is_sent_and_then_everything(tmp_path: Path) -> None:
