@@ -39,6 +39,12 @@ def may_be_outdated(question: ImageQuestion, pin: Pin, running: str) -> bool:
     return question.pull_policy != "never" and (pin.is_copy or pin.is_own or replaces)
 
 
+def without_registry(question: ImageQuestion, here: Pin, running: str) -> Pin:
+    """The image to deploy if its registry is not asked."""
+    is_unchanged = question.pull_policy == "never" and here.is_same(running)
+    return _as_it_runs(here, running) if is_unchanged else here
+
+
 def chosen(question: ImageQuestion, here: Pin, running: str, answer: ImageAnswer) -> Pin:
     """The image to deploy, given the *answer* of its registry. Says if another may be expected."""
     image = question.image

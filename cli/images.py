@@ -7,7 +7,7 @@ from threading import Event
 from typing import TYPE_CHECKING, Final
 
 from cli import build, engine
-from cli.image_choice import Pin, chosen, may_be_outdated, not_updated
+from cli.image_choice import Pin, chosen, may_be_outdated, not_updated, without_registry
 from cli.image_push import send_image
 from cli.queries import ImageAnswer, ImageQuestion
 from cli.screen import note
@@ -183,10 +183,14 @@ async def _pins_of_registries(
         if may_be_outdated(question, pin, runs.get(_name(question.image), ""))
     ]
     answers = await _ask_registries(client, environment, copies)
-    return {
-        question: chosen(question, found[question], runs.get(_name(question.image), ""), answer)
-        for question, answer in answers.items()
-    }
+    pins = {}
+    for question, here in found.items():
+        running = runs.get(_name(question.image), "")
+        if question in answers:
+            pins[question] = chosen(question, here, running, answers[question])
+        else:
+            pins[question] = without_registry(question, here, running)
+    return pins
 
 
 async def _kept_from_copies(

@@ -187,3 +187,15 @@ def test_a_copy_of_the_nodes_does_not_replace_what_runs_unless_the_registry_agre
     write(home, f"image: {IMAGE}")
     result = orbctl("apply")
     assert (pinned(cluster), notes_in(result.stderr)) == ((deployed, ""), notes)
+
+
+@pytest.mark.parametrize("lines", [(), ("build: .",)])
+def test_with_never_an_image_that_was_sent_from_here_keeps_its_id(
+    orbctl: Orbctl, cluster: FakeCluster, engine: FakeEngine, home: Path, lines: tuple[str, ...]
+) -> None:
+    engine.add(IMAGE, ARCHIVE, OLDER)
+    engine.registry.add(OLDER)
+    runs(cluster, IMAGE, IDENTITY)
+    write(home, f"image: {IMAGE}", "pull_policy: never", *lines)
+    assert orbctl("apply").exit_code == 0
+    assert pinned(cluster) == (IDENTITY, "linux/amd64")
