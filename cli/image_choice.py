@@ -1,6 +1,6 @@
 """Chooses between the image of this machine, that of its registry, and the one that runs."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cli.engine import LocalImage
 from cli.queries import ImageAnswer, ImageQuestion
@@ -21,6 +21,8 @@ class Pin:
     """Whether a registry may have a newer image with that name."""
     is_own: bool = False
     """Whether it can be built here, and a registry has it too."""
+    is_kept: bool = False
+    """Whether it is what runs, because its registry does not answer."""
 
     @property
     def local(self) -> LocalImage | None:
@@ -66,7 +68,7 @@ def chosen(question: ImageQuestion, here: Pin, running: str, answer: ImageAnswer
     if "@" in running or (here.local is None and here.is_same(running)):
         remedy = "" if here.is_same(running) else "; `--from-here` uses the image of this machine"
         note(not_updated(image, answer) + remedy)
-        return _as_it_runs(here, running)
+        return replace(_as_it_runs(here, running), is_kept=True)
     return here
 
 

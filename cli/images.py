@@ -30,6 +30,9 @@ if TYPE_CHECKING:
 ASK_SECONDS: Final = 90.0
 """The timeout for the answers of nodes, in seconds: they ask registries, which may be slow."""
 
+_Running = Mapping[str, tuple[str, str]]
+"""The full name and the digest of the image that each service of the app has now."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageOptions:
@@ -74,11 +77,12 @@ async def resolve_images(
             note("no node of this cluster runs images: the built images stay on this machine")
         return loaded.app
     here = _Here(at, loaded, options, built)
-    found = await _find(client, environment, loaded, here)
+    running = await _running(client, environment, loaded.app.name)
+    found = await _find(client, environment, loaded, here, running)
     for question, pin in found.items():
         if pin.local is not None and not options.only_look:
             await send_image(client, at, question.image, pin.local)
-    services = tuple(_with_pin(each, found[_question(each)]) for each in loaded.app.services)
+    services = tuple(_with_pin(each, _pin_of(each, found, running)) for each in loaded.app.services)
     return replace(loaded.app, services=services)
 
 
@@ -111,6 +115,14 @@ def _name(image: str) -> str:
     return full_name(image) + with_tag(image).removeprefix(repository_of(image))
 
 
+def _pin_of(service: ServiceSpec, found: Mapping[ImageQuestion, Pin], running: _Running) -> Pin:
+    """If what runs is kept, each service keeps its own: one name may stand for several images."""
+    pin = found[_question(service)]
+    name, digest = running.get(service.name, ("", ""))
+    has_own = name == _name(service.task.container.image) and "@" in digest
+    return Pin(digest) if pin.is_kept and has_own else pin
+
+
 def _with_pin(service: ServiceSpec, pin: Pin) -> ServiceSpec:
     task = service.task
     container = replace(task.container, image_digest=pin.digest)
@@ -125,7 +137,7 @@ def _question(service: ServiceSpec) -> ImageQuestion:
 
 
 async def _find(
-    client: "Client", environment: str, loaded: "Loaded", here: "_Here"
+    client: "Client", environment: str, loaded: "Loaded", here: "_Here", running: _Running
 ) -> dict[ImageQuestion, Pin]:
     """Resolve each image: on this machine if possible, else by registries and nodes."""
     services: dict[ImageQuestion, list[str]] = {}
@@ -136,7 +148,7 @@ async def _find(
         if (pin := await asyncio.to_thread(here.find, question)) is not None:
             found[question] = pin
     local = [pin for pin in found.values() if pin.local or pin.is_own]
-    runs = await _running(client, environment, loaded.app.name, local)
+    runs = _by_name(running, local)
     older = {question: pin for question, pin in found.items() if not here.is_final(question, pin)}
     found |= await _pins_of_registries(client, environment, older, runs)
     asked = [question for question in services if question not in found]
@@ -149,21 +161,27 @@ async def _find(
             missing[question] = f"{here.why}; {answer.why}"
     _refuse(missing, services, loaded)
     remote = {question: found[question] for question in asked}
-    return found | await _kept_from_copies(client, environment, remote, runs)
+    return found | await _kept_from_copies(client, environment, remote, running)
 
 
-async def _running(
-    client: "Client", environment: str, app: str, local: Sequence[Pin]
-) -> dict[str, str]:
-    """The current digests of the app's images, by name; empty for a new app. If services differ, a
-    digest in *local* counts: that image of this machine was deployed on purpose."""
+async def _running(client: "Client", environment: str, app: str) -> _Running:
+    """The current images of the app; empty for a new one."""
     try:
         now = (await client.describe(environment, app, "app")).spec
     except NotFound:
         return {}
-    containers = [service.task.container for service in now.services] if now else []
-    containers.sort(key=lambda one: any(pin.is_same(one.image_digest) for pin in local))
-    return {_name(one.image): one.image_digest for one in containers if one.image_digest}
+    containers = {service.name: service.task.container for service in now.services} if now else {}
+    return {
+        service: (_name(one.image), one.image_digest)
+        for service, one in containers.items()
+        if one.image_digest
+    }
+
+
+def _by_name(running: _Running, local: Sequence[Pin]) -> dict[str, str]:
+    """The current digests by the name of the image. If services differ, a digest in *local* counts:
+    that image of this machine was deployed on purpose."""
+    return dict(sorted(running.values(), key=lambda one: any(pin.is_same(one[1]) for pin in local)))
 
 
 async def _pins_of_registries(
@@ -197,22 +215,21 @@ async def _kept_from_copies(
     client: "Client",
     environment: str,
     found: Mapping[ImageQuestion, Pin],
-    runs: Mapping[str, str],
+    running: _Running,
 ) -> dict[ImageQuestion, Pin]:
     """The running images that a copy of the nodes would replace, which may be older. Servers answer
     with such a copy if the registry does not answer."""
-    changed = [
-        question
+    changed = {
+        question: digest
         for question, pin in found.items()
-        if question.pull_policy not in {"always", "never"}
-        and "@" in pin.digest
-        and "@" in (running := runs.get(_name(question.image), ""))
-        and not pin.is_same(running)
-    ]
+        if question.pull_policy not in {"always", "never"} and "@" in pin.digest
+        for name, digest in running.values()
+        if name == _name(question.image) and "@" in digest and not pin.is_same(digest)
+    }
     kept = {}
-    for question, answer in (await _ask_registries(client, environment, changed)).items():
+    for question, answer in (await _ask_registries(client, environment, [*changed])).items():
         if not answer.pin:
-            kept[question] = Pin(runs[_name(question.image)])
+            kept[question] = Pin(changed[question], is_kept=True)
             note(not_updated(question.image, answer))
     return kept
 

@@ -5,10 +5,13 @@ from pathlib import Path
 import pytest
 
 from orb.v1 import control_pb2 as pb
+from orb.v1 import types_pb2
+from orb.wire import to_message
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import FakeCluster
 from tests.cli.fake_engine import FakeEngine
 from tests.cli.test_images import ARCHIVE, engine, pinned, program, rolled_out, runs, write
+from tests.factories import a_service_spec, an_app_spec
 
 __all__ = ["engine", "rolled_out"]
 
@@ -199,3 +202,36 @@ def test_with_never_an_image_that_was_sent_from_here_keeps_its_id(
     write(home, f"image: {IMAGE}", "pull_policy: never", *lines)
     assert orbctl("apply").exit_code == 0
     assert pinned(cluster) == (IDENTITY, "linux/amd64")
+
+
+@pytest.mark.parametrize("copy", [OLDER, NEWER])
+@pytest.mark.parametrize("is_here", [False, True])
+def test_each_service_keeps_its_own_image_while_the_registry_does_not_answer(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    engine: FakeEngine,
+    home: Path,
+    copy: str,
+    *,
+    is_here: bool,
+) -> None:
+    running = {"web": NEWER, "worker": OLDER}
+    cluster.description = pb.DescribeReply(
+        kind="app", spec=to_message(an_app_spec(), types_pb2.AppSpec)
+    )
+    del cluster.description.spec.services[:]
+    for name, pin in running.items():
+        service = cluster.description.spec.services.add()
+        service.CopyFrom(to_message(a_service_spec(name=name), types_pb2.ServiceSpec))
+        service.task.container.image, service.task.container.image_digest = IMAGE, pin
+    if is_here:
+        engine.add(IMAGE, ARCHIVE, copy)
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=copy)
+    cluster.registries[IMAGE] = pb.ImageAnswer(why="timeout")
+    write(home, f"image: {IMAGE}")
+    add_service(home, f"worker: {{image: '{IMAGE}'}}")
+    result = orbctl("apply", "-d")
+    [request] = cluster.asked("Apply")
+    deployed = {one.name: one.task.container.image_digest for one in request.spec.services}
+    notes = [line.partition(";")[0] for line in notes_in(result.stderr)]
+    assert (deployed, notes) == (running, [NOT_UPDATED])
