@@ -46,18 +46,18 @@ class Context:
     """Linked services with their additional names, and the first place of each link."""
     awaited: frozenset[str] = frozenset()
     """Services that others wait for to complete."""
-    written: frozenset[str] = frozenset()
-    """Paths that some service binds and may write to."""
     disabled: dict[str, Place] = field(default_factory=dict)
     """Services that no enabled profile selects."""
-    profiles: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    """The profiles by service."""
-    reserving: dict[str, None] = field(default_factory=dict)
-    """Services whose manifest reserves CPUs."""
     builds: dict[str, BuildSpec] = field(default_factory=dict)
     """The build settings by service."""
     marks: dict[Steps, Place] = field(default_factory=dict)
     """The places of values, for errors that `orb.validate` finds in the finished app."""
+    written: frozenset[str] = frozenset()
+    """Paths that some service binds and may write to."""
+    reserving: dict[str, None] = field(default_factory=dict)
+    """Services whose manifest reserves CPUs."""
+    profiles: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """The profiles by service."""
 
     @property
     def values(self) -> Values:

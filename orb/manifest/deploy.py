@@ -152,12 +152,10 @@ def _restart_policy(node: Node, usual: RestartCondition, context: Context) -> Re
     )
 
 
-def read_update(name: str, deploy: Entries, context: Context, *, alone: bool) -> UpdateConfig:
+def read_update(deploy: Entries, context: Context, *, alone: bool) -> UpdateConfig:
     """`deploy.update_config`; the default for a service that must run *alone* is to stop the old
-    task first. So it is for one that others wait for to complete: two migrations at once could
-    damage a database."""
-    is_alone = alone or name in context.awaited
-    order = UpdateOrder.STOP_FIRST if is_alone else UpdateOrder.START_FIRST
+    task first."""
+    order = UpdateOrder.STOP_FIRST if alone else UpdateOrder.START_FIRST
     usual = UpdateConfig(order=order)
     if "update_config" not in deploy:
         return usual

@@ -81,13 +81,14 @@ def read_service(name: str, node: Node, context: Context) -> ServiceSpec:
         parts = replace(parts, unsaid=DEFAULT_RESERVATION)
     task = _task(name, entries, deploy, parts, context)
     _compare_times(task.healthcheck or task.healthcheck_times, x_orb.rollout, entries, context)
+    alone = parts.alone or name in context.awaited  # two migrations at once could damage a database
     service = ServiceSpec(
         name=name,
         task=task,
         mode=mode,
         replicas=read_replicas(entries, deploy, mode, context),
         restart=read_restart(name, entries, deploy, mode, context),
-        update=read_update(name, deploy, context, alone=parts.alone),
+        update=read_update(deploy, context, alone=alone),
         depends_on=read_depends_on(entries, context, name),
         priority=x_orb.priority,
         labels=read_labels(deploy.get("labels"), None, context),
