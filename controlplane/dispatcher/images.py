@@ -54,8 +54,8 @@ class _Need:
 
     image: str
     begun_s: float
-    since_s: float
-    """Since when no node is known to have the image."""
+    since_s: float | None = None
+    """Since when the image has been searched for in vain; a wait for a free slot does not count."""
     again_s: float = 0.0
 
 
@@ -235,7 +235,7 @@ class Images:
             return
         now = self._clock.monotonic()
         if key not in self._needs and len(self._needs) < NEEDS_MAX:
-            self._needs[key] = _Need(container.image, now, now)
+            self._needs[key] = _Need(container.image, now)
             self._wake.set()
 
     def _begin(self, group: asyncio.TaskGroup) -> None:
@@ -255,8 +255,10 @@ class Images:
                 holders[pin] = self.holders(pin)
             others = [each for each in holders[pin] if self._suits(each, key)]
             if not others:
-                self._search(group, pin, now)
-            elif source := room.source(self._likely(pin, others, now)):
+                self._search(group, key, now)
+                continue
+            need.since_s = None
+            if source := room.source(self._likely(pin, others, now)):
                 room.take(source, node)
                 self._running[key] = source
                 group.create_task(self._serve(key, need, source), name=f"image to {node}")
@@ -285,7 +287,7 @@ class Images:
             now = self._clock.monotonic()
             self._failed = {each: until for each, until in self._failed.items() if until > now}
             self._failed[pin, source] = now + OTHERS_FIRST_S
-            need.since_s, need.again_s = now, now + TRY_AGAIN_S
+            need.again_s = now + TRY_AGAIN_S
             if now - need.begun_s > FAILING_S_MAX:
                 self._refuse(key, f"{source} has it and cannot send it: {error}")
         except OrbError as error:
@@ -295,13 +297,15 @@ class Images:
             del self._running[key]
             self._wake.set()
 
-    def _search(self, group: asyncio.TaskGroup, pin: str, now: float) -> None:
-        """Ask nodes for the image from time to time; reject the requests if none has it."""
+    def _search(self, group: asyncio.TaskGroup, key: tuple[str, NodeName], now: float) -> None:
+        """Ask nodes for the image from time to time; reject the request if none has it."""
+        pin, need = key[0], self._needs[key]
         if any(running == pin for running, _ in self._running):
             return
-        for key in [key for key in self._needs if key[0] == pin]:
-            if now - self._needs[key].since_s > NOBODY_AFTER_S:
-                self._refuse(key, f"no connected node has {short(pin)}")
+        if need.since_s is None:
+            need.since_s = now
+        elif now - need.since_s > NOBODY_AFTER_S:
+            self._refuse(key, f"no connected node has {short(pin)}")
         if now - self._asking.get(pin, -ASK_AGAIN_S) >= ASK_AGAIN_S:
             self._asking[pin] = now
             group.create_task(self._ask(pin), name="image search")

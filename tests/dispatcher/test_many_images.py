@@ -34,6 +34,7 @@ class Bench(Images):
         self.told: list[tuple[str, pb.ServerMessage]] = []
         self.routes: list[tuple[float, str, str]] = []
         self.failing: set[str] = set()
+        self.seconds = SECONDS
         names = [NodeName(name) for name in state.nodes]
         super().__init__(state, Relays(self.tell), self.tell, lambda: names, LoopClock())
 
@@ -56,7 +57,7 @@ class Bench(Images):
     ) -> None:
         source, sink = ends
         self.routes.append((LoopClock().monotonic(), source, sink))
-        await asyncio.sleep(SECONDS)
+        await asyncio.sleep(self.seconds)
         if source in self.failing:
             self.having.discard(source)
             raise SourceFailed("its engine is gone")
@@ -196,6 +197,47 @@ def test_what_nobody_has_for_a_while_cannot_be_had_and_may_come_back() -> None:
 
     story(bench, tell)
     assert [(source, sink) for _, source, sink in bench.routes] == [("n2", "n1")]
+
+
+def test_an_image_that_had_to_wait_for_two_others_is_searched_for() -> None:
+    pins = {name: f"sha256:{name * 64}" for name in "abc"}
+    services = []
+    for name, pin in pins.items():
+        spec = a_task_spec(image=f"{name}:v1")
+        spec = replace(spec, container=replace(spec.container, image_digest=pin))
+        services.append(a_service(name, spec=a_service_spec(name, task=spec)))
+    tasks = [
+        a_task(number, f"{name}/1", node="n1", state=TaskState.PREPARING)
+        for number, name in enumerate(pins, 1)
+    ]
+    bench = Bench(a_state_with(*services, a_node("n1"), a_node("n2"), *tasks), having={"n2"})
+    bench.seconds = 2 * broker.NOBODY_AFTER_S
+
+    async def tell(bench: Bench) -> None:
+        for number, pin in enumerate(pins.values(), 1):
+            need = pb.NeedImage(pin=pin, task=number)
+            bench.heard(NodeName("n1"), pb.AgentMessage(need_image=need))
+            await asyncio.sleep(1)
+        await asyncio.sleep(3 * bench.seconds)
+
+    story(bench, tell)
+    routes = [(source, sink) for _, source, sink in bench.routes]
+    assert (routes, bench.refused()) == ([("n2", "n1")] * 3, [])
+
+
+def test_nodes_that_wait_for_their_turn_also_wait_for_a_holder_that_restarts() -> None:
+    bench = Bench(a_cluster(4), having={"n1"})
+    bench.seconds, bench.failing = 2 * broker.NOBODY_AFTER_S, {"n1"}
+
+    async def tell(bench: Bench) -> None:
+        for number in (2, 3, 4):
+            bench.need(number)
+        await asyncio.sleep(bench.seconds + 5)
+        bench.having, bench.failing = {"n1"}, set()
+        await asyncio.sleep(3 * bench.seconds)
+
+    story(bench, tell)
+    assert (bench.having, bench.refused()) == ({"n1", "n2", "n3", "n4"}, [])
 
 
 def test_a_node_that_leaves_needs_nothing() -> None:
