@@ -89,6 +89,10 @@ def first_error(errors: BaseExceptionGroup[BaseException]) -> BaseException:
     return error
 
 
-unless, until_first, all_of = run_until_set, run_until_first_ends, run_all
-until_heard, first_of = run_until_received, first_error
+async def until_heard(sending: Work, hearing: Work, linger_seconds: float) -> None:
+    """`run_until_received` with its former names, for other programs."""
+    await run_until_received(sending, hearing, linger_seconds)
+
+
+unless, until_first, all_of, first_of = run_until_set, run_until_first_ends, run_all, first_error
 """The former names, for other programs."""

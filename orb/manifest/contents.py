@@ -119,7 +119,9 @@ class Given:
         """The number of bytes that may still be added."""
         return CONTENTS_BYTES_MAX - sum(map(len, self.contents.values()))
 
-    def carry(self, kind: FileKind, path: Path, content: bytes, place: Place) -> tuple[str, str]:
+    def carry(
+        self, path: Path, content: bytes, place: Place, kind: FileKind = FileKind.CONFIG
+    ) -> tuple[str, str]:
         """Add a file as a new config or secret; return its name and digest."""
         base = _NOT_A_NAME.sub("_", path.name).strip(".")[:60] or CARRIED_NAME
         digest, number = digest_of(content), 1

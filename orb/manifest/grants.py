@@ -208,7 +208,7 @@ def _sent_with_app(path: Path, target: str, place: Place, context: Context) -> G
     if content is None:
         return None
     kind = FileKind.SECRET if is_secret(path.name, content) else FileKind.CONFIG
-    name, digest = context.given.carry(kind, path, content, place)
+    name, digest = context.given.carry(path, content, place, kind)
     uid, gid, mode = rights_of(path.stat(), os.getuid())
     return Grant(kind=kind, name=name, digest=digest, target=target, uid=uid, gid=gid, mode=mode)
 

@@ -21,6 +21,7 @@ from orb.manifest.other_keys import (
 from orb.manifest.values import BYTES_MAX, MILLI_CPUS_MAX
 from orb.manifest.variables import read_labels
 from orb.resources import Resources
+from orb.spec import DEFAULT_RESERVATION
 
 Entries = Mapping[str, Entry]
 
@@ -33,7 +34,7 @@ _USUAL_DRIVERS: Final = ("", "nvidia")
 
 
 def read_resources(
-    service: Entries, deploy: Entries, unsaid: Resources, context: Context
+    service: Entries, deploy: Entries, context: Context, unsaid: Resources = DEFAULT_RESERVATION
 ) -> tuple[Resources, Resources, tuple[DeviceRequest, ...]]:
     """The reservations, with *unsaid* for missing values; the limits, where 0 means none; and the
     devices with more settings than a count."""
@@ -60,6 +61,11 @@ def amounts_in(deploy: Entries, section: str) -> Entries:
     found = node.entries.get(section) if isinstance(node, MapNode) else None
     inner = found.node.entries if found and isinstance(found.node, MapNode) else {}
     return {name: entry for name, entry in inner.items() if not is_null(entry.node)}
+
+
+def limits_of(deploy: Entries) -> Entries:
+    """The entries of `deploy.resources.limits`; the former name, for other programs."""
+    return amounts_in(deploy, "limits")
 
 
 @dataclass(frozen=True, slots=True)

@@ -203,7 +203,7 @@ def _task(
 ) -> TaskSpec:
     ports = parts.ports
     exposed = read_expose(entries["expose"].node, context, ports) if "expose" in entries else ()
-    reservations, limits, requests = read_resources(entries, deploy, parts.unsaid, context)
+    reservations, limits, requests = read_resources(entries, deploy, context, parts.unsaid)
     if "cpus" in amounts_in(deploy, "reservations"):
         context.reserving[name] = None
     health = HealthSettings()
