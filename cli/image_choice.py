@@ -22,7 +22,7 @@ class Pin:
     is_own: bool = False
     """Whether it can be built here, and a registry has it too."""
     is_kept: bool = False
-    """Whether it is what runs, because its registry does not answer."""
+    """Whether it is what runs, and its registry does not confirm that it is the newest."""
 
     @property
     def local(self) -> LocalImage | None:
@@ -57,7 +57,7 @@ def chosen(question: ImageQuestion, here: Pin, running: str, answer: ImageAnswer
                 f"{image}: keeping the image of this machine, but its registry has another one; "
                 f"`docker pull {image}` before `apply` deploys that"
             )
-        return _as_it_runs(here, running)
+        return replace(_as_it_runs(here, running), is_kept=not here.is_same(answer.pin))
     if answer.pin:
         if (here.local or here.is_own) and not here.is_same(answer.pin):
             note(

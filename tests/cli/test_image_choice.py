@@ -19,6 +19,17 @@ IMAGE = "reg.example/app:latest"
 OLDER, NEWER = (f"reg.example/app@sha256:{digit * 64}" for digit in "ab")
 
 
+def services_run(cluster: FakeCluster, running: dict[str, str]) -> None:
+    cluster.description = pb.DescribeReply(
+        kind="app", spec=to_message(an_app_spec(), types_pb2.AppSpec)
+    )
+    del cluster.description.spec.services[:]
+    for name, pin in running.items():
+        service = cluster.description.spec.services.add()
+        service.CopyFrom(to_message(a_service_spec(name=name), types_pb2.ServiceSpec))
+        service.task.container.image, service.task.container.image_digest = IMAGE, pin
+
+
 def add_service(home: Path, line: str) -> None:
     with (home / "project" / "compose.yaml").open("a") as file:
         file.write(f"  {line}\n")
@@ -216,14 +227,7 @@ def test_each_service_keeps_its_own_image_while_the_registry_does_not_answer(
     is_here: bool,
 ) -> None:
     running = {"web": NEWER, "worker": OLDER}
-    cluster.description = pb.DescribeReply(
-        kind="app", spec=to_message(an_app_spec(), types_pb2.AppSpec)
-    )
-    del cluster.description.spec.services[:]
-    for name, pin in running.items():
-        service = cluster.description.spec.services.add()
-        service.CopyFrom(to_message(a_service_spec(name=name), types_pb2.ServiceSpec))
-        service.task.container.image, service.task.container.image_digest = IMAGE, pin
+    services_run(cluster, running)
     if is_here:
         engine.add(IMAGE, ARCHIVE, copy)
     cluster.images[IMAGE] = pb.ImageAnswer(pin=copy)
@@ -235,3 +239,19 @@ def test_each_service_keeps_its_own_image_while_the_registry_does_not_answer(
     deployed = {one.name: one.task.container.image_digest for one in request.spec.services}
     notes = [line.partition(";")[0] for line in notes_in(result.stderr)]
     assert (deployed, notes) == (running, [NOT_UPDATED])
+
+
+@pytest.mark.parametrize(("answer", "expected"), [(NEWER, NEWER), ("", NEWER), (OLDER, OLDER)])
+def test_a_shared_build_replaces_the_image_of_one_service_only_if_its_registry_agrees(
+    orbctl: Orbctl, cluster: FakeCluster, engine: FakeEngine, home: Path, answer: str, expected: str
+) -> None:
+    services_run(cluster, {"web": NEWER, "worker": OLDER})
+    engine.add(IMAGE, ARCHIVE, OLDER)
+    engine.registry.add(OLDER)
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=answer, why="timeout")
+    write(home, f"image: {IMAGE}", "build: .")
+    add_service(home, f"worker: {{image: '{IMAGE}'}}")
+    orbctl("apply", "-d")
+    [request] = cluster.asked("Apply")
+    deployed = {one.name: one.task.container.image_digest for one in request.spec.services}
+    assert deployed == {"web": expected, "worker": OLDER}
