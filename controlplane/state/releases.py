@@ -44,6 +44,7 @@ from controlplane.state.tables import (
     Service,
     State,
 )
+from controlplane.state.used_volumes import return_to_volumes
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec, ServiceSpec
@@ -283,6 +284,7 @@ def _take_effect(
         _put(state, stamp, made, one, _RESTORED)
     indexes.tie(state, key)
     homes.leave(state, before)
+    return_to_volumes(state, before)
     tasks.prioritise(state, key)
 
 
