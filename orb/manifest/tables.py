@@ -259,6 +259,17 @@ _VOLUMES: Final = (
     "data, the old version stays, and `plan` and `rollout status` name both nodes. Use another",
     "key for one of the volumes: it is then empty, and you can copy the data into it. A service",
     "that does not run waits too, and `orbctl status` says the same.",
+    "",
+    "**Change volumes in small steps.** Let each release finish, and check the nodes in `plan`.",
+    "Otherwise a replica can start with an empty volume, while its data stays on another node:",
+    "",
+    "* if a service gets a former volume back, and another one begins to share it in that release;",
+    "* if it gets a former anonymous volume back beside a named one of another node;",
+    "* if it gets the volume of a service that an unfinished release has removed, or gets a volume",
+    "  while an earlier change of its volumes is still under way.",
+    "",
+    "To replace an anonymous volume by a named one whose data is on another node, use two",
+    "releases: remove the first, then add the second.",
 )
 
 
