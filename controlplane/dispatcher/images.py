@@ -40,7 +40,7 @@ NOBODY_AFTER_S: Final = 15.0
 """If no connected node has had the image for this long, in seconds, the request fails. Agents need
 a while to connect to a new leader."""
 FAILING_S_MAX: Final = 300.0
-"""The request fails if all holders of the image cannot send it for this long, in seconds."""
+"""The request fails if senders keep failing without progress for this long, in seconds."""
 TRY_AGAIN_S: Final = 1.0
 OTHERS_FIRST_S: Final = 60.0
 """After a node failed to send an image, others are preferred for this long, in seconds."""
@@ -53,10 +53,25 @@ class _Need:
     """A node that waits for an image."""
 
     image: str
-    begun_s: float
-    since_s: float | None = None
-    """Since when the image has been searched for in vain; a wait for a free slot does not count."""
+    searched_s: float = 0.0
+    """How long the image has been searched for in vain."""
+    looked_s: float | None = None
+    """When that time was last counted; None if no search has begun."""
+    failing_s: float | None = None
+    """When a sender first failed after the last progress."""
+    received_bytes: int = 0
     again_s: float = 0.0
+
+    def searching(self, now: float) -> None:
+        """Count the time of a search. A longer gap was a wait for a free slot."""
+        if self.looked_s is not None:
+            self.searched_s += min(now - self.looked_s, ASK_AGAIN_S)
+        self.looked_s = now
+
+    def received(self, size_bytes: int) -> None:
+        """Note how much the node has; more than ever before is progress."""
+        if size_bytes > self.received_bytes:
+            self.received_bytes, self.failing_s = size_bytes, None
 
 
 class _Room:
@@ -233,9 +248,8 @@ class Images:
         key = need.pin, node
         if not need.pin or container.image_digest != need.pin:
             return
-        now = self._clock.monotonic()
         if key not in self._needs and len(self._needs) < NEEDS_MAX:
-            self._needs[key] = _Need(container.image, now)
+            self._needs[key] = _Need(container.image)
             self._wake.set()
 
     def _begin(self, group: asyncio.TaskGroup) -> None:
@@ -257,7 +271,7 @@ class Images:
             if not others:
                 self._search(group, key, now)
                 continue
-            need.since_s = None
+            need.searched_s, need.looked_s = 0.0, None
             if source := room.source(self._likely(pin, others, now)):
                 room.take(source, node)
                 self._running[key] = source
@@ -279,7 +293,7 @@ class Images:
     async def _serve(self, key: tuple[str, NodeName], need: _Need, source: NodeName) -> None:
         pin, node = key
         try:
-            await self.bring(pin, need.image, (source, node), lambda _: None)
+            await self.bring(pin, need.image, (source, node), need.received)
             self._needs.pop(key, None)
         except SourceFailed as error:
             log.warning("an image was not received", image=need.image, source=source, why=error)
@@ -288,7 +302,9 @@ class Images:
             self._failed = {each: until for each, until in self._failed.items() if until > now}
             self._failed[pin, source] = now + OTHERS_FIRST_S
             need.again_s = now + TRY_AGAIN_S
-            if now - need.begun_s > FAILING_S_MAX:
+            if need.failing_s is None:
+                need.failing_s = now
+            elif now - need.failing_s > FAILING_S_MAX:
                 self._refuse(key, f"{source} has it and cannot send it: {error}")
         except OrbError as error:
             log.warning("an image did not arrive", image=need.image, node=node, why=error)
@@ -302,9 +318,8 @@ class Images:
         pin, need = key[0], self._needs[key]
         if any(running == pin for running, _ in self._running):
             return
-        if need.since_s is None:
-            need.since_s = now
-        elif now - need.since_s > NOBODY_AFTER_S:
+        need.searching(now)
+        if need.searched_s > NOBODY_AFTER_S:
             self._refuse(key, f"no connected node has {short(pin)}")
         if now - self._asking.get(pin, -ASK_AGAIN_S) >= ASK_AGAIN_S:
             self._asking[pin] = now

@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
+import pytest
+
 from controlplane.dispatcher import images as broker
 from controlplane.dispatcher.image_transfers import SourceFailed, Told
 from controlplane.dispatcher.images import Images
@@ -35,6 +37,7 @@ class Bench(Images):
         self.routes: list[tuple[float, str, str]] = []
         self.failing: set[str] = set()
         self.seconds = SECONDS
+        self.bytes_per_try = 0
         names = [NodeName(name) for name in state.nodes]
         super().__init__(state, Relays(self.tell), self.tell, lambda: names, LoopClock())
 
@@ -53,11 +56,12 @@ class Bench(Images):
         pin: str,
         image: str,  # noqa: ARG002 - as it is called
         ends: tuple[NodeName, NodeName],
-        told: Told,  # noqa: ARG002 - as it is called
+        told: Told,
     ) -> None:
         source, sink = ends
         self.routes.append((LoopClock().monotonic(), source, sink))
         await asyncio.sleep(self.seconds)
+        told(self.bytes_per_try * len(self.routes))
         if source in self.failing:
             self.having.discard(source)
             raise SourceFailed("its engine is gone")
@@ -182,6 +186,33 @@ def test_the_only_holder_may_fail_for_a_while_and_is_given_up_at_last() -> None:
     story(bench, tell)
 
 
+def test_the_first_failure_of_a_long_transfer_does_not_end_its_request() -> None:
+    bench = Bench(a_cluster(3, running=2), having={"n1", "n2"})
+    bench.seconds, bench.failing = broker.FAILING_S_MAX + 10, {"n1"}
+
+    async def tell(bench: Bench) -> None:
+        bench.need(3)
+        await asyncio.sleep(3 * bench.seconds)
+
+    story(bench, tell)
+    assert (bench.having, bench.refused()) == ({"n2", "n3"}, [])
+
+
+def test_a_transfer_that_gets_further_with_each_try_is_not_given_up() -> None:
+    bench = Bench(a_cluster(2, running=1), having={"n1"})
+    bench.seconds, bench.failing, bench.bytes_per_try = 100, {"n1"}, 1_000
+
+    async def tell(bench: Bench) -> None:
+        bench.need(2)
+        await asyncio.sleep(2 * broker.FAILING_S_MAX)
+        assert bench.refused() == []
+        bench.bytes_per_try = 0
+        await asyncio.sleep(2 * broker.FAILING_S_MAX)
+        assert bench.refused() == ["n2"]
+
+    story(bench, tell)
+
+
 def test_what_nobody_has_for_a_while_cannot_be_had_and_may_come_back() -> None:
     bench = Bench(a_cluster(3), having=set())
 
@@ -199,7 +230,8 @@ def test_what_nobody_has_for_a_while_cannot_be_had_and_may_come_back() -> None:
     assert [(source, sink) for _, source, sink in bench.routes] == [("n2", "n1")]
 
 
-def test_an_image_that_had_to_wait_for_two_others_is_searched_for() -> None:
+@pytest.mark.parametrize("has_begun", [False, True])
+def test_an_image_that_had_to_wait_for_two_others_is_searched_for(*, has_begun: bool) -> None:
     pins = {name: f"sha256:{name * 64}" for name in "abc"}
     services = []
     for name, pin in pins.items():
@@ -214,6 +246,12 @@ def test_an_image_that_had_to_wait_for_two_others_is_searched_for() -> None:
     bench.seconds = 2 * broker.NOBODY_AFTER_S
 
     async def tell(bench: Bench) -> None:
+        if has_begun:  # its holder had not connected yet
+            bench.having = set()
+            need = pb.NeedImage(pin=pins["c"], task=3)
+            bench.heard(NodeName("n1"), pb.AgentMessage(need_image=need))
+            await asyncio.sleep(0.5)
+            bench.having = {"n2"}
         for number, pin in enumerate(pins.values(), 1):
             need = pb.NeedImage(pin=pin, task=number)
             bench.heard(NodeName("n1"), pb.AgentMessage(need_image=need))
