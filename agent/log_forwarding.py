@@ -20,7 +20,7 @@ from orb.clock import Clock
 from orb.errors import InvalidInput, Unavailable
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.logs import Logger
-from orb.otlp import Attributes, Collector, Written, connect
+from orb.otlp import Attributes, Collector, Exhausted, Written, connect
 
 LOOK_EVERY_S: Final = 1.0
 """The interval between checks for new lines when there were none."""
@@ -38,11 +38,13 @@ FILE: Final = "forwarded.json"
 
 Tasks = Callable[[], Mapping[TaskId, ReplicaKey]]
 """Returns the tasks of this machine, including ended ones."""
+_Message = Sequence[tuple[Attributes, Sequence[Written]]]
 
 log = Logger("forwarding")
 
 READ_BYTES: Final = 256 * 1024
 """Bytes per read; a longer line is cut there."""
+CUT: Final = b" [cut: the line is longer than 256 KiB]"
 
 
 class Place(NamedTuple):
@@ -106,21 +108,25 @@ class Tail:
             return []
         if os.fstat(self._open.fileno()).st_size < self._offset:
             self._offset = 0  # the file was truncated
-        while block := self._block(self._open):
+        while (block := self._block(self._open)) is not None:
             found = (parsed(raw, self._kind, 0) for raw in block.split(b"\n"))
             if lines := [Written(Millis(one.at), one.stream, one.text) for one in found if one]:
                 return lines
         return []
 
-    def _block(self, file: IO[bytes]) -> bytes:
-        """The next whole lines, or the next part of a very long one."""
-        file.seek(self._offset)
+    def _block(self, file: IO[bytes]) -> bytes | None:
+        """The next whole lines, or the start of a very long one; None at the end of the file. The
+        rest of a line is left out."""
+        file.seek(max(0, self._offset - 1))
+        is_rest = self._offset > 0 and file.read(1) != b"\n"
         block = file.read(READ_BYTES)
-        whole = block[: block.rfind(b"\n") + 1]
-        if not whole and len(block) == READ_BYTES:
-            whole = block
-        self._offset += len(whole)
-        return whole
+        if whole := block[: block.rfind(b"\n") + 1]:
+            self._offset += len(whole)
+            return whole.partition(b"\n")[2] if is_rest else whole
+        if len(block) < READ_BYTES:
+            return None
+        self._offset += len(block)
+        return b"" if is_rest else block + CUT
 
 
 @dataclass(slots=True)
@@ -229,13 +235,21 @@ class Forwarding:
                 self._sources.pop(task).tail.close()
         return found
 
-    async def _send(self, lines: Sequence[tuple[Attributes, Sequence[Written]]]) -> None:
-        """Retry until the collector has accepted the message or has rejected it for good."""
+    async def _send(self, lines: _Message) -> None:
+        """Send a message; in halves if it may be too large for the collector."""
+        for half in await self._offer(lines):
+            await self._send(half)
+
+    async def _offer(self, lines: _Message) -> tuple[_Message, ...]:
+        """Retry until the collector has accepted the message or has rejected it for good. Returns
+        the parts to send instead, if any."""
         is_told = False
         while True:
             try:
                 await self._collector.logs(lines)
             except Unavailable as error:
+                if isinstance(error, Exhausted) and (halves := _halves(lines)):
+                    return halves
                 if not is_told:
                     log.warning("the output of tasks waits for the collector", why=error)
                 is_told = True
@@ -245,11 +259,11 @@ class Forwarding:
                 self._tell_once(
                     "the collector rejects some output of tasks: it is skipped", str(error)
                 )
-                return
+                return ()
             else:
                 if is_told:
                     log.info("the collector accepts the output of tasks again")
-                return
+                return ()
 
     def _tell_once(self, message: str, why: str) -> None:
         if why not in self._told and len(self._told) < TOLD_MAX:
@@ -282,6 +296,15 @@ class Forwarding:
             self._saved = places
         except OSError as error:
             self._tell_once("the position in the output of tasks cannot be stored", str(error))
+
+
+def _halves(message: _Message) -> tuple[_Message, ...]:
+    """The message in two parts, in its order; nothing for a single line."""
+    if middle := len(message) // 2:
+        return message[:middle], message[middle:]
+    [(source, lines)] = message
+    middle = len(lines) // 2
+    return ([(source, lines[:middle])], [(source, lines[middle:])]) if middle else ()
 
 
 async def forward_to(

@@ -37,6 +37,10 @@ FINAL: Final = frozenset(
 Attributes = Mapping[str, str]
 
 
+class Exhausted(Unavailable):
+    """The collector is overloaded, or the message is too large for it: one code stands for both."""
+
+
 class Written(NamedTuple):
     """A log line."""
 
@@ -123,7 +127,8 @@ class _Connected:
             await send(request, timeout=SEND_S)  # type: ignore[misc]  # on this channel it waits
         except grpc.aio.AioRpcError as error:
             code = error.code().name
-            kind = InvalidInput if code in FINAL else Unavailable
+            passing = Exhausted if code == "RESOURCE_EXHAUSTED" else Unavailable
+            kind = InvalidInput if code in FINAL else passing
             why = f"the OpenTelemetry collector answers {code}: {error.details()}"
             raise kind(why) from None
 

@@ -44,8 +44,9 @@ def pairs(thing: Any) -> dict[str, str]:
 
 
 @asynccontextmanager
-async def receiving() -> AsyncIterator[Receiver]:
-    receiver, server = Receiver(), grpc.aio.server()
+async def receiving(bytes_max: int = 4 * 1024 * 1024) -> AsyncIterator[Receiver]:
+    options = [("grpc.max_receive_message_length", bytes_max)]
+    receiver, server = Receiver(), grpc.aio.server(options=options)
     metrics, logs = (
         type("Metrics", (), {"Export": staticmethod(receiver.take_metrics)}),
         type("Logs", (), {"Export": staticmethod(receiver.take_logs)}),

@@ -8,14 +8,24 @@ from pathlib import Path
 
 import pytest
 
-from agent.log_forwarding import MESSAGE_BYTES, READ_BYTES, START, Forwarding, Place, Tail
+from agent.log_forwarding import (
+    MESSAGE_BYTES,
+    READ_BYTES,
+    START,
+    Forwarding,
+    Place,
+    Tail,
+    forward_to,
+)
 from agent.runtime.base import LogFile
 from agent.runtime.fake import FakeRuntime
 from orb.clock import SystemClock
+from orb.concurrency import run_until_first_ends
 from orb.errors import InvalidInput, Unavailable
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
-from orb.otlp import Attributes, Written
+from orb.otlp import Attributes, Exhausted, Written
 from tests.factories import a_replica_key
+from tests.receiver import pairs, receiving
 from tests.serving import until
 
 WEB, DB = TaskId(1), TaskId(2)
@@ -137,6 +147,19 @@ def test_lines_after_a_very_long_one_are_read_also_in_an_older_file(
         "after",
         "newer",
     ]
+
+
+@pytest.mark.parametrize("rest", ["x", "5 e looks like a line", "x" * 2 * READ_BYTES], ids=len)
+def test_a_line_that_is_cut_says_so_and_its_rest_is_no_line(
+    tmp_path: Path, a_tail: Make, rest: str
+) -> None:
+    path, kept = tmp_path / "output.log", "x" * (READ_BYTES - len("0 o "))
+    path.write_text(stored(kept + rest, "after"))
+    tail = a_tail(path)
+    assert [text.removeprefix(kept) for text in texts(tail.read())] == [
+        " [cut: the line is longer than 256 KiB]"
+    ]
+    assert [texts(a_tail(path, tail.place).read()), texts(tail.read())] == [["after"]] * 2
 
 
 class Files(FakeRuntime):
@@ -292,6 +315,40 @@ def test_what_the_collector_does_not_take_waits_unless_it_never_will(
 
     forwarded(tmp_path, collector, story)
     assert collector.lines == {"web": expected}
+
+
+async def test_a_backlog_reaches_a_collector_that_takes_only_small_messages(tmp_path: Path) -> None:
+    lines = [f"{number:01000}" for number in range(200)]
+    (tmp_path / "forwarded.json").write_text("{}")
+    for task in TASKS:
+        (tmp_path / f"{task}.log").write_text(stored(*lines))
+
+    def arrived() -> dict[str, list[str]]:
+        found: dict[str, list[str]] = {}
+        for group in (group for request in receiver.logs for group in request.resource_logs):
+            found.setdefault(pairs(group.resource)["service.name"], []).extend(
+                record.body.string_value for record in group.scope_logs[0].log_records
+            )
+        return found
+
+    async with receiving(bytes_max=100_000) as receiver:
+        sending = (receiver.address, Files(tmp_path), NodeName("n1"), tmp_path, Quick())
+        await run_until_first_ends(
+            forward_to(*sending, lambda: TASKS),
+            until(lambda: arrived() == {"web": lines, "db": lines}),
+        )
+
+
+def test_a_collector_that_is_overloaded_gets_each_line_once(tmp_path: Path) -> None:
+    (tmp_path / "forwarded.json").write_text("{}")
+    (tmp_path / "1.log").write_text(stored(*"abcde"))
+    collector = Kept(*[Exhausted("too many requests")] * 10)
+
+    async def story(_: object) -> None:
+        await until(lambda: "e" in collector.lines.get("web", ()))
+
+    forwarded(tmp_path, collector, story)
+    assert collector.lines == {"web": [*"abcde"]}
 
 
 def test_why_a_collector_refuses_all_output_is_said_once(
