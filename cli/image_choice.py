@@ -1,11 +1,12 @@
 """Chooses between the image of this machine, that of its registry, and the one that runs."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from cli.engine import LocalImage
 from cli.queries import ImageAnswer, ImageQuestion
 from cli.screen import note
-from orb.images import digest_in, is_identity
+from orb.images import digest_in, is_identity, names_host
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +71,44 @@ def chosen(question: ImageQuestion, here: Pin, running: str, answer: ImageAnswer
         note(not_updated(image, answer) + remedy)
         return replace(_as_it_runs(here, running), is_kept=True)
     return here
+
+
+def may_be_replaced(question: ImageQuestion, copy: Pin, running: Sequence[str]) -> bool:
+    """Whether a registry must confirm the image that the nodes have under a name."""
+    if question.pull_policy in {"always", "never"}:
+        return False
+    is_tagged = is_identity(copy.digest) and names_host(question.image)
+    return is_tagged or bool(_replaced(copy, running))
+
+
+def over_copy_of_nodes(
+    question: ImageQuestion, copy: Pin, running: Sequence[str], answer: ImageAnswer, *, is_own: bool
+) -> Pin:
+    """The image to deploy if the nodes have *copy*, given the *answer* of its registry. *is_own*:
+    the manifest builds it."""
+    image, replaced = question.image, _replaced(copy, running)
+    if not answer.pin:
+        if not replaced:
+            return copy
+        note(not_updated(image, answer))
+        return Pin(replaced, is_kept=True)
+    if is_identity(copy.digest) and not replaced:
+        if is_own and copy.digest in running:
+            note(
+                f"{image}: keeping the build that runs, but its registry has an image of that "
+                f"name; `docker pull {image}` before `apply` deploys that"
+            )
+            return copy
+        note(f"{image}: using the image of its registry, not that of the nodes")
+    return Pin(answer.pin)
+
+
+def _replaced(copy: Pin, running: Sequence[str]) -> str:
+    """A running image of a registry that *copy* would replace; empty if there is none, or if *copy*
+    is an ID that was deployed on purpose."""
+    if is_identity(copy.digest) and copy.digest in running:
+        return ""
+    return next((one for one in reversed(running) if "@" in one and not copy.is_same(one)), "")
 
 
 def not_updated(image: str, answer: ImageAnswer) -> str:

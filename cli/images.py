@@ -4,12 +4,20 @@ import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from threading import Event
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from cli import build, engine
-from cli.image_choice import Pin, chosen, may_be_outdated, not_updated, without_registry
+from cli.image_choice import (
+    Pin,
+    chosen,
+    may_be_outdated,
+    may_be_replaced,
+    over_copy_of_nodes,
+    without_registry,
+)
 from cli.image_push import send_image
-from cli.queries import ImageAnswer, ImageQuestion
+from cli.image_questions import ask, ask_registries
+from cli.queries import ImageQuestion
 from cli.screen import note
 from orb.errors import InvalidInput, NotFound, Unavailable
 from orb.images import (
@@ -26,9 +34,6 @@ from orb.spec import AppSpec, ServiceSpec
 if TYPE_CHECKING:
     from cli.client import Client
     from orb.manifest import Loaded
-
-ASK_SECONDS: Final = 90.0
-"""The timeout for the answers of nodes, in seconds: they ask registries, which may be slow."""
 
 _Running = Mapping[str, tuple[str, str]]
 """The full name and the digest of the image that each service of the app has now."""
@@ -152,7 +157,7 @@ async def _find(
     older = {question: pin for question, pin in found.items() if not here.is_final(question, pin)}
     found |= await _pins_of_registries(client, environment, older, runs)
     asked = [question for question in services if question not in found]
-    answers = await _ask(client, environment, asked) if asked else ()
+    answers = await ask(client, environment, asked) if asked else ()
     missing = {}
     for question, answer in zip(asked, answers, strict=True):
         if answer.pin:
@@ -161,7 +166,7 @@ async def _find(
             missing[question] = f"{here.why}; {answer.why}"
     _refuse(missing, services, loaded)
     remote = {question: found[question] for question in asked}
-    return found | await _kept_from_copies(client, environment, remote, running)
+    return found | await _checked_copies(client, environment, remote, running, here)
 
 
 async def _running(client: "Client", environment: str, app: str) -> _Running:
@@ -200,7 +205,7 @@ async def _pins_of_registries(
         for question, pin in found.items()
         if may_be_outdated(question, pin, runs.get(_name(question.image), ""))
     ]
-    answers = await _ask_registries(client, environment, copies)
+    answers = await ask_registries(client, environment, copies)
     pins = {}
     for question, here in found.items():
         running = runs.get(_name(question.image), "")
@@ -211,50 +216,24 @@ async def _pins_of_registries(
     return pins
 
 
-async def _kept_from_copies(
+async def _checked_copies(
     client: "Client",
     environment: str,
     found: Mapping[ImageQuestion, Pin],
     running: _Running,
+    here: "_Here",
 ) -> dict[ImageQuestion, Pin]:
-    """The running images that a copy of the nodes would replace, which may be older. Servers answer
-    with such a copy if the registry does not answer."""
-    changed = {
-        question: digest
-        for question, pin in found.items()
-        if question.pull_policy not in {"always", "never"} and "@" in pin.digest
-        for name, digest in running.values()
-        if name == _name(question.image) and "@" in digest and not pin.is_same(digest)
+    """Check the answers that may be older copies of the nodes. Servers give one if it was tagged on
+    a node, or if the registry does not answer."""
+    runs = {
+        question: [digest for name, digest in running.values() if name == _name(question.image)]
+        for question in found
     }
-    kept = {}
-    for question, answer in (await _ask_registries(client, environment, [*changed])).items():
-        if not answer.pin:
-            kept[question] = Pin(changed[question], is_kept=True)
-            note(not_updated(question.image, answer))
-    return kept
-
-
-async def _ask_registries(
-    client: "Client", environment: str, questions: Sequence[ImageQuestion]
-) -> dict[ImageQuestion, ImageAnswer]:
-    """The answers of registries alone."""
-    asked = [question._replace(pull_policy="always") for question in questions]
-    answers = await _ask(client, environment, asked) if asked else ()
-    return dict(zip(questions, answers, strict=True))
-
-
-async def _ask(
-    client: "Client", environment: str, questions: Sequence[ImageQuestion]
-) -> list[ImageAnswer]:
-    """The answers of nodes and registries to each question."""
-    from orb.v1 import control_pb2 as pb
-
-    request = pb.FindImagesRequest(
-        environment=environment,
-        questions=[pb.ImageQuestion(**question._asdict()) for question in questions],
-    )
-    reply = await client.channels.call("FindImages", request, pb.FindImagesReply, ASK_SECONDS)
-    return [ImageAnswer(one.pin, one.platform, one.why) for one in reply.answers]
+    copies = [each for each, pin in found.items() if may_be_replaced(each, pin, runs[each])]
+    return {
+        each: over_copy_of_nodes(each, found[each], runs[each], answer, is_own=here.builds(each))
+        for each, answer in (await ask_registries(client, environment, copies)).items()
+    }
 
 
 class _Here:
@@ -286,6 +265,10 @@ class _Here:
     def why(self) -> str:
         """Why nothing was found here."""
         return self._silent or "this machine's engine does not have it"
+
+    def builds(self, question: ImageQuestion) -> bool:
+        """Whether the manifest builds the image."""
+        return _name(question.image) in self._own | self._tags
 
     def is_final(self, question: ImageQuestion, pin: Pin) -> bool:
         """Whether the command asks for this very image, so that no registry may replace it."""

@@ -255,3 +255,53 @@ def test_a_shared_build_replaces_the_image_of_one_service_only_if_its_registry_a
     [request] = cluster.asked("Apply")
     deployed = {one.name: one.task.container.image_digest for one in request.spec.services}
     assert deployed == {"web": expected, "worker": OLDER}
+
+
+USES_REGISTRY_NOT_NODES = f"{IMAGE}: using the image of its registry, not that of the nodes"
+KEEPS_BUILD = (
+    f"{IMAGE}: keeping the build that runs, but its registry has an image of that name; "
+    f"`docker pull {IMAGE}` before `apply` deploys that"
+)
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        (NEWER, NEWER, "", NEWER, []),
+        (OLDER, NEWER, "", NEWER, []),
+        (NEWER, "", "", NEWER, [NOT_UPDATED]),
+        (NEWER, NEWER, "build: .", NEWER, []),
+        (NEWER, NEWER, "pull_policy: never", IDENTITY, []),
+        ("", NEWER, "", NEWER, [USES_REGISTRY_NOT_NODES]),
+        ("", "", "", IDENTITY, []),
+        (IDENTITY, NEWER, "", NEWER, [USES_REGISTRY_NOT_NODES]),
+        (IDENTITY, NEWER, "build: .", IDENTITY, [KEEPS_BUILD]),
+        (IDENTITY, "", "build: .", IDENTITY, []),
+    ],
+)
+@pytest.mark.usefixtures("engine")
+def test_an_image_that_was_tagged_on_a_node_does_not_hide_that_of_the_registry(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, case: tuple[str, str, str, str, list[str]]
+) -> None:
+    running, answer, line, deployed, notes = case
+    runs(cluster, IMAGE, running)
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=IDENTITY, platform="linux/amd64")
+    cluster.registries[IMAGE] = pb.ImageAnswer(pin=answer, why="timeout")
+    write(home, f"image: {IMAGE}", line)
+    result = orbctl("apply")
+    platform = "linux/amd64" if deployed == IDENTITY else ""
+    assert (pinned(cluster), notes_in(result.stderr)) == ((deployed, platform), notes)
+
+
+@pytest.mark.parametrize("is_pulled", [False, True])
+@pytest.mark.usefixtures("engine")
+def test_a_name_without_a_host_means_the_image_of_the_nodes_unless_a_pulled_one_runs(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, *, is_pulled: bool
+) -> None:
+    pulled = f"app@sha256:{'a' * 64}"
+    runs(cluster, "app:1", pulled if is_pulled else "")
+    cluster.images["app:1"] = pb.ImageAnswer(pin=IDENTITY)
+    cluster.registries["app:1"] = pb.ImageAnswer(pin=pulled)
+    write(home, "image: app:1")
+    assert orbctl("apply").exit_code == 0
+    assert pinned(cluster)[0] == (pulled if is_pulled else IDENTITY)
