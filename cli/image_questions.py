@@ -1,15 +1,38 @@
 """Asks the nodes and their registries what the names of images mean."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
-from cli.queries import ImageAnswer, ImageQuestion
+from cli.image_choice import Pin
+from cli.queries import ImageAnswer, ImageQuestion, Query
+from orb.images import host_of, login_name
 
 if TYPE_CHECKING:
     from cli.client import Client
 
 ASK_SECONDS: Final = 90.0
 """The timeout for the answers of nodes, in seconds: they ask registries, which may be slow."""
+
+
+async def in_private_registries(
+    client: "Client", environment: str, found: Mapping[ImageQuestion, Pin]
+) -> dict[ImageQuestion, Pin]:
+    """The images of this machine that a registry has too, if it is asked with the environment's
+    login. The engine here has asked without one."""
+    doubtful = {
+        question: pin.if_private
+        for question, pin in found.items()
+        if pin.if_private and question.pull_policy != "never"
+    }
+    secrets = await client.get(Query(kind="secrets", environment=environment)) if doubtful else ()
+    names = {getattr(secret, "name", "") for secret in secrets}
+    asked = {
+        question: question._replace(image=pin.digest)
+        for question, pin in doubtful.items()
+        if login_name(host_of(question.image)) in names
+    }
+    answers = await ask_registries(client, environment, [*asked.values()])
+    return {question: doubtful[question] for question, one in asked.items() if answers[one].pin}
 
 
 async def ask_registries(

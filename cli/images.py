@@ -16,7 +16,7 @@ from cli.image_choice import (
     without_registry,
 )
 from cli.image_push import send_image
-from cli.image_questions import ask, ask_registries
+from cli.image_questions import ask, ask_registries, in_private_registries
 from cli.queries import ImageQuestion
 from cli.screen import note
 from orb.errors import InvalidInput, NotFound, Unavailable
@@ -152,10 +152,10 @@ async def _find(
     for question in services:
         if (pin := await asyncio.to_thread(here.find, question)) is not None:
             found[question] = pin
-    local = [pin for pin in found.values() if pin.local or pin.is_own]
-    runs = _by_name(running, local)
     older = {question: pin for question, pin in found.items() if not here.is_final(question, pin)}
-    found |= await _pins_of_registries(client, environment, older, runs)
+    older |= await in_private_registries(client, environment, older)
+    local = [pin for pin in (found | older).values() if pin.local or pin.is_own]
+    found |= await _pins_of_registries(client, environment, older, _by_name(running, local))
     asked = [question for question in services if question not in found]
     answers = await ask(client, environment, asked) if asked else ()
     missing = {}
@@ -313,11 +313,13 @@ class _Here:
         if self._from_here:
             return Pin(local.identity, local.platform, local)
         is_own = name in self._own
+        pushed = None
         for pin in registry_pins(image, local.digests):
+            pushed = Pin(pin, source=local, is_copy=not is_own, is_own=is_own)
             if self._is_of_registry(name, pin, local):
-                return Pin(pin, source=local, is_copy=not is_own, is_own=is_own)
+                return pushed
         is_copy = not is_own and name not in self._tags and names_host(image)
-        return Pin(local.identity, local.platform, local, is_copy)
+        return Pin(local.identity, local.platform, local, is_copy, if_private=pushed)
 
     def _is_of_registry(self, name: str, pin: str, local: engine.LocalImage) -> bool:
         """Whether nodes can pull the image. Some engines also give local builds a registry digest,

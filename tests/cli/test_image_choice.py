@@ -4,6 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from orb.environment_views import FileView
+from orb.images import login_name
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
@@ -305,3 +307,46 @@ def test_a_name_without_a_host_means_the_image_of_the_nodes_unless_a_pulled_one_
     write(home, "image: app:1")
     assert orbctl("apply").exit_code == 0
     assert pinned(cluster)[0] == (pulled if is_pulled else IDENTITY)
+
+
+def log_in(cluster: FakeCluster, host: str) -> None:
+    cluster.secrets = [
+        FileView(environment="default", app="", name=login_name(host), digest="", size_bytes=1)
+    ]
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        ("reg.example", OLDER, NEWER, [USES_REGISTRY]),
+        ("reg.example", "", IDENTITY, []),
+        ("other.example", OLDER, IDENTITY, []),
+    ],
+)
+def test_a_private_registry_is_asked_with_the_login_whether_it_has_a_build(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    engine: FakeEngine,
+    home: Path,
+    case: tuple[str, str, str, list[str]],
+) -> None:
+    host, pushed, deployed, notes = case
+    log_in(cluster, host)
+    engine.add(IMAGE, ARCHIVE, OLDER)
+    cluster.registries = {OLDER: pb.ImageAnswer(pin=pushed), IMAGE: pb.ImageAnswer(pin=NEWER)}
+    write(home, f"image: {IMAGE}", "build: .")
+    result = orbctl("apply")
+    assert (pinned(cluster)[0], notes_in(result.stderr)) == (deployed, notes)
+
+
+def test_a_private_image_whose_id_is_its_digest_is_updated_by_its_registry(
+    orbctl: Orbctl, cluster: FakeCluster, engine: FakeEngine, home: Path
+) -> None:
+    older, newer = f"team/app@{IDENTITY}", f"team/app@sha256:{'b' * 64}"
+    log_in(cluster, "docker.io")
+    engine.add("team/app:1", ARCHIVE, older)
+    runs(cluster, "team/app:1", IDENTITY)
+    cluster.registries = {older: pb.ImageAnswer(pin=older), "team/app:1": pb.ImageAnswer(pin=newer)}
+    write(home, "image: team/app:1")
+    assert orbctl("apply").exit_code == 0
+    assert pinned(cluster) == (newer, "")
