@@ -9,6 +9,7 @@ from typing import Final
 from controlplane.api.look import Filter, Look
 from controlplane.api.replicas import number_of
 from controlplane.state import counts, first_release
+from controlplane.state.events import NODES_PER_EVENT_MAX
 from controlplane.state.tables import Event, Release, Service, State
 from orb.cluster import EventView, ReleaseView, ServiceView
 from orb.errors import InvalidInput, NotFound
@@ -71,7 +72,7 @@ def events(look: Look, wanted: Filter) -> tuple[EventView, ...]:
 def _is_wanted(event: Event, wanted: Filter, number: int | None) -> bool:
     return (
         (wanted.takes(event.environment, event.app, event.service) or _names_node(wanted, event))
-        and wanted.node in {"", event.node}
+        and (not wanted.node or _is_of_node(event, wanted.node))
         and (number is None or _is_of_replica(event, number))
     )
 
@@ -79,6 +80,11 @@ def _is_wanted(event: Event, wanted: Filter, number: int | None) -> bool:
 def _names_node(wanted: Filter, event: Event) -> bool:
     """Whether a single word names the node that the event is about; it may have been removed."""
     return wanted.service == event.node != "" and not (wanted.app or wanted.name or event.service)
+
+
+def _is_of_node(event: Event, node: str) -> bool:
+    """Whether the event may be about the node; events about very many nodes list only some."""
+    return event.node == node or node in event.nodes or len(event.nodes) >= NODES_PER_EVENT_MAX
 
 
 def _is_of_replica(event: Event, number: int) -> bool:

@@ -18,6 +18,10 @@ REPLICAS_PER_EVENT_MAX: Final = 100
 """Replicas for which an event is indexed; with more, it is only found by its service."""
 NAMES_REPLICAS_RULES: Final = 2
 """Since these rules, an event about several replicas lists them."""
+NODES_PER_EVENT_MAX: Final = 100
+"""Nodes for which an event is indexed; with so many, it is found by any node."""
+NAMES_NODES_RULES: Final = 3
+"""Since these rules, an event about several tasks lists their nodes."""
 NAMES_PER_EVENT_MAX: Final = 5
 """Replicas in one message; the rest are counted."""
 _FLEETING: Final = ("task.", "traffic.", "autoscale.")
@@ -34,6 +38,8 @@ class About:
     replicas: tuple[int, ...] = ()
     """Several replicas of the service."""
     node: str = ""
+    nodes: tuple[str, ...] = ()
+    """The nodes of several tasks."""
 
 
 NOTHING: Final = About()
@@ -53,6 +59,7 @@ def record(state: State, stamp: Stamp, kind: str, message: str, about: About = N
         replica=about.replica,
         replicas=about.replicas if state.rules >= NAMES_REPLICAS_RULES else (),
         node=about.node,
+        nodes=about.nodes if state.rules >= NAMES_NODES_RULES else (),
         author=stamp.author,
     )
     keep(state, event)
@@ -109,7 +116,8 @@ def _of_group(group: Sequence[Task], node: str = "") -> About:
         return replace(first, node=node or first.node)
     numbers = tuple(task.replica.number for task in group)
     named = numbers if len(numbers) <= REPLICAS_PER_EVENT_MAX else ()
-    return replace(first, replica=0, replicas=named, node=node)
+    nodes = () if node else tuple(dict.fromkeys(task.node for task in group if task.node))
+    return replace(first, replica=0, replicas=named, node=node, nodes=nodes[:NODES_PER_EVENT_MAX])
 
 
 def _names(tasks: Sequence[Task]) -> str:

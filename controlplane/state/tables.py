@@ -240,6 +240,8 @@ class Event:
     replicas: tuple[int, ...] = ()
     """Several replicas of a service; empty with more than `events.REPLICAS_PER_EVENT_MAX`."""
     node: str = ""
+    nodes: tuple[str, ...] = ()
+    """The nodes of several tasks; the first `events.NODES_PER_EVENT_MAX` of them."""
     author: str = ""
 
 
