@@ -20,6 +20,7 @@ from orb.manifest.nodes import Entry, ListNode, Node, Scalar, is_null
 from orb.manifest.other_keys import NOT_ACTIVE_YET, X_ORB
 from orb.manifest.shapes import Fields, fits
 from orb.manifest.x_orb_autoscale import read_autoscale
+from orb.routes import LATENCY_BOUNDS_MS
 from orb.spec import Priority
 from orb.traffic import TLS_AUTO, TLS_OFF, WHOLE, Gate, Ingress, RolloutSpec
 
@@ -192,9 +193,17 @@ def _gate(entries: Entries, context: Context) -> Gate:
     values = context.values
     inner = _written(values.entries(entries["gate"].node, "`gate`"))
     least = values.optional(inner, "min_requests", lambda n, w: values.integer(n, w, 0, COUNT_MAX))
+    p99_ms = values.optional(inner, "p99", values.duration)
+    if p99_ms is not None and p99_ms > LATENCY_BOUNDS_MS[-1]:  # stored specs may have one
+        longest = f"{LATENCY_BOUNDS_MS[-1] // 1000}s"
+        message = (
+            f"a `p99` above {longest} would never fail a release: the measured times end there"
+        )
+        remedy = f"Write {longest} or less, or remove `p99`."
+        context.problems.error(inner["p99"].node.place, message, remedy)
     return Gate(
         errors=_share(inner["errors"].node, context) if "errors" in inner else None,
-        p99_ms=values.optional(inner, "p99", values.duration),
+        p99_ms=p99_ms,
         min_requests=Gate().min_requests if least is None else least,
     )
 
