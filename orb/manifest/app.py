@@ -2,14 +2,14 @@
 
 import os
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from orb.manifest import x_orb_shapes
 from orb.manifest.context import Context
-from orb.manifest.diagnostics import did_you_mean, excerpt
+from orb.manifest.diagnostics import Place, did_you_mean, excerpt
 from orb.manifest.grants import read_declared
 from orb.manifest.mounts import written_paths
 from orb.manifest.networks import read_external, read_network_specs, with_links
@@ -47,9 +47,13 @@ def read_app(name: str, root: Node, profiles: Iterable[str], context: Context) -
     context.volumes = {volume.name: volume for volume in volumes}
     context.networks = read_network_specs(entries, context)
     read_declared(entries, context)
+    unselected, awaited = _read_x_orb(entries.get("x-orb"), context)
+    context.awaited = frozenset(awaited)
     services = _services(root, entries, frozenset(profiles), context)
-    if "x-orb" in entries:
-        _read_x_orb(entries["x-orb"], {one.name for one in services}, context)
+    selected = {one.name for one in services}
+    for other, place in unselected.items():
+        if other not in selected:
+            context.disabled.setdefault(other, place)
     return AppSpec(
         name=name,
         services=services,
@@ -59,14 +63,16 @@ def read_app(name: str, root: Node, profiles: Iterable[str], context: Context) -
     )
 
 
-def _read_x_orb(entry: Entry, services: Collection[str], context: Context) -> None:
-    """Read `x-orb` of the file. A part that another file removed stays removed, unless a later one
-    adds it again."""
+def _read_x_orb(entry: Entry | None, context: Context) -> tuple[dict[str, Place], dict[str, Place]]:
+    """The services in `unselected` and in `awaited` of the file's `x-orb`."""
+    if entry is None:
+        return {}, {}
     found = read_block(entry, X_ORB_TOP, x_orb_shapes.TOP, "`x-orb` of a manifest", context)
-    if (unselected := found.get("unselected")) is not None:
-        for name, place in context.values.texts(unselected.node, "`unselected`"):
-            if name not in services:
-                context.disabled.setdefault(name, place)
+
+    def names(key: str) -> dict[str, Place]:
+        return dict(context.values.texts(found[key].node, f"`{key}`")) if key in found else {}
+
+    return names("unselected"), names("awaited")
 
 
 def _services(
@@ -75,7 +81,7 @@ def _services(
     named = _service_entries(root, entries, context)
     if named is None:
         return ()
-    context.awaited = frozenset(completions(entry.node for entry in named.values()))
+    context.awaited |= frozenset(completions(entry.node for entry in named.values()))
     context.written = frozenset(written_paths((entry.node for entry in named.values()), context))
     found = []
     for name, entry in named.items():

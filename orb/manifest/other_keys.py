@@ -203,6 +203,7 @@ X_ORB_TOP: Final[Table] = table(
     ignored("policy", "the permissions of the environment apply"),
     ignored("retention", "the limits of the cluster apply"),
     honoured("unselected", "services that the file omits and that stay in the cluster"),
+    honoured("awaited", "services that an `unselected` one waits for to complete"),
 )
 
 NOT_ACTIVE_YET: Final = "not active yet"

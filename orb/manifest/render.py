@@ -39,11 +39,14 @@ def render(
     """
     needs = (each for service in app.services for each in service.depends_on)
     awaited = {each.service for each in needs if each.condition is Condition.COMPLETED}
+    by_others = [
+        one.name for one in app.services if one.restart.ends_if_lost and one.name not in awaited
+    ]
     document: dict[str, Value] = {
         "name": text(app.name),
         "services": {
             service.name: {
-                **_service(service, is_awaited=service.name in awaited),
+                **_service(service),
                 **build_keys((builds or {}).get(service.name)),
             }
             for service in app.services
@@ -62,7 +65,12 @@ def render(
             for volume in app.volumes
         },
         **_declared(app, given, builds or {}),
-        "x-orb": present({"unselected": [text(name) for name in unselected]}),
+        "x-orb": present(
+            {
+                "unselected": [text(name) for name in unselected],
+                "awaited": [text(name) for name in by_others],
+            }
+        ),
     }
     return emit(present(document))
 
@@ -78,7 +86,7 @@ def _declared(
     return declared
 
 
-def _service(service: ServiceSpec, *, is_awaited: bool) -> Mapping[str, Value]:
+def _service(service: ServiceSpec) -> Mapping[str, Value]:
     return {
         **container_keys(service.task.container),
         **granted_files(service.task.container.files),
@@ -95,7 +103,7 @@ def _service(service: ServiceSpec, *, is_awaited: bool) -> Mapping[str, Value]:
                     )
                     for each in service.depends_on
                 },
-                "deploy": _deploy(service, is_awaited=is_awaited),
+                "deploy": _deploy(service),
                 "x-orb": x_orb_of(service),
             }
         ),
@@ -151,9 +159,9 @@ def _healthcheck(check: Healthcheck) -> Mapping[str, Value]:
     return {name: one for name, one in found.items() if is_whole or one not in ([], 0, time(0))}
 
 
-def _deploy(service: ServiceSpec, *, is_awaited: bool) -> Mapping[str, Value]:
+def _deploy(service: ServiceSpec) -> Mapping[str, Value]:
     update = service.update
-    is_unnamed = service.may_finish or (is_awaited and service.restart.ends_if_lost)
+    is_unnamed = service.may_finish or service.restart.ends_if_lost
     return present(
         {
             "mode": word(MODES, service.mode),

@@ -191,6 +191,7 @@ _TOP: Final[dict[str, Shape]] = {
         }
     ),
     "unselected": Each(Text()),
+    "awaited": Each(Text()),
 }
 
 

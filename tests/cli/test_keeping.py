@@ -63,6 +63,23 @@ def test_what_config_prints_removes_nothing_that_no_profile_selects(
     assert loaded(tmp_path, declared).unselected == ("old",)
 
 
+def test_what_config_prints_keeps_a_migration_that_only_an_unselected_service_awaits(
+    orbctl: Orbctl, home: Path, tmp_path: Path
+) -> None:
+    text = """
+name: shop
+services:
+  migrate: {image: i}
+  web:
+    image: i
+    profiles: [front]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+"""
+    before = loaded(home / "project", text).app
+    assert before.services[0].restart.ends_if_lost
+    assert loaded(tmp_path, orbctl("config").stdout).app == before
+
+
 def test_a_service_that_the_file_does_not_name_goes(tmp_path: Path) -> None:
     before = loaded(tmp_path, MANIFEST, "data").app
     after = loaded(

@@ -406,6 +406,7 @@ secrets.*: file: a.env | file: other.yaml
 secrets.*: environment: S, name: b | environment: S
 secrets.*.external: name: a
 x-orb: unselected: [a]
+x-orb: awaited: [web]
 """
 FILES = {
     "other.yaml": "services: {other: {image: 'o:${A:-none}', env_file: {path: b.env, required: "
