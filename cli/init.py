@@ -70,7 +70,8 @@ def init(
     places = [_server(word) for word in servers]
     if places:  # the context gets this name
         _checked_name(name)
-    name = (cluster_in(directory) if _is_default("name") else "") or name
+    cluster = cluster_in(directory) or name
+    name = cluster if _is_default("name") else name
     wanted: dict[Identity, Sequence[str]] = {
         Identity("server", server): [address.rpartition(":")[0].strip("[]")]
         for server, address in places
@@ -88,7 +89,7 @@ def init(
         certificates = known.certificates
     authority, state_of_ca = authority_in(directory, name, renew=renew)
     made = ensure(directory, authority, wanted, renew=renew)
-    click.echo(f"CA of {name}: {directory / 'ca'} ({state_of_ca})")
+    click.echo(f"CA of {cluster}: {directory / 'ca'} ({state_of_ca})")
     for identity in wanted:
         state = "made" if identity in made else "kept"
         click.echo(f"  {str(identity).ljust(20)} {folder_of(directory, identity)} ({state})")
@@ -100,8 +101,18 @@ def init(
             f"warning: {directory / 'ca'} is the CA of a new cluster, whose servers are missing\n"
             "  → to add to an existing cluster, name the folder that has its CA"
         )
+    _warn_of_other_name(cluster, name)
     if places:
         _write_context(name, [address for _, address in places], certificates, known)
+
+
+def _warn_of_other_name(cluster: str, name: str) -> None:
+    """Warn if `--cluster` differs from the cluster of the folder: it then names only a context."""
+    if cluster != name:
+        note(
+            f"warning: these certificates belong to the cluster {cluster}, not to a new one\n"
+            f"  → for a new cluster {name}, name an empty folder"
+        )
 
 
 def _is_default(parameter: str) -> bool:

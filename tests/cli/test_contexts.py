@@ -189,6 +189,14 @@ def test_without_the_ca_no_certificate_is_replaced(home: Path, more: list[str]) 
     assert runner.invoke(main, [*init, *more]).exit_code == 0
 
 
+def test_another_name_does_not_rename_the_cluster_of_a_folder(home: Path) -> None:
+    del home
+    CliRunner().invoke(main, ["init", "certs", "--cluster", "prod"], catch_exceptions=False)
+    told = CliRunner().invoke(main, ["init", "certs", "--cluster", "other", "--node", "n1"])
+    assert (told.exit_code, told.stdout.splitlines()[0]) == (0, "CA of prod: certs/ca (kept)")
+    assert "these certificates belong to the cluster prod, not to a new one" in told.stderr
+
+
 def test_a_wrong_folder_is_not_renewed(home: Path) -> None:
     assert CliRunner().invoke(main, ["init", "crets", "--renew"]).exit_code == 1
     assert not (home / "project" / "crets").exists()
