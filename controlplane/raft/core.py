@@ -149,6 +149,11 @@ class Core(ABC):
         self._held: deque[tuple[int, str, Message]] = deque(maxlen=HELD_MAX)
         self.failure = None
 
+    @property
+    def takes_nothing(self) -> bool:
+        """Whether the disk has no room for the log, or for the snapshot that must come first."""
+        return self.disk_full or self.lacks_room
+
     # -- members: controlplane.raft.membership
 
     @property

@@ -138,7 +138,7 @@ class ClusterLog:
             applied=server.last_applied,
             quorum=self._quorum(),
             members=[self._member(name) for name in sorted(server.config)],
-            disk_full=server.disk_full,
+            disk_full=server.takes_nothing,
             silent_s=self._silence(),
             snapshot_trouble=server.snapshot_trouble,
             beginning=self._beginning(),
@@ -265,7 +265,7 @@ class ClusterLog:
             server.config_index,
             server.heir,
             self._quorum(),
-            server.disk_full,
+            server.takes_nothing,
             tuple(self._healthy(name) for name in server.config),
             [name for name, one in server.progress.items() if one.disk_full],
             tuple(self._software(name) for name in server.config),
@@ -354,7 +354,9 @@ class ClusterLog:
             behind=server.journal.last_index - progress.match
             if progress and progress.match
             else None,
-            disk_full=progress.disk_full if progress else name == server.name and server.disk_full,
+            disk_full=progress.disk_full
+            if progress
+            else name == server.name and server.takes_nothing,
             software=software,
             too_old=software is not None and not self._can_read(software),
             has_lost_folder=server.has_lost_folder(name),

@@ -207,7 +207,7 @@ class Receiver(Core):
             self.send(peer, AppendReply(self.term, False, 0, message.round, 0, 0, full=True))  # noqa: FBT003 - a record
             return
         index = newest if appended else min(newest, self.journal.durable_index)
-        full = self.disk_full or self.lacks_room
+        full = self.takes_nothing
         reply = AppendReply(self.term, True, index, message.round, 0, 0, full)  # noqa: FBT003 - a record
         self.send_when_durable(sequence, peer, reply)
 

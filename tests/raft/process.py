@@ -20,6 +20,7 @@ from controlplane.raft.log import StateMachine
 from controlplane.raft.messages import Message
 from controlplane.raft.owner import ClusterLog
 from controlplane.raft.settings import RaftSettings
+from controlplane.raft.snapshots import INCOMING
 from orb.errors import OrbError
 from orb.ids import ServerName
 from orb.tls import Credentials, peer_contexts
@@ -41,6 +42,8 @@ class UndoDisk(FolderDisk):
 
     def create(self, name: str, allocate: int = 0) -> None:
         self._room()
+        if name == INCOMING and (self._undo.parent / "cramped").exists():
+            raise OSError(errno.ENOSPC, "no space left for a snapshot (simulated)")
         super().create(name, allocate)
 
     def _room(self) -> None:

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest
 
+from tests.cluster.harness import patiently
 from tests.raft.nemesis import Run, failover
 from tests.raft.servers import Cluster, Server, free_ports
 
@@ -88,6 +89,28 @@ async def test_a_follower_names_the_leader_and_reads_without_it_being_asked_twic
         answer = await other.ask(do="propose", entry="b")
         assert (answer["error"], leader.name in str(answer["message"])) == ("NotLeader", True)
         assert (await other.ask(do="read"))["applied"] == index
+
+
+async def test_a_server_without_room_for_the_snapshot_says_that_its_disk_is_full() -> None:
+    async with running(3, "--undo", "--snapshot-every=10") as cluster:
+        leader = await cluster.leader()
+        away = next(server for server in cluster.servers.values() if server is not leader)
+        await accepted(lambda: leader.ask(do="propose", entry="first"))
+        await away.kill()
+        for _ in range(60):
+            await accepted(lambda: leader.ask(do="propose", entry="missed"))
+        await leader.kill()  # the log that it keeps in memory may reach further back
+        await leader.start()
+        cramped = away.directory / "cramped"
+        cramped.touch()
+        await away.start()
+
+        async def says(*, full: bool) -> bool:
+            return (await accepted(lambda: away.ask(do="status")))["disk_full"] is full
+
+        await patiently(lambda: says(full=True))
+        cramped.unlink()
+        await patiently(lambda: says(full=False))
 
 
 async def test_a_full_disk_stops_writes_not_reads_and_is_recovered_from() -> None:
