@@ -277,6 +277,9 @@ class HaproxyProcess:
         except TimeoutError:
             await kill_program(process)
             return 1, f"it did not answer within {CHECK_SECONDS:g} s"
+        except asyncio.CancelledError:
+            await kill_program(process)
+            raise
         return process.returncode or 0, said.decode(errors="replace")
 
 
