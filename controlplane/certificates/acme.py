@@ -276,8 +276,10 @@ class Acme:
         return json.dumps(envelope).encode()
 
     async def _new_nonce(self) -> str:
-        await self._ask("HEAD", await self._resource("newNonce"), None)
+        answer = await self._ask("HEAD", await self._resource("newNonce"), None)
         if not self._nonce:
+            if answer.status >= 400:  # the failure may pass, and may say how long to wait
+                raise self._trouble(answer)
             raise AcmeTrouble(f"{self._host} sends no nonce")
         nonce, self._nonce = self._nonce, ""
         return nonce

@@ -1,6 +1,7 @@
 """The conversation with a directory that is strict, and with one that is bad."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 import pytest
 
@@ -232,3 +233,44 @@ def test_an_order_is_made_anew_where_another_has_replaced_the_certificate() -> N
 
     run(twice())
     assert (directory.replaced, len(directory.issued)) == (["a.b"], 2)
+
+
+def test_a_balancer_that_answers_for_the_directory_for_moments_costs_no_certificate() -> None:
+    """Its answers have no nonce."""
+    directory, missed = well(), []
+
+    class Balancer:
+        async def ask(
+            self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None
+        ) -> WebAnswer:
+            if directory.issued and len(missed) < 3:
+                missed.append(method)
+                return WebAnswer(status=503)
+            return await directory.ask(method, url, headers, body)
+
+    async def work() -> bytes:
+        acme = Acme(outside(Balancer()), directory.directory, KEY)
+        await acme.register()
+        return await asked(directory, acme)
+
+    assert pem.read(run(work()) + HOST_KEY).names == (HOST,)
+    assert (directory.issued, missed) == ([HOST], ["POST", "HEAD", "HEAD"])
+
+
+def test_a_directory_that_refuses_a_nonce_is_left_alone_for_as_long_as_it_says() -> None:
+    directory = well()
+
+    class Busy:
+        async def ask(
+            self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None
+        ) -> WebAnswer:
+            if method == "HEAD":
+                return WebAnswer(status=503, headers={"retry-after": "600"})
+            return replace(await directory.ask(method, url, headers, body), headers={})
+
+    async def work() -> None:
+        await Acme(outside(Busy()), directory.directory, KEY).register()
+
+    with pytest.raises(AcmeTrouble) as caught:
+        run(work())
+    assert (caught.value.message, caught.value.after_ms) == ("ca.test: status 503", 600_000)
