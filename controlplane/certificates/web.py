@@ -84,6 +84,8 @@ class SystemWeb:
         try:
             with self._opener.open(request, timeout=ASK_SECONDS) as reply:
                 body = reply.read(ANSWER_BYTES_MAX + 1)
+                if reply.length and len(body) <= ANSWER_BYTES_MAX:  # `read` does not tell
+                    raise Unreachable(f"{request.host} has broken off its answer")
                 headers = {name.lower(): value for name, value in reply.headers.items()}
                 answer = WebAnswer(status=reply.status, headers=headers, body=body)
         except (OSError, http.client.HTTPException, ValueError) as error:

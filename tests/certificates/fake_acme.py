@@ -55,6 +55,8 @@ class Bad:
     """Certificates are for this host instead."""
     never_ends: bool = False
     """Orders stay `processing`."""
+    breaks_off: int = 0
+    """So many downloads of a chain end after its first certificate; only with `serve`."""
     binding: tuple[str, bytes] | None = None
     """Accounts must belong to this one: its key ID and its key."""
 
@@ -410,7 +412,10 @@ def serve(folder: Path, fetch: Fetch) -> Iterator[FakeDirectory]:
                 self.send_header(name, value)
             self.send_header("Content-Length", str(len(answer.body)))
             self.end_headers()
-            if self.command != "HEAD":
+            if self.path.startswith("/certificate/") and directory.bad.breaks_off:
+                directory.bad.breaks_off -= 1
+                self.wfile.write(answer.body[: answer.body.rindex(b"-----BEGIN")])
+            elif self.command != "HEAD":
                 self.wfile.write(answer.body)
 
         do_GET = do_HEAD = do_POST = _do  # noqa: N815 - names of http.server

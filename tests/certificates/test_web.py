@@ -42,11 +42,18 @@ def proxy() -> Iterator[tuple[str, int]]:
     thread.join()
 
 
+class Hasty(SystemClock):
+    """A clock without pauses."""
+
+    async def sleep(self, seconds: float) -> None:
+        del seconds
+
+
 async def certificate(directory: FakeDirectory, ca: Path | None) -> bytes:
     async def nothing() -> None:
         """The proxy knows already."""
 
-    outside = Outside(web=SystemWeb(ca), clock=SystemClock(), aside=off_the_loop)
+    outside = Outside(web=SystemWeb(ca), clock=Hasty(), aside=off_the_loop)
     acme = Acme(outside, directory.directory, KEY)
     await acme.register()
     return await acme.certificate(HOST, HOST_KEY, nothing)
@@ -59,6 +66,15 @@ def test_a_certificate_is_had_over_https_from_a_private_directory(
         chain = asyncio.run(certificate(directory, tmp_path / "ca.pem"))
     assert pem.read(chain + HOST_KEY).names == (HOST,)
     assert len(directory.fetched) == 1
+
+
+def test_a_chain_whose_download_breaks_off_is_fetched_again(
+    tmp_path: Path, proxy: tuple[str, int]
+) -> None:
+    with serve(tmp_path, fetched_at({HOST: proxy})) as directory:
+        directory.bad.breaks_off = 1
+        chain = asyncio.run(certificate(directory, tmp_path / "ca.pem"))
+    assert (chain.count(b"BEGIN CERTIFICATE"), directory.issued) == (2, [HOST])
 
 
 def test_a_directory_that_the_machine_does_not_trust_is_not_asked(tmp_path: Path) -> None:
