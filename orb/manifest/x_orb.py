@@ -194,13 +194,11 @@ def _gate(entries: Entries, context: Context) -> Gate:
     inner = _written(values.entries(entries["gate"].node, "`gate`"))
     least = values.optional(inner, "min_requests", lambda n, w: values.integer(n, w, 0, COUNT_MAX))
     p99_ms = values.optional(inner, "p99", values.duration)
-    if p99_ms is not None and p99_ms > LATENCY_BOUNDS_MS[-1]:  # stored specs may have one
+    if p99_ms is not None and p99_ms > LATENCY_BOUNDS_MS[-1]:
         longest = f"{LATENCY_BOUNDS_MS[-1] // 1000}s"
-        message = (
-            f"a `p99` above {longest} would never fail a release: the measured times end there"
-        )
+        message = f"a `p99` above {longest} never fails a release: the measured times end there"
         remedy = f"Write {longest} or less, or remove `p99`."
-        context.problems.error(inner["p99"].node.place, message, remedy)
+        context.problems.warn(inner["p99"].node.place, message, remedy)
     return Gate(
         errors=_share(inner["errors"].node, context) if "errors" in inner else None,
         p99_ms=p99_ms,

@@ -1,14 +1,12 @@
 """`x-orb`: ingress and rollout as records, and what is refused where."""
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from orb.ids import Millis
-from orb.manifest import ManifestError, load
+from orb.manifest import load
 from orb.traffic import Gate, Ingress, RolloutSpec
-from orb.validate import check
 from tests.manifest.loading import loaded, refusal, service_of
 
 
@@ -126,14 +124,12 @@ def test_an_ingress_of_a_service_without_a_network_gets_a_warning(tmp_path: Path
     ]
 
 
-def test_a_gate_has_no_limit_beyond_the_measured_times(tmp_path: Path) -> None:
-    _, rollout = x_orb(tmp_path, "{rollout: {gate: {p99: 10s}}}")
-    assert rollout == RolloutSpec(gate=Gate(p99_ms=Millis(10_000)))
-    with pytest.raises(ManifestError, match="a `p99` above 10s would never fail a release"):
-        x_orb(tmp_path, "{rollout: {gate: {p99: 10001ms}}}")
-
-
-def test_a_stored_gate_beyond_the_measured_times_stays_valid(tmp_path: Path) -> None:
-    app = loaded(tmp_path, "services: {web: {image: i, expose: [80]}}").app
-    rollout = RolloutSpec(gate=Gate(p99_ms=Millis(30_000)))
-    check(replace(app, services=(replace(app.services[0], rollout=rollout),)))
+@pytest.mark.parametrize(("p99", "count"), [("10s", 0), ("10001ms", 1)])
+def test_a_gate_beyond_the_measured_times_gets_a_warning(
+    tmp_path: Path, p99: str, count: int
+) -> None:
+    rollout = "{rollout: {steps: [10%], gate: {p99: " + p99 + "}}}"
+    found = loaded(tmp_path, "services: {web: {image: i, expose: [80], x-orb: " + rollout + "}}")
+    assert [each.message for each in found.warnings] == count * [
+        "a `p99` above 10s never fails a release: the measured times end there"
+    ]
