@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
-from controlplane.state import colocation
+from controlplane.state import colocation, last_uses
 from controlplane.state.former_revisions import own_name
 from controlplane.state.tables import Replica, State
 from orb.ids import NodeName, ReplicaKey
@@ -27,11 +27,7 @@ def why_data_is_apart(survey: Survey, place: Place, revision: int, home: NodeNam
             continue
         nodes = list(_nodes(survey, place, mount, revision))
         if nodes and home not in nodes:
-            return (
-                f"{place.replica.key.name} must run on {home}, but the data of its volume "
-                f"{mount.source} is on {nodes[0]}, so the old one stays: use another key for one "
-                "of its volumes, which is then empty, and copy the data into it"
-            )
+            return _is_elsewhere(place, f"volume {mount.source}", home, nodes[0])
         other = None if nodes else _bound_elsewhere(state, place.replica.key, mount, home)
         if other is not None:
             return (
@@ -39,7 +35,17 @@ def why_data_is_apart(survey: Survey, place: Place, revision: int, home: NodeNam
                 f"its volume {mount.source}, must run on {other.home}, so the old one stays: use "
                 "a volume that all nodes reach, such as NFS, or a volume for each"
             )
+    for data, node in last_uses.missing_at(state, place.replica.key, spec, home):
+        return _is_elsewhere(place, data.words, home, node)
     return ""
+
+
+def _is_elsewhere(place: Place, volume: str, home: NodeName, node: NodeName) -> str:
+    return (
+        f"{place.replica.key.name} must run on {home}, but the data of its {volume} is on {node},"
+        " so the old one stays: use another key for one of its volumes, which is then empty, and"
+        " copy the data into it"
+    )
 
 
 def _own(spec: TaskSpec) -> Iterator[Mount]:

@@ -7,7 +7,7 @@ from controlplane.scheduler import affinity
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.preempt import room_being_made
 from controlplane.scheduler.split_volumes import why_it_waits
-from controlplane.state import homes
+from controlplane.state import homes, last_uses
 from controlplane.state.cordons import cordoned_home
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.tables import State, Task
@@ -34,7 +34,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             if len(state.tasks_of_replica[task.replica]) > 1:
                 siblings, returns = _siblings(state, task), affinity.has_served(state, task.replica)
                 copies[task.replica] = copies.get(task.replica, 0) + 1
-            home, stays = homes.home_of(state, task), cordoned_home(state, task.replica)
+            home, stays = _home(state, task), cordoned_home(state, task.replica)
             if why := why_it_waits(state, task, home):
                 siblings = siblings[0], why
             left = returns and _has_left_room(state, task.replica)
@@ -56,6 +56,13 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             request.tasks.append(name)
     _find_new_services(state, found.values(), copies)
     return [*found.values(), *(_units(state, demands, tied) if tied else ())]
+
+
+def _home(state: State, task: Task) -> NodeName | None:
+    home = homes.home_of(state, task)
+    if home is None and state.used_on:
+        return last_uses.node_of(state, task.replica, state.spec_of(task))
+    return home
 
 
 def _units(

@@ -3,7 +3,7 @@ services: it would start with an empty volume."""
 
 from collections.abc import Collection, Iterator
 
-from controlplane.state import colocation
+from controlplane.state import colocation, last_uses
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName
 from orb.lifecycle import NodeStatus
@@ -15,21 +15,26 @@ def why_it_waits(state: State, task: Task, home: NodeName | None) -> str:
     empty if there is none. Volumes that the replica has used there do not count, nor those that it
     shares with others there."""
     service, spec = state.services[task.replica.owner], state.spec_of(task)
-    if home is None or not state.left_on or service.spec.is_global:
+    if home is None or service.spec.is_global:
         return ""
-    if len(spec.local_volumes) + len(service.keeps) < 2:
+    for data, node in last_uses.missing_at(state, task.replica, spec, home):
+        return _would_be_empty(data.words, home, node)
+    if not state.left_on or len(spec.local_volumes) + len(service.keeps) < 2:
         return ""
     before = (state.spec_of(one) for one in state.tasks_in(task.replica) if one.node == home)
     used = {volume for spec in before for volume in _on_one_node(spec)}
     for volume in _on_one_node(spec):
         nodes = [] if volume in used else list(_nodes_with(state, task, volume))
         if nodes and home not in nodes and not _is_shared_at(state, task, volume, home, nodes):
-            return (
-                f"its volume {volume} would be empty on {home}: that data is on {nodes[0]}. Use"
-                " another key for one of its volumes, which is then empty, and copy the data into"
-                " it"
-            )
+            return _would_be_empty(f"volume {volume}", home, nodes[0])
     return ""
+
+
+def _would_be_empty(volume: str, home: NodeName, node: NodeName) -> str:
+    return (
+        f"its {volume} would be empty on {home}: that data is on {node}. Use another key for one"
+        " of its volumes, which is then empty, and copy the data into it"
+    )
 
 
 def _is_shared_at(

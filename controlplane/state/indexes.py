@@ -6,6 +6,7 @@ from typing import Final, TypeVar
 
 from controlplane.state import blobs, claims
 from controlplane.state.drafts import changed
+from controlplane.state.records import Use
 from controlplane.state.tables import Node, Replica, Service, SpecKey, State, Task
 from orb.colocation import ties_of
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
@@ -139,6 +140,7 @@ def put_node(state: State, node: Node) -> None:
     state.nodes[node.name] = node
     state.reserved.setdefault(node.name, Resources())
     _note_left(state, node.name, () if old is None else old.left, node.left)
+    _note_used(state, node.name, () if old is None else old.used, node.used)
     if old is not None and old.blocks != node.blocks:
         state.assigned_at[node.name] = state.index
     if old is not None and _reached_at(old) != _reached_at(node):
@@ -149,7 +151,9 @@ def put_node(state: State, node: Node) -> None:
 
 def drop_node(state: State, name: NodeName) -> None:
     """Delete a node. All its tasks must have ended."""
-    _note_left(state, name, state.nodes.pop(name).left, ())
+    node = state.nodes.pop(name)
+    _note_left(state, name, node.left, ())
+    _note_used(state, name, node.used, ())
     state.reserved.pop(name, None)
     state.assigned_at.pop(name, None)
 
@@ -164,6 +168,13 @@ def _note_left(state: State, node: NodeName, old: tuple[str, ...], new: tuple[st
                 _forget(state.left_on, name, node)
         for name in after:
             state.left_on.setdefault(name, {})[node] = None
+
+
+def _note_used(state: State, node: NodeName, old: tuple[Use, ...], new: tuple[Use, ...]) -> None:
+    if old is not new:
+        for use in old:
+            del state.used_on[use.key]
+        state.used_on.update((use.key, (node, use)) for use in new)
 
 
 def spec_key(task: Task) -> SpecKey:
@@ -216,9 +227,10 @@ def rebuild(state: State) -> None:
     for service in state.services.values():
         state.services_of_app.setdefault(service.key.owner, {})[service.key.service] = None
         _claim(state, service)
-    state.left_on = {}
+    state.left_on, state.used_on = {}, {}
     for node in state.nodes.values():
         _note_left(state, node.name, (), node.left)
+        _note_used(state, node.name, (), node.used)
     state.ties = {}
     for app in state.services_of_app:
         tie(state, app)

@@ -119,3 +119,16 @@ class StoredSecret:
     digest: str
     changed_at: Millis
     author: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Use:
+    """Data that a replica has last used on a node (controlplane.state.last_uses)."""
+
+    key: str
+    """A volume: `default.shop.data/1`; an unnamed one: `default.shop.db/1 /data`; the list of those
+    that an image declares: `default.shop.db/1 image`."""
+    image: str = ""
+    """That image."""
+    folders: tuple[str, ...] = ()
+    """The folders of its volumes."""

@@ -16,6 +16,7 @@ from controlplane.state import (
     first_release,
     homes,
     indexes,
+    last_uses,
     release_tasks,
     replicas,
     scaling,
@@ -272,6 +273,7 @@ def _take_effect(
 ) -> None:
     key, wanted = made.app, diffs.by_name(made.spec)
     before = [state.services[ServiceKey(*key, n)] for n in state.services_of_app.get(key, ())]
+    last_uses.note_running(state, before)
     _remove(
         state,
         stamp,
@@ -285,6 +287,7 @@ def _take_effect(
     indexes.tie(state, key)
     homes.leave(state, before)
     return_to_volumes(state, before)
+    last_uses.correct_homes(state, before)
     tasks.prioritise(state, key)
 
 

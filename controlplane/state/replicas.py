@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import colocation, finishing, homes, indexes
+from controlplane.state import colocation, finishing, homes, indexes, last_uses
 from controlplane.state.commands import (
     TASKS_PER_COMMAND_MAX,
     Answer,
@@ -63,6 +63,9 @@ def occupy(state: State, key: ReplicaKey, home: NodeName | None, *, is_restart: 
         replica = replace(replica, home=homes.from_before(state, key) or home)
     if replica.home is None and old is not None and state.rules >= FOLLOWS_OTHER_APPS_RULES:
         replica = replace(replica, home=home)
+    newest = state.services[key.owner].spec.task
+    if replica.home is None and (found := last_uses.node_of(state, key, newest)) is not None:
+        replica = replace(replica, home=found)
     if is_restart:
         replica = replace(replica, restarts=replica.restarts + 1)
     if replica is not old:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from controlplane.state.choices import Choice
-from controlplane.state.records import Rollout, SecretKey, StoredSecret, Task
+from controlplane.state.records import Rollout, SecretKey, StoredSecret, Task, Use
 from orb.address_blocks import BLOCK_PREFIX
 from orb.certificates import OWN, Account, Authority, Certificate
 from orb.colocation import Ties
@@ -200,6 +200,8 @@ class Node:
     """Whether its machine now has less capacity than its tasks reserve."""
     left: tuple[str, ...] = ()
     """Data of deleted replicas (controlplane.state.homes); the oldest are dropped first."""
+    used: tuple[Use, ...] = ()
+    """Data that replicas last used here (controlplane.state.last_uses). Since rules 3."""
     blocks: tuple[str, ...] = ()
     """The address blocks of its containers: `10.216.0.0/26`."""
 
@@ -343,6 +345,8 @@ class State:
     """The ties between the services of an app; no row if there are none."""
     left_on: dict[str, dict[NodeName, None]] = field(default_factory=dict)
     """The nodes with data of deleted replicas, by the first word of `Node.left`."""
+    used_on: dict[str, tuple[NodeName, Use]] = field(default_factory=dict)
+    """Each entry of `Node.used` by its key, with the node."""
     assigned_at: dict[NodeName, int] = field(default_factory=dict)
     """The index of the last change of a node's assignments. A restore sets all to its own index."""
     places: dict[int, ServiceKey] = field(default_factory=dict)

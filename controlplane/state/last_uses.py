@@ -1,0 +1,231 @@
+"""Records on which node each replica last used each of its volumes.
+
+Homes are derived from the history of a service, which several changes of volumes in a row can
+confuse. These records are facts: they correct a home that has none of the data, and keep a task
+from starting with an empty volume.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from controlplane.state import colocation, indexes
+from controlplane.state.former_folders import covered, unnamed, volumes_of_plugins
+from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.records import Use
+from controlplane.state.tables import Service, State, Task
+from orb.ids import NodeName, ReplicaKey, TaskId
+from orb.lifecycle import NodeStatus, TaskState
+from orb.spec import Mount, MountKind, TaskSpec
+
+LAST_USES_RULES: Final = 3
+"""Since these rules, nodes record the volumes that replicas have last used there."""
+USES_MAX: Final = 1_000
+"""Uses that are recorded for a node; the oldest are dropped first."""
+
+
+class Data(NamedTuple):
+    """The data of a replica in one volume."""
+
+    key: str
+    """Its `Use.key`."""
+    name: str
+    """The volume's key in the manifest, or the folder of an unnamed one."""
+    reported: str = ""
+    """The name under which nodes report the volume; empty for an unnamed one."""
+
+    @property
+    def words(self) -> str:
+        """Its name for people."""
+        return f"volume {self.name}" if self.reported else f"anonymous volume at {self.name}"
+
+
+def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
+    """Record the volumes of a task that runs or has run. *folders* have unnamed volumes; None if
+    its node does not tell."""
+    has_run = task.state is TaskState.RUNNING or task.exit_code is not None
+    service = state.services.get(task.replica.owner)
+    if state.rules < LAST_USES_RULES or not has_run or task.node is None or service is None:
+        return
+    if service.spec.is_global:
+        return
+    key, spec = task.replica, state.spec_of(task)
+    uses = [Use(key=data.key) for data in _named(key, spec)]
+    if folders is not None and not service.spec.is_job and task.state is TaskState.RUNNING:
+        own = _not_replaced(state, spec, folders)
+        uses += [Use(key=_unnamed_key(key, folder)) for folder in own]
+        uses += _use_of_image(state, key, spec, own)
+    if uses:
+        _record(state, task.node, uses)
+
+
+def _use_of_image(state: State, key: ReplicaKey, spec: TaskSpec, own: Sequence[str]) -> list[Use]:
+    """The volumes that the image declares; none if it has lost them under the same name."""
+    declared = tuple(folder for folder in own if folder not in _mounted(spec))
+    if not declared and all(folder in own for folder in _declared(state, key, spec)):
+        return []
+    return [Use(key=_image_key(key), image=_image(spec), folders=declared)]
+
+
+def _record(state: State, name: NodeName, uses: Iterable[Use]) -> None:
+    new = {use.key: use for use in uses if state.used_on.get(use.key) != (name, use)}
+    before = dict.fromkeys(state.used_on[key][0] for key in new if key in state.used_on)
+    for node in (state.nodes[each] for each in before):
+        others = tuple(use for use in node.used if use.key not in new)
+        indexes.put_node(state, replace(node, used=others))
+    if new:
+        node = state.nodes[name]
+        indexes.put_node(state, replace(node, used=(*node.used, *new.values())[-USES_MAX:]))
+
+
+def note_running(state: State, services: Iterable[Service]) -> None:
+    """Record the named volumes of running tasks before a release: they may have started under older
+    rules."""
+    for service in services:
+        for replica in state.replicas_in(service.key) if service.spec.task.local_volumes else ():
+            for task in state.tasks_in(replica.key):
+                if task.state is TaskState.RUNNING and task.wanted:
+                    note(state, task, None)
+
+
+def missing_at(
+    state: State, key: ReplicaKey, spec: TaskSpec, home: NodeName
+) -> Iterator[tuple[Data, NodeName]]:
+    """The volumes of *spec* that would be empty at *home*, each with the node of its data."""
+    for data, node in _found(state, key, spec):
+        if node != home and not _has_copy(state, key, data, home):
+            yield data, node
+
+
+def node_of(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
+    """The node with most of the replica's data in the volumes of *spec*."""
+    return _most(node for _, node in _found(state, key, spec))
+
+
+def correct_homes(state: State, before: Iterable[Service]) -> None:
+    """Move homes that have none of the data that a release gives to replicas, if another node has
+    some. *before* are the services of the app as they were."""
+    seen: set[ReplicaKey] = set()
+    for old in before if state.used_on else ():
+        service = state.services.get(old.key)
+        if service is None or service.spec.is_global or service.revision == old.revision:
+            continue
+        for replica in state.replicas_in(service.key):
+            if replica.key not in seen:
+                sharing = colocation.sharing(state, replica.key)
+                group = [replica.key, *(k for k in sharing if not is_outgoing(state, k.owner))]
+                seen.update(group)
+                _correct_home(state, group)
+
+
+def _correct_home(state: State, group: Sequence[ReplicaKey]) -> None:
+    specs = {key: state.services[key.owner].spec.task for key in group}
+    found = _most(node for key, spec in specs.items() for _, node in _found(state, key, spec))
+    replicas = [state.replicas[key] for key in group if key in state.replicas]
+    homes = dict.fromkeys(one.home for one in replicas if one.home is not None)
+    if found is None or any(_may_have_data(state, key, home) for home in homes for key in group):
+        return
+    for replica in replicas:
+        indexes.put_replica(state, replace(replica, home=found, home_since=TaskId(0)))
+
+
+def _may_have_data(state: State, key: ReplicaKey, home: NodeName) -> bool:
+    """Whether *home* has data for the next task of the replica, or may have some that is not
+    recorded: in external volumes, those of plugins, or unnamed ones from before these records."""
+    service, replica = state.services[key.owner], state.replicas.get(key)
+    spec, is_own = service.spec.task, replica is not None and replica.home == home
+    if is_own and any(m.is_of_plugin or _is_external_here(m) for m in spec.container.mounts):
+        return True
+    inherited = (_node(state, _unnamed_key(key, folder)) for folder in unnamed(service))
+    if any(node == home or (node is None and is_own) for node in inherited):
+        return True
+    unknown = (data for data in _named(key, spec) if data.key not in state.used_on)
+    is_recorded = any(node == home for _, node in _found(state, key, spec))
+    return is_recorded or any(_has_copy(state, key, data, home) for data in unknown)
+
+
+def _most(nodes: Iterable[NodeName]) -> NodeName | None:
+    counts: dict[NodeName, int] = {}
+    for node in nodes:
+        counts[node] = counts.get(node, 0) + 1
+    return max(counts, key=counts.__getitem__, default=None)
+
+
+def _found(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[tuple[Data, NodeName]]:
+    """The recorded data in the volumes of *spec*, unless its node has deleted the volume."""
+    service = state.services[key.owner].spec
+    if not state.used_on or service.is_global:
+        return
+    for data in _named(key, spec):
+        name = _node(state, data.key)
+        is_silent = name is not None and state.nodes[name].status is not NodeStatus.READY
+        if name is not None and (is_silent or _has_copy(state, key, data, name)):
+            yield data, name
+    for folder in () if service.is_job else (*_mounted(spec), *_declared(state, key, spec)):
+        data = Data(_unnamed_key(key, folder), folder)
+        if (name := _node(state, data.key)) is not None:
+            yield data, name
+
+
+def _node(state: State, key: str) -> NodeName | None:
+    return state.used_on[key][0] if key in state.used_on else None
+
+
+def _has_copy(state: State, key: ReplicaKey, data: Data, name: NodeName) -> bool:
+    """Whether the node has a named volume, for whichever replica. A task may have it before the
+    node reports it."""
+    node = state.nodes.get(name)
+    if node is None or not data.reported:
+        return False
+    return data.reported in node.facts.volumes or any(
+        one.state is TaskState.RUNNING and data.name in state.spec_of(one).local_volumes
+        for one in state.tasks_at(name)
+        if one.replica.owner.owner == key.owner.owner
+    )
+
+
+def _named(key: ReplicaKey, spec: TaskSpec) -> Iterator[Data]:
+    """The data that only one node has. An external volume may be on each, with equal content."""
+    for mount in spec.container.mounts:
+        if mount.is_local and not _is_external_here(mount):
+            volume = f"{key.environment}.{key.app}.{mount.source}"
+            own_name = f" name:{mount.own_name}" if mount.own_name else ""
+            yield Data(f"{volume}/{key.number}{own_name}", mount.source, volume)
+
+
+def _mounted(spec: TaskSpec) -> list[str]:
+    """The folders with unnamed volumes of the manifest."""
+    return [one.target for one in spec.container.mounts if one.kind is MountKind.ANONYMOUS]
+
+
+def _declared(state: State, key: ReplicaKey, spec: TaskSpec) -> list[str]:
+    """The folders with unnamed volumes of the image, if the replica has last had some with it."""
+    _, use = state.used_on.get(_image_key(key), (None, None))
+    if use is None or use.image != _image(spec):
+        return []
+    return _not_replaced(state, spec, use.folders)
+
+
+def _not_replaced(state: State, spec: TaskSpec, folders: Sequence[str]) -> list[str]:
+    """The folders where *spec* mounts no other kind of volume."""
+    replaced = covered(spec, state.rules).union(volumes_of_plugins(spec)) if folders else ()
+    return [folder for folder in folders if folder not in replaced]
+
+
+def _image(spec: TaskSpec) -> str:
+    """The image, with the services whose volumes may appear as its own."""
+    container = spec.container
+    return " ".join((container.image_digest or container.image, *container.volumes_from))
+
+
+def _unnamed_key(key: ReplicaKey, folder: str) -> str:
+    return f"{'.'.join(key.owner)}/{key.number} {folder}"
+
+
+def _image_key(key: ReplicaKey) -> str:
+    return f"{'.'.join(key.owner)}/{key.number} image"
+
+
+def _is_external_here(mount: Mount) -> bool:
+    """Whether it is an external volume with data on one node."""
+    return mount.is_local and mount.volume is not None and mount.volume.external
