@@ -126,12 +126,14 @@ def _roll_users(state: State, stamp: Stamp, key: SecretKey) -> Answer:
 
 
 def _outdated(state: State, secret: StoredSecret) -> Iterator[tuple[AppKey, AppSpec]]:
-    """The apps that still use the former content. A person may have returned to it since."""
+    """The apps that still use the former content, unless a person has returned to it since."""
     for app, spec in _users(state, secret.key):
-        if state.releases[app][state.apps[app].release].at <= secret.changed_at and any(
+        is_former = any(
             externals.is_stored_as(one, secret.key[1]) and one.digest != secret.digest
             for one in spec.secrets
-        ):
+        )
+        kept = state.releases[app].values()
+        if is_former and not any(one.restores and one.at > secret.changed_at for one in kept):
             yield app, spec
 
 

@@ -16,6 +16,7 @@ from controlplane.state.commands import (
     ReapTasks,
     Refused,
     RemoveSecret,
+    RestartServices,
     RollBack,
     ScaleService,
     SetReleaseStatus,
@@ -26,7 +27,7 @@ from controlplane.state.commands import (
 from controlplane.state.room import CERTIFICATES_BYTES
 from controlplane.state.tables import BLOBS_BYTES_MAX, RELEASES_PER_APP_MAX, State
 from orb.contents import CONTENT_BYTES_MAX, FileKind, SecretSpec, digest_of
-from orb.ids import AppKey, ServiceKey
+from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec
 from orb.traffic import Ingress
@@ -159,6 +160,40 @@ def test_a_secret_of_many_apps_changes_in_parts_that_block_nobody_for_long(
     answers = [set_pass(state, b"better") for _ in range(4)]
     assert [one.number for one in answers if isinstance(one, Applied)] == [2, 2, 1, 0]
     assert {app.release for app in state.apps.values()} == {2}
+
+
+def do_later(state: State, command: Single) -> Answer:
+    entry = Entry(command=command, now=Millis(state.latest + 1_000), author="ann")
+    return apply(state, entry, state.index + 1)
+
+
+def test_an_app_that_is_scaled_or_restarted_between_two_parts_still_gets_the_secret() -> None:
+    state = State()
+    set_pass(state, b"s3cret")
+    for number in range(secrets.ROLLED_MAX + 2):
+        spec = replace(shop(stored=True), name=f"shop{number}")
+        do_later(state, ApplyApp(environment="default", spec=spec, contents=(b"one",)))
+    *_, scaled, restarted = state.apps
+    change = SetSecret(environment="default", name="pass", content=b"better")
+    do_later(state, change)
+
+    do_later(state, ScaleService(service=ServiceKey(*scaled, "web"), replicas=7))
+    do_later(state, RestartServices(app=restarted))
+
+    lines = (f"{scaled.app}: release 3", f"{restarted.app}: release 3")
+    assert do_later(state, change) == Applied(number=2, details=lines)
+
+
+def test_the_same_secret_again_leaves_an_app_that_a_person_returned_to_the_former() -> None:
+    state = State()
+    set_pass(state, b"s3cret")
+    apply_shop(state, stored=True)
+    change = SetSecret(environment="default", name="pass", content=b"better")
+    do_later(state, change)
+    do_later(state, UndoRelease(app=SHOP, to=1, with_secrets=True))
+    do_later(state, ScaleService(service=WEB, replicas=7))
+
+    assert do_later(state, change) == Applied(changed=False)
 
 
 def test_an_undo_says_which_stored_secrets_are_others_by_now() -> None:
