@@ -9,6 +9,7 @@ from typing import Final
 from controlplane.api.look import Filter, Look
 from controlplane.state import environments as agreed
 from controlplane.state import externals
+from controlplane.state.records import SecretKey
 from controlplane.state.tables import State
 from orb.cluster import EnvironmentView, FileView
 from orb.contents import FileKind
@@ -91,23 +92,30 @@ def secrets(look: Look, wanted: Filter) -> Iterator[FileView]:
 
 
 def _stored(state: State, wanted: Filter) -> Iterator[FileView]:
+    users = _users_of_stored(state, wanted)
     for (environment, name), secret in sorted(state.secrets.items()):
         if wanted.environment in {"", environment} and wanted.name in {"", name}:
-            apps = [key for key in sorted(state.apps) if key.environment == environment]
             yield FileView(
                 environment=environment,
                 app="",
                 name=name,
                 digest="",
                 size_bytes=_size(state, secret.digest),
-                users=tuple(
-                    f"{key.app}.{service}"
-                    for key in apps
-                    for service in externals.users(_current(state, key), name)
-                ),
+                users=tuple(users.get(secret.key, ())),
                 changed_at=secret.changed_at,
                 author=secret.author,
             )
+
+
+def _users_of_stored(state: State, wanted: Filter) -> dict[SecretKey, list[str]]:
+    """The services that use each requested stored secret, from one pass over the apps."""
+    found: dict[SecretKey, list[str]] = {}
+    for key, spec in _specs(state, Filter(environment=wanted.environment)):
+        for name in dict.fromkeys(one.stored_name for one in spec.secrets if one.external):
+            if wanted.name in {"", name}:
+                names = (f"{key.app}.{service}" for service in externals.users(spec, name))
+                found.setdefault((key.environment, name), []).extend(names)
+    return found
 
 
 def _specs(state: State, wanted: Filter) -> Iterator[tuple[AppKey, AppSpec]]:
