@@ -28,14 +28,15 @@ DIGEST_CHARACTERS: Final = 12
 def environments(look: Look, wanted: Filter) -> Iterator[EnvironmentView]:
     """The requested environments, by name."""
     for name in sorted(look.state.environments):
-        if (wanted.environment or name) == name == (wanted.name or name):
+        found = look.state.environments.get(name)  # it may end while a long list is made
+        if found is not None and (wanted.environment or name) == name == (wanted.name or name):
             apps = [key for key in look.state.apps if key.environment == name]
             yield EnvironmentView(
                 name=name,
                 apps=len(apps),
                 services=sum(len(look.state.services_of_app.get(key, ())) for key in apps),
                 allowed=agreed.allowed(look.state, name),
-                created_at=look.state.environments[name].created_at,
+                created_at=found.created_at,
             )
 
 

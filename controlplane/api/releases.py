@@ -53,7 +53,7 @@ def _newest(look: Look, key: AppKey, number: int | None) -> list[Release]:
 
 
 def _only_scales(state: State, release: Release) -> bool:
-    before = state.releases[release.app].get(release.number - 1)
+    before = state.releases.get(release.app, {}).get(release.number - 1)
     return before is not None and counts.differ_only(before.spec, release.spec)
 
 

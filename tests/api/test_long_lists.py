@@ -3,9 +3,10 @@
 from collections import Counter
 from dataclasses import replace
 
-from controlplane.api.environments import secrets
+from controlplane.api.environments import environments, secrets
 from controlplane.api.look import Filter
-from controlplane.state.commands import ApplyApp, SetSecret
+from controlplane.api.releases import releases
+from controlplane.state.commands import ApplyApp, DeleteApp, SetSecret
 from controlplane.state.tables import Release, State
 from orb.ids import AppKey
 from tests.api.looks import a_look
@@ -54,3 +55,23 @@ def test_a_stored_secret_lists_the_users_in_its_own_environment() -> None:
         ("one", ("a.db", "b.db")),
         ("two", ("c.db",)),
     ]
+
+
+def test_an_environment_that_ends_during_the_list_is_left_out() -> None:
+    state = a_state_with_shops(AppKey("one", "shop"), AppKey("two", "shop"))
+    views = environments(a_look(state), Filter())
+    assert next(views).name == "one"
+
+    do(state, DeleteApp(app=AppKey("two", "shop")))
+
+    assert list(views) == []
+
+
+def test_the_releases_of_an_app_that_is_deleted_during_the_list_are_still_listed() -> None:
+    state = a_state_with_shops(AppKey("one", "shop"), AppKey("two", "shop"))
+    views = releases(a_look(state), Filter(app="shop"))
+    assert next(views).environment == "one"
+
+    do(state, DeleteApp(app=AppKey("two", "shop")))
+
+    assert [(view.environment, view.current) for view in views] == [("two", False)]
