@@ -18,7 +18,7 @@ from controlplane.metrics.latency import Latency
 from controlplane.routing.traffic import REPORT_MS
 from controlplane.state.tables import Service, State, Task
 from controlplane.state.view import View
-from orb.autoscale import Autoscale
+from orb.autoscale import Autoscale, Lag
 from orb.ids import Millis, NodeName, ServiceKey
 from orb.lifecycle import NodeStatus
 from orb.routes import Traffic
@@ -64,6 +64,8 @@ class _Record:
     backlog: Backlog = field(default_factory=Backlog)
     wanted: tuple[int, int] | None = None
     """The replicas, and the backlog allowed for each; None if the service does not scale by lag."""
+    lag: Lag | None = None
+    """The queue that the measurements of waiting work are of."""
     sampled_at: Millis = Millis(0)
     is_by_latency: bool = False
     keep_s: float = 0.0
@@ -76,6 +78,13 @@ class _Record:
     """Requests per second during one measurement of CPU."""
     cpu_for: tuple[float, float] | None = None
     """The last measured CPU, and the requests per second at that time."""
+
+    def note_lag(self, lag: Lag | None) -> None:
+        """Drop what another queue has said. Its answer may still arrive after a release."""
+        if lag is None or self.lag not in {None, lag}:
+            self.workload.useful, self.backlog = None, Backlog()
+            self.workload.loads.pop(Metric.LAG, None)
+        self.lag = lag
 
     def note_cpu(self, now: Millis) -> None:
         """Record the request rate during the last measurement of CPU."""
@@ -188,6 +197,7 @@ def _sample(record: _Record, view: View, key: ServiceKey, now: Millis, *, is_who
     record.keep_s = autoscale.down_after_ms / 1000
     record.is_by_latency = autoscale.latency_ms is not None
     lag = autoscale.lag
+    record.note_lag(lag)
     record.wanted = None if lag is None else (service.spec.replicas, lag.target)
     _take_time(record, autoscale, now)
     _take_requests(record, view.state, service, now, is_whole=is_whole)
