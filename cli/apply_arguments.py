@@ -69,7 +69,10 @@ def _is_file(word: str, *, alone: bool) -> bool:
 
 
 def selected(loaded: "Loaded", names: Sequence[str], *, with_needs: bool) -> "Loaded":
-    """The manifest with only the named services and their dependencies. Raises InvalidInput."""
+    """The manifest with only the named services and their dependencies. Their steps of `pre_start`
+    are part of them, also without *with_needs*. Raises InvalidInput."""
+    from orb.manifest.pre_start import is_step_of
+
     if not names:
         return loaded
     known = {one.name: one for one in loaded.app.services}
@@ -77,6 +80,7 @@ def selected(loaded: "Loaded", names: Sequence[str], *, with_needs: bool) -> "Lo
     for name in wanted:
         if name not in known:
             raise _unknown(name, known)
+    wanted += [job for job in known if any(is_step_of(job, name) for name in wanted)]
     if with_needs:
         wanted = list(needed_by(wanted, known))
     app = limited(loaded.app, [known[name] for name in sorted(set(wanted))])

@@ -16,6 +16,7 @@ _SHARED: Final = (*OF_CONTAINER, "build", "depends_on", "profiles")
 _OF_IMAGE: Final = ("build", "command", "entrypoint")
 """Settings that belong to the image of the service: a step with another image does not inherit
 them."""
+_STEP: Final = "-pre_start-"
 _COMPLETED: Final = "service_completed_successfully"
 
 Entries = Mapping[str, Entry]
@@ -36,13 +37,19 @@ def with_jobs(root: MapNode, problems: Problems) -> MapNode:
         rest = {key: inner for key, inner in node.entries.items() if key != "pre_start"}
         plain = service = replace(node, entries=rest)
         for number, step in enumerate(Values(problems).items(steps.node, "`pre_start`"), 1):
-            job_name = f"{name}-pre_start-{number}"
+            job_name = f"{name}{_STEP}{number}"
             found[job_name] = Entry(step.place, _job(service, step, problems))
             service = _with_dependency(plain, job_name, step.place)
             problems.note(step.place, f"this step runs as the job {job_name} before {name}")
         found[name] = Entry(entry.key_place, service)
     inner = Entry(section.key_place, replace(section.node, entries=found))
     return replace(root, entries={**root.entries, "services": inner})
+
+
+def is_step_of(job: str, service: str) -> bool:
+    """Whether the job is a step of the service."""
+    owner, _, number = job.rpartition(_STEP)
+    return owner == service and number.isdecimal()
 
 
 def _job(service: MapNode, step: Node, problems: Problems) -> MapNode:

@@ -253,3 +253,22 @@ services:
     assert list(applied(cluster)) == ["backup", "migrate"]
     assert orbctl("apply", "-d", "--profile", "dev", name).exit_code == 0
     assert list(applied(cluster)) == ["backup", "local-db", "migrate"]
+
+
+def test_the_steps_of_a_service_are_no_dependencies_that_can_be_left_out(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    """The new version must not start without its migration."""
+    steps = "pre_start: [{command: migrate}, {command: seed}], "
+    text = Path("compose.yaml").read_text()
+    for name in ("web", "db"):
+        text = text.replace(f"{name}: {{", f"{name}: {{{steps}")
+    Path("compose.yaml").write_text(text)
+    assert orbctl("apply", "-d", "--no-deps", "web").exit_code == 0
+    assert applied(cluster) == {
+        "api": "api:1",
+        "db": "db:1",
+        "web": "web:2",
+        "web-pre_start-1": "web:2",
+        "web-pre_start-2": "web:2",
+    }
