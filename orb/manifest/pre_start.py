@@ -11,6 +11,11 @@ from orb.manifest.nodes import Entry, ListNode, MapNode, Node, Scalar, is_null, 
 from orb.manifest.service_keys import OF_CONTAINER, PRE_START
 from orb.manifest.values import Values
 
+_IDENTITY: Final = (
+    "aliases", "hostname", "ipv4_address", "ipv6_address", "link_local_ips", "mac_address",
+)  # fmt: skip
+"""Names and addresses of a service, also in its `networks`. A step does not inherit them: it runs
+beside the old replicas, and its job would share the names for as long as the app exists."""
 _SHARED: Final = (*OF_CONTAINER, "build", "depends_on", "profiles")
 """Settings that a step inherits from its service by default."""
 _OF_IMAGE: Final = ("build", "command", "entrypoint")
@@ -66,9 +71,28 @@ def _job(service: MapNode, step: Node, problems: Problems) -> MapNode:
     if "image" in own:
         for key in _OF_IMAGE:
             shared.pop(key, None)
-    base, over = MapNode(step.place, shared), MapNode(step.place, own)
+    if "networks" in shared:
+        shared["networks"] = _anonymous_on(shared["networks"])
+    base, over = MapNode(step.place, _anonymous(shared)), MapNode(step.place, own)
     job = merge_maps(base, over, ("services", ""), problems)
     return replace(job, entries={**job.entries, "deploy": _once(step.place)})
+
+
+def _anonymous(entries: Entries) -> dict[str, Entry]:
+    return {key: entry for key, entry in entries.items() if key not in _IDENTITY}
+
+
+def _anonymous_on(networks: Entry) -> Entry:
+    """The `networks` of a service without its names and addresses there."""
+    if not isinstance(networks.node, MapNode):
+        return networks
+    joined = {
+        name: Entry(entry.key_place, replace(entry.node, entries=_anonymous(entry.node.entries)))
+        if isinstance(entry.node, MapNode)
+        else entry
+        for name, entry in networks.node.entries.items()
+    }
+    return Entry(networks.key_place, replace(networks.node, entries=joined))
 
 
 def _is_false(node: Node) -> bool:

@@ -303,6 +303,7 @@ def _steps() -> Iterator[str]:
     """The keys of `pre_start`, most of which are those of a service."""
     inherited = ", ".join(f"`{name}`" for name in service.OF_CONTAINER)
     yield f"A step also accepts these keys of a service: {inherited}."
+    yield "It inherits them from its service, except `hostname`, aliases and fixed addresses."
     yield ""
     own = service.PRE_START.keys() - {*service.OF_CONTAINER}
     yield from _keys({name: service.PRE_START[name] for name in sorted(own)})

@@ -7,7 +7,7 @@ import pytest
 
 from orb.manifest import load
 from orb.manifest.x_orb import ascii_host
-from orb.spec import MountKind, VolumeSpec
+from orb.spec import MountKind, ServiceSpec, VolumeSpec
 from orb.traffic import Ingress
 from tests.manifest.loading import loaded, refusal, service_of, warnings_of
 
@@ -140,6 +140,30 @@ def test_a_step_with_its_own_image_has_the_command_of_that(tmp_path: Path) -> No
     )
     assert (first.image, first.command, first.entrypoint) == ("tool:1", None, None)
     assert (second.image, second.command, second.entrypoint) == ("web:1", ("migrate",), ("run",))
+
+
+@pytest.mark.parametrize(
+    "identity",
+    [
+        "hostname: site, networks: [back]",
+        "mac_address: '02:42:ac:11:00:02', networks: [back]",
+        "networks: {back: {aliases: [site]}}",
+        "networks: {back: {ipv4_address: 10.5.0.9, link_local_ips: [169.254.0.9]}}",
+    ],
+)
+def test_a_step_has_neither_the_names_nor_the_addresses_of_its_service(
+    tmp_path: Path, identity: str
+) -> None:
+    """The names would lead to the finished job too, and the old replica still has the address."""
+
+    def step(keys: str) -> ServiceSpec:
+        text = (
+            f"services: {{web: {{image: i, pre_start: [{{command: migrate}}], {keys}}}}}\n"
+            "networks: {back: {ipam: {config: [{subnet: 10.5.0.0/24}]}}}\n"
+        )
+        return loaded(tmp_path, text).app.services[1]
+
+    assert step(identity) == step("networks: [back]")
 
 
 def test_a_changed_file_that_is_bound_is_another_app_where_the_nodes_are_this_machine(
