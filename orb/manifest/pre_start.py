@@ -75,7 +75,7 @@ def _job(service: MapNode, step: Node, problems: Problems) -> MapNode:
         shared["networks"] = _anonymous_on(shared["networks"])
     base, over = MapNode(step.place, _anonymous(shared)), MapNode(step.place, own)
     job = merge_maps(base, over, ("services", ""), problems)
-    return replace(job, entries={**job.entries, "deploy": _once(step.place)})
+    return replace(job, entries={**job.entries, "deploy": _once(service, step.place)})
 
 
 def _anonymous(entries: Entries) -> dict[str, Entry]:
@@ -99,11 +99,22 @@ def _is_false(node: Node) -> bool:
     return isinstance(node, Scalar) and node.text.lower() in {"false", "no", "off", "n"}
 
 
-def _once(place: Place) -> Entry:
+def _once(service: MapNode, place: Place) -> Entry:
+    """`deploy` of a step: it runs once, on a node where its service may run."""
     condition = Entry(place, text_scalar(place, "none"))
     policy = MapNode(place, {"condition": condition})
     mode = Entry(place, text_scalar(place, "replicated-job"))
-    return Entry(place, MapNode(place, {"mode": mode, "restart_policy": Entry(place, policy)}))
+    deploy = {"mode": mode, "restart_policy": Entry(place, policy)}
+    placement = _inside(_inside(service.entries, "deploy"), "placement")
+    if "constraints" in placement:
+        constraints = MapNode(place, {"constraints": placement["constraints"]})
+        deploy["placement"] = Entry(place, constraints)
+    return Entry(place, MapNode(place, deploy))
+
+
+def _inside(entries: Entries, key: str) -> Entries:
+    node = entries[key].node if key in entries else None
+    return node.entries if isinstance(node, MapNode) else {}
 
 
 def _with_dependency(service: MapNode, job: str, place: Place) -> MapNode:

@@ -304,6 +304,7 @@ def _steps() -> Iterator[str]:
     inherited = ", ".join(f"`{name}`" for name in service.OF_CONTAINER)
     yield f"A step also accepts these keys of a service: {inherited}."
     yield "It inherits them from its service, except `hostname`, aliases and fixed addresses."
+    yield "The `constraints` of the service apply to its steps too."
     yield ""
     own = service.PRE_START.keys() - {*service.OF_CONTAINER}
     yield from _keys({name: service.PRE_START[name] for name in sorted(own)})

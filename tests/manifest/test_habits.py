@@ -166,6 +166,14 @@ def test_a_step_has_neither_the_names_nor_the_addresses_of_its_service(
     assert step(identity) == step("networks: [back]")
 
 
+def test_a_step_runs_only_where_its_service_may_run(tmp_path: Path) -> None:
+    """It gets the secrets of the service, and prepares the folders that this binds."""
+    placement = "{constraints: [node.labels.zone == safe], max_replicas_per_node: 1}"
+    keys = f"pre_start: [{{command: migrate}}], deploy: {{placement: {placement}}}"
+    web, step = loaded(tmp_path, f"services: {{web: {{image: i, {keys}}}}}").app.services
+    assert step.task.placement == replace(web.task.placement, max_replicas_per_node=0)
+
+
 def test_a_changed_file_that_is_bound_is_another_app_where_the_nodes_are_this_machine(
     tmp_path: Path,
 ) -> None:
