@@ -188,6 +188,15 @@ def overrides(first: Path, environment: str, *, found: bool) -> tuple[Path, ...]
     return _beside(first, environment)
 
 
+def overrides_of_others(first: Path, environment: str) -> tuple[Path, ...]:
+    """The overrides for an environment that are named after another usual manifest than the first
+    file: `compose.prod.yaml` next to `orb.yaml`. There are none if it has one of its own."""
+    if first.name not in NAMES or environment == DEFAULT_ENVIRONMENT or _beside(first, environment):
+        return ()
+    others = (first.with_name(name) for name in NAMES if Path(name).stem != first.stem)
+    return tuple(dict.fromkeys(path for other in others for path in _beside(other, environment)))
+
+
 def called_default(first: Path) -> tuple[Path, ...]:
     """The files next to the first file that look like overrides of the default environment, which
     has none of its own name: projects keep templates under such names."""

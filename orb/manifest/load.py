@@ -44,6 +44,7 @@ from orb.manifest.files import (
     manifest_in,
     other_manifests,
     overrides,
+    overrides_of_others,
 )
 from orb.manifest.interpolate import Substitution
 from orb.manifest.merge import once, without_directives
@@ -243,7 +244,19 @@ def _manifests(
             problems.warn(Place(str(other)), message, "Keep one of them, or name all with -f.")
     if target_environment == DEFAULT_ENVIRONMENT:
         _note_ignored(called_default(found[0]), found, "-f", problems)
+    _warn_of_misnamed(found, target_environment, problems)
     return (*found, *_unnamed(more, found, problems))
+
+
+def _warn_of_misnamed(found: Sequence[Path], target_environment: str, problems: Problems) -> None:
+    """Warn of files with the settings of the environment that do not apply."""
+    first, named = found[0], {path.absolute() for path in found}
+    others = overrides_of_others(first, target_environment)
+    if named.isdisjoint(path.absolute() for path in others):
+        for path in others:
+            message = f"this file is ignored, because the manifest is called {first.name}"
+            remedy = f"Rename it to {first.stem}.{target_environment}{path.suffix}."
+            problems.warn(Place(str(path)), message, remedy)
 
 
 def _unnamed(more: Sequence[Path], found: Sequence[Path], problems: Problems) -> list[Path]:

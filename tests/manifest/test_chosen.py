@@ -63,3 +63,24 @@ def test_an_app_is_said_not_to_have_the_name_of_a_link_to_its_folder(
         "the app is called v1 after its folder, not after the link current as in Compose"
     ]
     assert (said("v1/tools"), said("gone"), said("current/tools", "shop")) == ([], [], [])
+
+
+@pytest.mark.parametrize("stem", ["orb", "docker-compose"])
+def test_an_override_that_is_named_after_another_manifest_is_not_ignored_in_silence(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stem: str
+) -> None:
+    """`orbctl new --from compose.yaml` writes `orb.yaml`."""
+    monkeypatch.chdir(tmp_path)
+    manifest, override = Path(f"{stem}.yml"), Path("compose.prod.yaml")
+    manifest.write_text(TEXT)
+    override.write_text("services: {web: {scale: 3}}\n")
+
+    def warnings(environment: str, *paths: Path) -> list[str]:
+        found = load(paths, environment={}, target_environment=environment)
+        return [str(each) for each in found.warnings]
+
+    said = f"this file is ignored, because the manifest is called {manifest}"
+    assert warnings("prod") == [f"{override}: warning: {said}\n  Rename it to {stem}.prod.yaml."]
+    assert warnings("staging") == warnings("prod", manifest, override) == []
+    Path(f"{stem}.prod.yaml").write_text(override.read_text())
+    assert warnings("prod") == []
