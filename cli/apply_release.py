@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, TypeVar, cast
 from cli.apply_arguments import without_missing_dependencies
 from cli.attached_files import with_known_names
 from cli.formatting import duration
-from cli.kept_services import running_services, with_kept
+from cli.kept_services import running_services, with_kept, with_linked_names
 from cli.merging import clashes, merged, touched
 from cli.older_servers import changed_parts, is_outdated, newer_parts, paused_by
 from cli.queries import AppliedRelease, Query, StillGoing, Unreachable
@@ -91,7 +91,8 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
     for one in seen.spec.services:
         if one.name not in there and (keep or one.name in loaded.unselected):
             note(f"{one.name} is left out: it runs once, and this change would run it again")
-    return whole
+    links = [each for name in there for each in loaded.unselected_links.get(name, ())]
+    return with_linked_names(whole, seen.spec, sorted(links))
 
 
 async def apply_after_others(

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
 from orb.cluster import ServiceView
-from orb.combined_specs import aligned, beside, missing
+from orb.combined_specs import aligned, beside, by_name, missing
 from orb.spec import AppSpec, RestartCondition, ServiceSpec
 
 
@@ -28,6 +28,36 @@ def with_kept(
     if not kept:
         return spec
     return beside(spec, now, kept, all_parts=wanted is None)
+
+
+def with_linked_names(spec: AppSpec, now: AppSpec, links: Collection[tuple[str, str]]) -> AppSpec:
+    """*spec* whose services still have the names that they have *now* because of the *links* of
+    kept services, each a service and its name."""
+    running = by_name(now.services)
+    services = (
+        _with_names(one, running[one.name], [alias for name, alias in links if name == one.name])
+        if one.name in running
+        else one
+        for one in spec.services
+    )
+    return replace(spec, services=tuple(services))
+
+
+def _with_names(service: ServiceSpec, before: ServiceSpec, names: Sequence[str]) -> ServiceSpec:
+    from orb.manifest.networks import with_aliases
+
+    had = {one.network: one.aliases for one in before.task.container.networking.endpoints}
+    if not (kept := [name for name in names if any(name in each for each in had.values())]):
+        return service
+    container = with_aliases(service, kept).task.container
+    endpoints = tuple(  # another order would replace its replicas
+        replace(one, aliases=had[one.network])
+        if one.network in had and set(one.aliases) == set(had[one.network])
+        else one
+        for one in container.networking.endpoints
+    )
+    container = replace(container, networking=replace(container.networking, endpoints=endpoints))
+    return replace(service, task=replace(service.task, container=container))
 
 
 def _would_run_again(service: ServiceSpec, spec: AppSpec, kept: Sequence[ServiceSpec]) -> bool:

@@ -20,7 +20,7 @@ from orb.manifest.other_keys import (
     X_ORB_TOP,
     X_ORB_VOLUME,
 )
-from orb.manifest.relations import completions
+from orb.manifest.relations import completions, links_in
 from orb.manifest.relative_paths import has_bound_device
 from orb.manifest.service import read_service
 from orb.manifest.service_keys import SERVICE
@@ -92,6 +92,7 @@ def _services(
             found.append(read_service(name, entry.node, context))
         else:
             context.disabled[name] = entry.key_place
+            context.unselected_links[name] = links_in(entry.node)
     if not found and not context.problems.has_errors:
         remedy = "Enable a profile with --profile, or remove `profiles`."
         context.problems.error(root.place, "no service is left to run", remedy)

@@ -91,6 +91,8 @@ class Loaded:
     """The profiles of COMPOSE_PROFILES."""
     whole: "Loaded | None" = None
     """The manifest with all services, if this one is limited to some."""
+    unselected_links: Mapping[str, tuple[tuple[str, str], ...]] = field(default_factory=dict)
+    """For each unselected service, its linked services with their additional names."""
 
     @property
     def remarks(self) -> tuple[Diagnostic, ...]:
@@ -162,6 +164,7 @@ def load(
         tuple(context.reserving),
         context.profiles,
         _listed_profiles(variables),
+        unselected_links=context.unselected_links,
     )
 
 

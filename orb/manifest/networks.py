@@ -280,10 +280,11 @@ def with_links(
             context.problems.error(place, message, remedy)
         else:
             extra.setdefault(service, []).append(alias)
-    return tuple(_with_aliases(service, extra.get(service.name, [])) for service in services)
+    return tuple(with_aliases(service, extra.get(service.name, [])) for service in services)
 
 
-def _with_aliases(service: ServiceSpec, aliases: list[str]) -> ServiceSpec:
+def with_aliases(service: ServiceSpec, aliases: list[str]) -> ServiceSpec:
+    """The service with these additional names on all its networks."""
     container = service.task.container
     if not aliases or container.networking.mode:
         return service

@@ -6,7 +6,7 @@ from typing import Final
 from orb.container import Networking, NetworkSpec
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place, excerpt
-from orb.manifest.nodes import Entry, ListNode, MapNode, Node, is_null
+from orb.manifest.nodes import Entry, ListNode, MapNode, Node, Scalar, is_null
 from orb.manifest.service_keys import DEPENDENCY
 from orb.spec import Condition, Dependency
 
@@ -82,6 +82,14 @@ def completions(services: Iterable[Node]) -> Iterator[str]:
             text = getattr(condition.node, "text", "") if condition is not None else ""
             if CONDITIONS.get(text) is Condition.COMPLETED:
                 yield name
+
+
+def links_in(service: Node) -> tuple[tuple[str, str], ...]:
+    """The linked services with their additional names, for a service that is not read."""
+    entry = service.entries.get("links") if isinstance(service, MapNode) else None
+    items = entry.node.items if entry is not None and isinstance(entry.node, ListNode) else ()
+    parts = (item.text.partition(":") for item in items if isinstance(item, Scalar))
+    return tuple((name, alias) for name, _, alias in parts if alias not in {"", name})
 
 
 def _dependency(name: str, node: Node, context: Context) -> Dependency:

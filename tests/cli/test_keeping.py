@@ -272,3 +272,23 @@ def test_files_with_the_same_name_do_not_change_places(tmp_path: Path) -> None:
     changed = applied(every, seen("b"), only=True)
     assert (changed.services[0], changed.services[2]) == (every.services[0], every.services[2])
     assert changed.services[1].task.container.files[0].digest == digest_of(b"c")
+
+
+LINKED = """
+name: shop
+services:
+  admin: {image: admin, profiles: [debug], links: ["db:mysql"]}
+  db: {image: db}
+  web: {image: web, links: ["db:store"]}
+"""
+
+
+def test_a_service_keeps_the_name_by_which_an_unselected_one_reaches_it(tmp_path: Path) -> None:
+    """Otherwise the database would be replaced, and the other service would lose it."""
+    before, after = loaded(tmp_path, LINKED, "debug").app, loaded(tmp_path, LINKED)
+    assert with_other_services(Seen(1, before), after.app, after, keep=False) == before
+
+
+def test_a_link_of_a_service_that_does_not_run_gives_no_name(tmp_path: Path) -> None:
+    found = loaded(tmp_path, LINKED)
+    assert with_other_services(Seen(1, found.app), found.app, found, keep=False) == found.app
