@@ -158,6 +158,8 @@ def restart(
         whole = any(not each.service for each in found)
         services = tuple(each.service for each in found if each.service)
         if whole:
+            if names:
+                await _note_service_of_same_name(client, environment, found[0].app)
             services = await _without_finished_jobs(client, environment, found[0].app, services)
         else:
             await wait_for_paused_release(
@@ -167,6 +169,13 @@ def restart(
         await report_and_wait(client, environment, [applied], None if detach else timeout, output)
 
     scope.run(work)
+
+
+async def _note_service_of_same_name(client: "Client", environment: str, app: str) -> None:
+    """In Compose, and for `logs` and `scale`, the name of the app would mean that service."""
+    views = await client.services(Query(kind="services", environment=environment, app=app))
+    if len(views) > 1 and any(view.name == app for view in views):
+        note(f"this restarts all of {app}; `orbctl restart {app}.{app}` restarts only that service")
 
 
 async def _without_finished_jobs(

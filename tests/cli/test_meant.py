@@ -161,3 +161,12 @@ def test_logs_without_a_name_never_leave_out_a_service(
     result = orbctl("logs")
     assert (result.exit_code, cluster.asked("Logs")) == (2, [])
     assert "name a service: db, shop" in result.stderr
+
+
+def test_a_restart_says_that_the_name_of_an_app_does_not_mean_its_service(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    said = "this restarts all of shop; `orbctl restart shop.shop` restarts only that service\n"
+    cluster.services = [a_service_view(name="shop"), a_service_view(name="db")]
+    assert orbctl("restart", "-d", "shop").stderr == said
+    assert orbctl("restart", "-d", "shop.shop").stderr == ""
