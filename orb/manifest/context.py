@@ -44,8 +44,6 @@ class Context:
     """The declared networks, and the default one."""
     links: dict[tuple[str, str], Place] = field(default_factory=dict)
     """Linked services with their additional names, and the first place of each link."""
-    unselected_links: dict[str, tuple[tuple[str, str], ...]] = field(default_factory=dict)
-    """The same for each service that no enabled profile selects."""
     awaited: frozenset[str] = frozenset()
     """Services that others wait for to complete."""
     disabled: dict[str, Place] = field(default_factory=dict)
@@ -60,6 +58,8 @@ class Context:
     """Services whose manifest reserves CPUs."""
     profiles: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The profiles by service."""
+    unselected_links: dict[str, tuple[tuple[str, str], ...]] = field(default_factory=dict)
+    """For each unselected service, its linked services with their additional names."""
 
     @property
     def values(self) -> Values:

@@ -123,8 +123,7 @@ def load(
     else COMPOSE_PROJECT_NAME, else the one in the file, else that of its folder. *here*: this
     machine is the only node. Raises ManifestError with all errors in all of the files.
     """
-    problems = Problems()
-    files = Files(problems)
+    files = Files(problems := Problems())
     listed = paths or _listed(environment, target_environment, files, problems)
     manifests = _manifests(listed, target_environment, problems)
     folder = folder_of(manifests[0])
