@@ -184,7 +184,7 @@ def _steps(entries: Entries, context: Context) -> tuple[int, ...]:
             context.problems.error(item.place, message)
         else:
             found.append(weight)
-    return tuple(found) if found and found[-1] == WHOLE else (*found, WHOLE)
+    return tuple(found) if not found or found[-1] == WHOLE else (*found, WHOLE)
 
 
 def _gate(entries: Entries, context: Context) -> Gate:

@@ -60,6 +60,7 @@ def test_a_rollout_has_steps_and_a_gate(tmp_path: Path) -> None:
 
 def test_a_rollout_ends_with_the_new_version_alone(tmp_path: Path) -> None:
     assert x_orb(tmp_path, "{rollout: {}}")[1] == RolloutSpec()
+    assert x_orb(tmp_path, "{rollout: {steps: []}}")[1] == RolloutSpec()
     assert x_orb(tmp_path, "{rollout: {steps: [5%]}}")[1] == RolloutSpec(steps=(5, 100))
     assert x_orb(tmp_path, "{rollout: false}")[1] is None
 
