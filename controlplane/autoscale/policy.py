@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from math import ceil
 from typing import Final
 
-from controlplane.autoscale.load import PATIENCE, Load, Metric
+from controlplane.autoscale.load import GAP_S, PATIENCE, Load, Metric
 from controlplane.autoscale.trend import Line
 
 TOLERANCE: Final = 0.1
@@ -81,7 +81,9 @@ def _grown(demands: Sequence[Demand], situation: Situation) -> Decision | None:
 def _more(demand: Demand, situation: Situation) -> Decision | None:
     """More replicas, if the present ones are certainly too few, now or when new ones are ready."""
     line, start_s = _line(demand), situation.start_s
-    if demand.load is None or line is None:
+    if demand.load is None or demand.load.newest is None or line is None:
+        return None
+    if situation.now_s - demand.load.newest[0] > GAP_S:
         return None
     limit = demand.target * (1 + TOLERANCE)
     ahead_s = start_s + min(AHEAD_S, line.length_s / 2)

@@ -123,3 +123,11 @@ def test_a_service_without_any_request_may_go_to_nothing_and_no_other() -> None:
     assert decided(idle, 1, least=0) == Decision(
         replicas=0, metric=Metric.REQUESTS, amount=0, target=TARGET
     )
+
+
+def test_a_load_that_has_not_been_measured_for_long_adds_no_replicas() -> None:
+    load = load_of([500.0] * 100)
+
+    found = [decided(load, 5, now_s=age_s) for age_s in (60, 61)]
+
+    assert [each and each.replicas for each in found] == [10, None]
