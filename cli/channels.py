@@ -43,6 +43,7 @@ WHY_S: Final = 0.5
 PAUSE_S: Final = 0.15
 """The pause between two attempts, in seconds."""
 UNANSWERED: Final = "\nThe servers had not answered yet: the change may or may not have been made."
+LOST_ANSWER: Final = "; an answer was lost, so the change may or may not have been made"
 READS: Final = frozenset({"Authority", "Describe", "FindImages", "Get", "History", "Plan", "Top"})
 """The methods that change nothing."""
 SERVICE: Final = "/orb.v1.Control/"
@@ -86,11 +87,16 @@ class Channels:
     ) -> M:
         """Send a request and return the answer. Raises OrbError: within PATIENCE_S if no server
         answers, and within *seconds* if a connected one is too slow."""
+        patience, is_change = self._patience(), bool(getattr(request, "sequence", 0))
         try:
-            return await self._request(method, request, answer, seconds)
+            return await self._request(method, request, answer, seconds, patience)
         except asyncio.CancelledError:
-            if getattr(request, "sequence", 0):  # the request changes something
+            if is_change:
                 note(UNANSWERED)
+            raise
+        except Unavailable as error:
+            if is_change and patience.has_lost_answer:
+                error.message += LOST_ANSWER
             raise
         except Unknown:
             if method not in READS:
@@ -99,8 +105,9 @@ class Channels:
                 f"the server did not answer within {seconds:.0f} s", remedy="try again in a moment"
             ) from None
 
-    async def _request(self, method: str, request: Message, answer: type[M], seconds: float) -> M:
-        patience = self._patience()
+    async def _request(
+        self, method: str, request: Message, answer: type[M], seconds: float, patience: "_TimeLimit"
+    ) -> M:
         while True:
             address = await self._reachable_server(patience)
             try:
@@ -176,6 +183,7 @@ class Channels:
             self._servers.sort(key=address.__eq__)
             await self._forget(address, error)
         kind = _kind(error)
+        patience.has_lost_answer |= kind is None or isinstance(told, Unknown)
         if kind not in {None, errors.NotLeader}:
             patience.answers[address] = told
         if patience.is_over:
@@ -277,6 +285,8 @@ class _TimeLimit:
         self._end = clock.monotonic() + seconds
         self.answers: dict[str, OrbError] = {}
         """The last reason that each server gave for a failed attempt, by address."""
+        self.has_lost_answer = False
+        """Whether an attempt was sent, and its outcome is unknown."""
 
     @property
     def left(self) -> float:

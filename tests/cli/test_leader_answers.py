@@ -13,6 +13,8 @@ from orb.errors import Unavailable
 from orb.tls import Credentials
 from tests.cli.fake_control import FakeCluster, Loopback, Refusal
 
+NO_LEADER = Refusal(error="NotLeader")
+
 
 class OverAfterOnePause(SystemClock):
     """The second attempt of a request is its last."""
@@ -49,3 +51,33 @@ def test_the_reason_of_the_leader_is_shown_although_a_follower_answered_last(
             asyncio.run(ask())
     finally:
         follower.stop()
+
+
+@pytest.mark.usefixtures("patience")
+@pytest.mark.parametrize(
+    ("first", "is_open"),
+    [(Refusal(details="reset"), True), (Refusal(error="Unknown"), True), (NO_LEADER, False)],
+)
+def test_a_change_whose_first_attempt_got_no_answer_may_have_been_made(
+    cluster: FakeCluster,
+    server: Loopback,
+    certificates: dict[str, Credentials],
+    first: Refusal,
+    is_open: bool,
+) -> None:
+    cluster.refusals.extend([first, NO_LEADER])
+    context = Context(
+        name="c", servers=(server.address,), certificates=certificates["user"].ca.parent
+    )
+
+    async def change() -> None:
+        client = Client(context)
+        client.channels = Channels(context, OverAfterOnePause())
+        try:
+            await client.scale("default", "shop", {"web": 2})
+        finally:
+            await client.close()
+
+    with pytest.raises(Unavailable, match=r"^the servers have no leader") as raised:
+        asyncio.run(change())
+    assert raised.value.message.endswith("the change may or may not have been made") is is_open
