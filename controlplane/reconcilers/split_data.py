@@ -4,9 +4,11 @@ No node has both, so the new task would start with an empty volume.
 """
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
+from controlplane.scheduler.split_volumes import why_it_waits
 from controlplane.state import colocation, last_uses
 from controlplane.state.former_revisions import own_name
 from controlplane.state.tables import Replica, State
@@ -37,7 +39,15 @@ def why_data_is_apart(survey: Survey, place: Place, revision: int, home: NodeNam
             )
     for data, node in last_uses.missing_at(state, place.replica.key, spec, home):
         return _is_elsewhere(place, data.words, home, node)
-    return ""
+    return _why_it_would_wait(state, place, revision, home)
+
+
+def _why_it_would_wait(state: State, place: Place, revision: int, home: NodeName) -> str:
+    """Why the scheduler would not place the successor of a task that has a node. That task must
+    not stop then."""
+    old = next((task for task in place.wanted if task.node is not None), None)
+    why = "" if old is None else why_it_waits(state, replace(old, revision=revision), home)
+    return why and f"{place.replica.key.name} must run on {home}, so the old one stays: {why}"
 
 
 def _is_elsewhere(place: Place, volume: str, home: NodeName, node: NodeName) -> str:
