@@ -22,6 +22,8 @@ def why_data_is_apart(survey: Survey, place: Place, revision: int, home: NodeNam
     the replica has do not count."""
     state, spec = survey.state, survey.state.specs[place.service.key, revision]
     used = {_name(mount): None for task in place.wanted for mount in _own(state.spec_of(task))}
+    if _joins_its_service(state, place, spec, home):
+        return ""
     for mount in _own(spec):
         if _name(mount) in used or _is_known_at(survey, place, mount, home):
             continue
@@ -40,6 +42,15 @@ def why_data_is_apart(survey: Survey, place: Place, revision: int, home: NodeNam
     for data, node in last_uses.missing_at(state, place.replica.key, spec, home):
         return _is_elsewhere(place, data.words, home, node)
     return _why_it_would_wait(state, place, revision, home)
+
+
+def _joins_its_service(state: State, place: Place, spec: TaskSpec, home: NodeName) -> bool:
+    """Whether the replica has no data but one volume, which another replica of its service already
+    uses at *home*. They share it, as all replicas on one node do."""
+    if len(spec.local_volumes) != 1 or place.service.keeps:
+        return False
+    there = (task for task in state.tasks_at(home) if task.replica.owner == place.service.key)
+    return any(task.wanted and state.spec_of(task) == spec for task in there)
 
 
 def _why_it_would_wait(state: State, place: Place, revision: int, home: NodeName) -> str:

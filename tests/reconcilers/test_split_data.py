@@ -1,7 +1,7 @@
 """A running replica gets a new volume unless its successor would lack data, or never start."""
 
 from controlplane.reconcilers.deadlines import why_it_stays
-from orb.lifecycle import Availability
+from orb.lifecycle import Availability, ReleaseStatus
 from tests.factories import a_service_key
 from tests.reconcilers.seeing import a_survey
 from tests.reconcilers.settling import scaled
@@ -30,3 +30,13 @@ def test_a_task_is_not_stopped_for_one_that_the_scheduler_would_let_wait_for_its
     survey = a_survey(cluster.state, cluster.now)
     (place,) = survey.kept[a_service_key("d")]
     assert "its volume y would be empty on n2: that data is on n1" in why_it_stays(survey, place)
+
+
+def test_a_replica_without_other_data_shares_a_volume_with_another_one_of_its_service() -> None:
+    cluster, counts = Real(), (2, 3, 3)
+    for volumes, seconds in ((("x", "y", ""), 10), (("xy", "y", "y"), 0), (("x", "", "y"), 90)):
+        specs = services(dict(zip("abd", volumes, strict=True)))
+        cluster.apply_app(*map(scaled, specs, counts))
+        cluster.run(seconds)
+    assert cluster.release()[1] is ReleaseStatus.DONE
+    assert cluster.where("d/3") == cluster.where("d/1")
