@@ -27,6 +27,7 @@ from tests.simulation.fitting import (
     has_place,
     home_of,
     replicas_in_service,
+    returns_to_data_on,
 )
 from tests.simulation.placements import crowded
 
@@ -353,6 +354,8 @@ def still_there(state: State, name: NodeName) -> Iterator[tuple[str, NodeName]]:
     for task in state.tasks_at(name):
         service = state.services.get(task.replica.owner)
         if task.wanted and service is not None and placements.is_moved(state, service):
+            if returns_to_data_on(state, service, task, name):
+                continue
             others = (one for one in state.tasks_in(task.replica) if one.wanted)
             next_one = next((one for one in others if one.state is TaskState.NEW), task)
             newest = replace(next_one, revision=service.revision)

@@ -5,6 +5,7 @@ from math import inf
 
 from controlplane.reconcilers.suitability import Suitability
 from controlplane.state import colocation, homes
+from controlplane.state.former_revisions import retained_revision
 from controlplane.state.tables import Node, Service, State, Task
 from orb.ids import NodeName, ReplicaKey, ServiceKey
 from orb.resources import Resources
@@ -53,6 +54,17 @@ def has_data_elsewhere(state: State, service: Service, task: Task, home: NodeNam
         if any(nodes and home not in nodes for nodes in found):
             return True
     return False
+
+
+def returns_to_data_on(state: State, service: Service, task: Task, name: NodeName) -> bool:
+    """Whether the successor of the task would be of the last good version, because the newest one
+    is not open, and has left a volume on that node."""
+    good = None if service.is_open else retained_revision(state, service)
+    if good is None or good == task.revision:
+        return False
+    key, volumes = task.replica, state.specs[service.key, good].local_volumes
+    data = (f"{key.environment}.{key.app}.{volume}/{key.number}" for volume in volumes)
+    return any(one in state.nodes[name].left for one in data)
 
 
 def _where_used(state: State, key: ReplicaKey, volume: str) -> set[NodeName | None]:

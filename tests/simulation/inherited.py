@@ -1,6 +1,8 @@
 """Checks that a service which takes over a volume starts where its data is."""
 
+from controlplane.reconcilers.replica_tasks import has_succeeded
 from controlplane.reconcilers.suitability import Suitability
+from controlplane.state import colocation
 from controlplane.state.tables import Service, State, Task
 from orb.ids import NodeName, ServiceKey, TaskId
 from orb.lifecycle import TaskState
@@ -28,6 +30,7 @@ class Inherited:
                     is_due = not (
                         _may_begin_apart(state, task, volume)
                         or is_shared_at(state, task, volume.partition(".")[2])
+                        or _has_work_of_others(state, task, volume.partition(".")[2])
                     )
                     if is_due and _must_follow(state, service, task, used):
                         name = f"{task.replica.app}.{task.replica.name}"
@@ -61,6 +64,17 @@ def is_shared_at(state: State, task: Task, volume: str) -> bool:
         and one.replica.owner.owner == owner.owner
         and volume in state.spec_of(one).local_volumes
         for one in state.tasks_at(task.node)
+    )
+
+
+def _has_work_of_others(state: State, task: Task, volume: str) -> bool:
+    """Whether a replica with which the task shares the volume has completed its work with it on the
+    task's node: each node has its own volume, and this one has data."""
+    return any(
+        has_succeeded(one) and one.node == task.node and volume in state.spec_of(one).local_volumes
+        for other in colocation.sharing(state, task.replica)
+        if volume in state.services[other.owner].spec.task.local_volumes
+        for one in state.tasks_in(other)
     )
 
 
