@@ -14,6 +14,7 @@ import numpy as np
 
 from controlplane.scheduler.amounts import Ints, Mask, amount, listed
 from controlplane.scheduler.placement_request import PlacementRequest
+from controlplane.scheduler.process_volumes import missing_on
 from controlplane.scheduler.room import Room
 from controlplane.scheduler.spread import value_of
 from controlplane.state.indexes import spec_key
@@ -144,6 +145,23 @@ def _meet_constraint(room: Room, request: PlacementRequest, row: int) -> str:
         return f"give {node.name} the label {label}={value}"
     has = value_of(node, constraint.attribute)
     return f"drop the constraint {text!r} ({node.name} has {has!r})"
+
+
+# --- remote volumes -----------------------------------------------------------------------------
+def _has_volumes(room: Room, request: PlacementRequest, at: slice) -> Mask | None:
+    if not (volumes := request.demand.remote_volumes):
+        return None
+    return np.array([not missing_on(node, volumes) for node in room.candidates.nodes[at]], np.bool_)
+
+
+def _why_no_volume(_: Room, __: PlacementRequest, rows: Sequence[int]) -> list[Reason]:
+    return [("processes cannot mount the volume of a file server or plugin", len(rows))]
+
+
+def _provide_volume(room: Room, request: PlacementRequest, row: int) -> str:
+    node = room.candidates.nodes[row]
+    folder = f"processes/volumes/{missing_on(node, request.demand.remote_volumes)}"
+    return f"mount it on {node.name} at {folder} in the agent's folder, or use a node with Docker"
 
 
 # --- avoided ------------------------------------------------------------------------------------
@@ -307,6 +325,7 @@ def _please_companion(room: Room, request: PlacementRequest, row: int) -> str:
 STATE: Final = Filter(_is_open, _why_closed, _open_it)
 PLATFORM: Final = Filter(_same_platform, _why_platform, _change_platform)
 CONSTRAINTS: Final = Filter(_satisfies, _why_constraint, _meet_constraint)
+VOLUMES: Final = Filter(_has_volumes, _why_no_volume, _provide_volume)
 AVOIDED: Final = Filter(_is_not_avoided, _why_avoided, _stop_avoiding)
 PER_NODE: Final = Filter(_has_few, _why_many, _allow_more)
 PORTS: Final = Filter(_ports_are_free, _why_port, _free_port)
@@ -315,8 +334,8 @@ RESOURCES: Final = Filter(_has_room, _why_short, _add_resources)
 
 FIXED: Final = (STATE, PLATFORM, CONSTRAINTS)
 """Rules whose results never change within a pass."""
-CHANGING: Final = (AVOIDED, PER_NODE, PORTS, COMPANIONS)
-"""Rules whose results change with every placement, and which preemption cannot satisfy."""
+CHANGING: Final = (VOLUMES, AVOIDED, PER_NODE, PORTS, COMPANIONS)
+"""Rules that are checked for every placement, and which preemption cannot satisfy."""
 FILTERS: Final = (*FIXED, *CHANGING, RESOURCES)
 
 

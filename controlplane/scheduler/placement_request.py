@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
+from controlplane.scheduler.process_volumes import remote_volumes
 from controlplane.scheduler.spread import spread_over
 from controlplane.state.homes import tracked_volumes
 from controlplane.state.tables import SpecKey
@@ -44,6 +45,8 @@ class Demand:
     """The attributes over which tasks are spread, most important first; nodes come last."""
     volumes: tuple[str, ...]
     """Full names of its tracked volumes; nodes that have all of them are preferred."""
+    remote_volumes: tuple[str, ...]
+    """Those of file servers and plugins, which nodes that run processes must already have."""
 
 
 @dataclass(slots=True, eq=False)
@@ -176,6 +179,7 @@ class Demands:
             placement.max_replicas_per_node,
             placement.spread,
             tracked_volumes(service, spec) if spec.container.mounts else (),
+            remote_volumes(service, spec) if spec.container.mounts else (),
         )
         demand = self._by_shape.get(shape)
         if demand is None:
@@ -200,6 +204,7 @@ def _demand(
         per_node_max=placement.max_replicas_per_node,
         spread=spread_over(placement),
         volumes=tracked_volumes(service, spec),
+        remote_volumes=remote_volumes(service, spec),
     )
 
 

@@ -26,7 +26,7 @@ from orb.contents import FileKind, digest_of
 from orb.errors import Conflict
 from orb.ids import Millis, TaskId
 from orb.resources import Resources
-from orb.spec import ContainerSpec, Mount, MountKind, Port, PublishMode, TaskSpec
+from orb.spec import ContainerSpec, Mount, MountKind, Port, PublishMode, TaskSpec, VolumeSpec
 from orb.work import Assignment
 from tests.agent.builders import an_assignment
 from tests.agent.test_log_search import found_in
@@ -427,6 +427,37 @@ def test_a_machine_that_replaces_another_starts_no_process_without_its_data(
         assert (await runtime.start(running("/bin/sleep", "300", mounts=mounts))).exit_code is None
 
     with_runtime(tmp_path, story, Places(tmp_path / "configs", None, tmp_path / "volumes.json"))
+
+
+@pytest.mark.parametrize(
+    "volume",
+    [
+        VolumeSpec(name="data", driver_opts={"type": "nfs", "device": ":/data"}),
+        VolumeSpec(name="data", driver="rexray"),
+        VolumeSpec(name="data", external=True),
+    ],
+    ids=["nfs", "plugin", "external"],
+)
+def test_no_empty_folder_replaces_a_volume_with_data_from_elsewhere(
+    tmp_path: Path, volume: VolumeSpec
+) -> None:
+    mounts = (Mount(kind=MountKind.VOLUME, source="data", target="/data", volume=volume),)
+    task, folder = shell("true", mounts=mounts), tmp_path / "volumes" / "default.shop.data"
+
+    async def story(runtime: ProcessRuntime) -> None:
+        with pytest.raises(RuntimeFailure) as failure:
+            await runtime.prepare(task)
+        assert str(failure.value) == (
+            "the volume data is not on this node, and processes cannot use the volumes of file "
+            f"servers, plugins or an engine: mount or create it at {folder}"
+        )
+        assert failure.value.path_missing
+        folder.mkdir(parents=True)  # as older agents did
+        await runtime.prepare(task)
+        await runtime.start(task)
+        assert (await ended(runtime)).exit_code == 0
+
+    with_runtime(tmp_path, story)
 
 
 def test_data_without_a_name_stays_with_the_replica(tmp_path: Path) -> None:

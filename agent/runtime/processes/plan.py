@@ -98,7 +98,7 @@ class Place:
         return volume.name in FormerVolumes(None if book is None else book.parent).names()
 
 
-def check(assignment: Assignment) -> None:
+def check(assignment: Assignment, place: Place) -> None:
     """Raise RuntimeFailure if the task can never run as a process on this machine."""
     container = assignment.spec.container
     _command(container)
@@ -107,11 +107,23 @@ def check(assignment: Assignment) -> None:
     for mount in container.mounts:
         if mount.kind is MountKind.BIND and not _has_path(mount, assignment):
             raise missing_path(mount.source)
+        if _is_provided(mount) and not (path := _mount_path(assignment, mount, place)).is_dir():
+            raise RuntimeFailure(
+                f"the volume {mount.source} is not on this node, and processes cannot use the "
+                f"volumes of file servers, plugins or an engine: mount or create it at {path}",
+                path_missing=True,
+            )
     if container.working_dir and not Path(container.working_dir).is_dir():
         raise RuntimeFailure(
             f"the working directory {container.working_dir} does not exist on this machine: "
             "the process runtime has no images"
         )
+
+
+def _is_provided(mount: Mount) -> bool:
+    """Whether it is a volume with data from elsewhere, which an empty folder must not replace."""
+    volume = mount.volume if mount.kind is MountKind.VOLUME else None
+    return volume is not None and (volume.external or not mount.is_local)
 
 
 def _has_path(mount: Mount, assignment: Assignment) -> bool:

@@ -85,7 +85,7 @@ class ProcessRuntime:
 
     async def prepare(self, assignment: Assignment) -> None:
         """Check whether the task can run here. Raises RuntimeFailure."""
-        process_plan.check(with_placeholders(assignment, self._node))
+        process_plan.check(with_placeholders(assignment, self._node), self._place)
 
     async def start(self, assignment: Assignment) -> Running:
         """Start the task, or take over the existing one. Raises RuntimeFailure."""
