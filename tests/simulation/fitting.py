@@ -26,8 +26,10 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
         return True
     if most and len(state.replicas_in(service.key)) > most * _nodes_of_shared_data(state, service):
         return True
+    shared = set() if home else _homes_of_sharers(state, task.replica)
     return not any(
         bound <= {node.name}
+        and (not shared or node.name in shared)
         and node.schedulable
         and suitability.suits(placement, node.name)
         and has_place(state, service.spec.task, task, node, task.replica)
@@ -83,6 +85,12 @@ def _nodes_of_shared_data(state: State, service: Service) -> float:
     }
     counts = [len({one.home for one in state.replicas_in(key)} - {None}) for key in shared]
     return min(filter(None, counts), default=inf)
+
+
+def _homes_of_sharers(state: State, key: ReplicaKey) -> set[NodeName | None]:
+    """The nodes with the data that a replica without any of its own will share."""
+    others = filter(None, map(state.replicas.get, colocation.sharing(state, key)))
+    return {one.home for one in others if one.key.owner != key.owner} - {None}
 
 
 def _homes_of_followers(state: State, key: ReplicaKey) -> Iterator[NodeName | None]:
