@@ -26,7 +26,7 @@ from controlplane.state.indexes import spec_key
 from controlplane.state.tables import Service, State, Task
 from orb.colocation import Ties
 from orb.ids import NodeName, ReplicaKey, ServiceKey
-from orb.lifecycle import RUN, TERMINAL
+from orb.lifecycle import RUN, TERMINAL, TaskState
 from orb.resources import Resources
 from orb.spec import TaskSpec
 
@@ -194,8 +194,10 @@ def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
     has_failed = tasks[-1].ended and tasks[-1].desired is RUN
     if has_failed and service.spec.restart.attempts_max:
         return None  # it may have been the last attempt
-    if is_global and tasks[-1].revision != service.revision:
-        return _node_of_old_global_task(state, service, tasks[-1])
+    placed = next((task for task in reversed(tasks) if task.node), tasks[-1])
+    last = placed if placed.state is TaskState.LOST else tasks[-1]  # later ones waited in vain
+    if is_global and last.revision != service.revision:
+        return _node_of_old_global_task(state, service, last)
     if service.stops_first and not is_global and homes.has_local_data(state, service):
         return homes.data_home(state, key)
     was_stopped = service.stops_first and tasks[-1].desired is not RUN
@@ -225,13 +227,18 @@ def _node_of_old_global_task(state: State, service: Service, last: Task) -> Node
 
 def _avoided(state: State, tasks: Sequence[Task]) -> NodeName | None:
     """The node where a replica that is down has served, if that takes tasks and its waiting ones
-    avoid it. `restart` soon replaces them with one that may go there."""
+    or those of its unit avoid it. `restart` soon replaces them with tasks that may go there."""
     served = last_served(state, tasks[-1].replica)
     node = None if served is None or served.node is None else state.nodes.get(served.node)
     if node is None or not node.schedulable or node.name not in tasks[-1].avoid:
         return None
-    stays_away = all(task.node is None and node.name in task.avoid for task in tasks if task.wanted)
-    return node.name if stays_away else None
+    wanted = [task for task in tasks if task.wanted]
+    if any(task.node for task in wanted):
+        return None
+    unit = (t for key in colocation.group(state, tasks[-1].replica) for t in state.tasks_in(key))
+    others = (t for t in unit if t.wanted and t.node is None and t.replica != tasks[-1].replica)
+    stays_away = all(node.name in task.avoid for task in wanted)
+    return node.name if stays_away or any(node.name in task.avoid for task in others) else None
 
 
 def _needs_no_task(state: State, service: Service, tasks: Sequence[Task]) -> bool:
