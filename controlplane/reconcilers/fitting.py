@@ -6,8 +6,8 @@ from functools import cached_property
 from itertools import chain
 from typing import Final, NamedTuple
 
-from controlplane.reconcilers.growing import between_tasks, grows, next_needs
-from controlplane.reconcilers.replica_tasks import Place
+from controlplane.reconcilers.growing import claims, grows
+from controlplane.reconcilers.replica_tasks import Place, needs_no_more
 from controlplane.reconcilers.split_data import why_data_is_apart
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import has_served, tasks_joining
@@ -17,7 +17,7 @@ from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import data_home
 from controlplane.state.tables import Node, Task
 from orb.ids import NodeName, ReplicaKey, TaskId
-from orb.lifecycle import Desired
+from orb.lifecycle import Desired, ReleaseStatus
 from orb.resources import Resources
 from orb.spec import PublishMode, TaskSpec
 
@@ -25,6 +25,14 @@ TOGETHER_MAX: Final = 8
 """Replicas that stop together because each blocks resources that another one needs."""
 FIRSTS_MAX: Final = 10
 """Replicas per pass for which such a group is searched."""
+
+
+class Planned(NamedTuple):
+    """A new task with its planned node."""
+
+    node: NodeName
+    replica: ReplicaKey
+    spec: TaskSpec
 
 
 def why_it_fits_nowhere(survey: Survey, place: Place, revision: int) -> str:
@@ -61,11 +69,25 @@ def finds_node(survey: Survey, place: Place) -> bool:
 
 def prevents_return(survey: Survey, place: Place) -> bool:
     """Whether a replica that has served would get a node for its waiting task, but none for one of
-    the newest revision. The node with its data counts although it is away."""
+    the newest revision. The node with its data counts although it is away. While a release rolls
+    that needs more, so does any node that may return."""
     if not has_served(survey.state, place.replica.key):
         return False
     old = _Successor(survey, place, place.wanted[-1].revision, _tasks_of([place]), is_patient=True)
-    return not old.objection and bool(replace(old, revision=place.service.revision).objection)
+    new = replace(old, revision=place.service.revision)
+    rolls = survey.status_for(place.service) is ReleaseStatus.ROLLING
+    may_return = rolls and not needs_no_more(new.spec, old.spec)
+    return (may_return or not old.objection) and bool(new.objection)
+
+
+def would_fit(
+    survey: Survey, place: Place, revision: int, node: Node, going: Iterable[Task], *added: Planned
+) -> bool:
+    """Whether the node would take a task of *revision* if the tasks *going* were not there, but the
+    *added* ones. If it is the only allowed node, it counts although it is away."""
+    gone = {**_tasks_of([place]), **{task.id: None for task in going}}
+    then = _Successor(survey, place, revision, gone, added, is_patient=True)
+    return then.home in {None, node.name} and not then.of_node(node)
 
 
 def fitting_together(survey: Survey, stuck: Sequence[Place]) -> Sequence[Place]:
@@ -108,7 +130,7 @@ def _tasks_of(places: Iterable[Place]) -> dict[TaskId, None]:
 
 def _first_without_node(survey: Survey, group: Sequence[Place]) -> "_Successor | None":
     """The first new task without a node after the whole group has stopped."""
-    planned: list[_Planned] = []
+    planned: list[Planned] = []
     going = _tasks_of(group)
     for place in group:
         revision = place.service.revision
@@ -116,16 +138,8 @@ def _first_without_node(survey: Survey, group: Sequence[Place]) -> "_Successor |
         node = next((each for each in successor.nodes if not successor.of_node(each)), None)
         if node is None:
             return successor
-        planned.append(_Planned(node.name, place.replica.key, successor.spec))
+        planned.append(Planned(node.name, place.replica.key, successor.spec))
     return None
-
-
-class _Planned(NamedTuple):
-    """A new task with its planned node."""
-
-    node: NodeName
-    replica: ReplicaKey
-    spec: TaskSpec
 
 
 @dataclass(frozen=True)
@@ -137,7 +151,7 @@ class _Successor:
     revision: int
     going: Mapping[TaskId, None]
     """The tasks that will have stopped: those of this replica, and of those that stop with it."""
-    planned: tuple[_Planned, ...] = ()
+    planned: tuple[Planned, ...] = ()
     """The new tasks of the group that already have a planned node."""
     is_patient: bool = False
     """Whether it may wait until its only allowed node takes tasks again."""
@@ -271,20 +285,14 @@ class _Successor:
         return needs.fits(free) or needs.fits(self.room_on(node))
 
     def displaces(self, node: Node) -> bool:
-        """Whether it grows into room that replicas between two tasks need. Those of a lower
-        priority do not count, nor those that would not fit anyway."""
+        """Whether it grows into room that others need for their next task."""
         survey = self.survey
         if not grows(survey, self.place, self.revision):
             return False
-        if not (others := between_tasks(survey, node.name)):
-            return False
-        mine, room = colocation.priority(survey.state, self.key.owner), self.room_on(node)
+        room = self.room_on(node)
         own = (task for task in self.place.wanted if task.node in {None, node.name})
         now = room - sum((survey.state.spec_of(task).reservations for task in own), Resources())
-        for other in (each for each in others if each.replica.key != self.key):
-            if colocation.priority(survey.state, other.service.key) >= mine:
-                room -= next_needs(survey, other, now)
-        return not self.spec.reservations.fits(room)
+        return not self.spec.reservations.fits(room - claims(survey, node, self.key, now))
 
     def taken_ports(self, node: Node) -> Iterator[int]:
         """The ports that the task needs on the node and others use."""

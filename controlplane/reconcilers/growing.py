@@ -3,10 +3,13 @@
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 
-from controlplane.reconcilers.replica_tasks import Place, is_over
+from controlplane.reconcilers.replica_tasks import Place, is_over, runs_once
 from controlplane.reconcilers.survey import Survey
-from controlplane.state.tables import Task
-from orb.ids import NodeName
+from controlplane.state import colocation
+from controlplane.state.cordons import is_cordoned
+from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.tables import Node, Service, Task
+from orb.ids import NodeName, ReplicaKey
 from orb.lifecycle import Desired
 from orb.resources import Resources
 
@@ -46,14 +49,54 @@ def between_tasks(survey: Survey, node: NodeName) -> Sequence[Place]:
     return survey.between_tasks[node]
 
 
-def next_needs(survey: Survey, place: Place, free: Resources) -> Resources:
-    """What the next task of such a replica takes of *free*: after a failure, as much as the last
-    one, unless another one waits and fits. Nothing if none fits."""
+def missing_globals(survey: Survey, node: NodeName) -> Iterator[Service]:
+    """The global services that are to run on the node and have no task there, as after a drain."""
+    state = survey.state
+    for service in survey.global_services:
+        if runs_once(service.spec) or is_outgoing(state, service.key):
+            continue
+        is_there = any(t.wanted and t.replica.owner == service.key for t in state.tasks_at(node))
+        suits = survey.suitability.suits(service.spec.task.placement, node)
+        if suits and not is_there and not _has_ended(survey, service, node):
+            yield service
+
+
+def claims(survey: Survey, node: Node, key: ReplicaKey, free: Resources) -> Resources:
+    """What the next tasks of other replicas take of *free* on the node. Those of a lower priority
+    do not count, nor those that would not fit anyway."""
+    state, others = survey.state, between_tasks(survey, node.name)
+    each = [
+        (other.service.key, _next_needs(survey, other, node.name, free))
+        for other in others
+        if other.replica.key != key
+    ]
+    counted = {key.owner: None, **dict(each)}
+    for service in () if is_cordoned(node) else missing_globals(survey, node.name):
+        revision = survey.retained_revision(service) or service.opened
+        if revision and service.key not in counted:
+            needs = state.specs[service.key, revision].reservations
+            each += [(service.key, needs)] if needs.fits(free) else []
+    mine = colocation.priority(state, key.owner)
+    rivals = (needs for owner, needs in each if colocation.priority(state, owner) >= mine)
+    return sum(rivals, Resources())
+
+
+def _has_ended(survey: Survey, service: Service, node: NodeName) -> bool:
+    """Whether the replica of a global service on the node gets no further task."""
+    there = (each for each in survey.unsettled.get(service.key, ()) if each.replica.home == node)
+    return any(not place.wanted and is_over(place, survey.now) for place in there)
+
+
+def _next_needs(survey: Survey, place: Place, node: NodeName, free: Resources) -> Resources:
+    """What the next task of a replica between tasks takes of *free*: after a failure, as much as
+    the last one, unless another one waits and fits. Nothing if none fits, or may use the node."""
     state, last = survey.state, _last_placed(survey, place)
     specs = [state.spec_of(task) for task in reversed(place.wanted)]
     if last is not None and last.desired is Desired.RUN:
         specs.append(state.spec_of(last))
-    each = (spec.reservations for spec in specs or [place.service.spec.task])
+    elif last is not None and not specs:
+        specs = [place.service.spec.task, state.spec_of(last)]  # after a drain, that may return
+    each = (spec.reservations for spec in specs if survey.suitability.suits(spec.placement, node))
     return next((needs for needs in each if needs.fits(free)), Resources())
 
 

@@ -3,7 +3,12 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from controlplane.reconcilers.replica_tasks import Place, has_completed, has_succeeded
+from controlplane.reconcilers.replica_tasks import (
+    Place,
+    has_completed,
+    has_succeeded,
+    needs_no_more,
+)
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import ReapReplicas, ReapTasks
 from controlplane.state.finishing import is_meant_to_end
@@ -77,10 +82,25 @@ def _is_remembered(survey: Survey, place: Place) -> bool:
     if survey.keeps(place.service, place.replica):
         return True
     spec, home = place.service.spec, place.replica.home
-    if _is_readable(survey, place):
+    if _is_readable(survey, place) or _may_return_as_it_was(survey, place):
         return True
     is_of_use = place.service.is_stateful or (spec.is_global and _has_done_its_work(survey, place))
     return is_of_use and home is not None and home in survey.state.nodes
+
+
+def _may_return_as_it_was(survey: Survey, place: Place) -> bool:
+    """Whether a drain has stopped the task of a global service whose newest revision needs more and
+    is still rolling out. The older revision returns with the node: the newest may not fit."""
+    service, home = place.service, place.replica.home
+    if not service.spec.is_global or home is None:
+        return False
+    if survey.status_for(service) is not ReleaseStatus.ROLLING:
+        return False
+    stays = survey.retained_revision(service)
+    old = [survey.state.spec_of(task) for task in place.ended if task.revision == stays]
+    if not old or needs_no_more(service.spec.task, old[-1]):
+        return False
+    return survey.suitability.suits(service.spec.task.placement, home)
 
 
 def _has_done_its_work(survey: Survey, place: Place) -> bool:

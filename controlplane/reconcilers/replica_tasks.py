@@ -14,7 +14,7 @@ from controlplane.state.records import Cause
 from controlplane.state.tables import ATTEMPTS_COUNTED_MAX, Replica, Service, State, Task
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import RUN, Desired, TaskState
-from orb.spec import RestartCondition, ServiceSpec, TaskSpec
+from orb.spec import PublishMode, RestartCondition, ServiceSpec, TaskSpec
 from orb.work import first_tcp_port
 
 BACKOFF_DOUBLINGS_MAX: Final = 16
@@ -54,6 +54,12 @@ class Place:
             return None
         same = [task for task in self.ended if task.revision == self.revision]
         return (same or self.ended)[-1]
+
+    @property
+    def has_served_newest(self) -> bool:
+        """Whether a task of the newest revision has been ready."""
+        tasks = (*self.wanted, *self.stopping, *self.ended)
+        return any(t.revision == self.service.revision and t.served_since for t in tasks)
 
     def count(self, revision: int) -> int:
         """The number of wanted tasks of that revision."""
@@ -124,6 +130,19 @@ def is_asked_for_health(spec: TaskSpec) -> bool:
     if spec.healthcheck is not None:
         return spec.healthcheck.test[:1] != ("NONE",)
     return first_tcp_port(spec.ports) is not None
+
+
+def needs_no_more(new: TaskSpec, old: TaskSpec) -> bool:
+    """Whether every node that takes a task of *old* also takes one of *new*."""
+    ports = {(port.published, port.protocol) for port in old.ports if port.mode is PublishMode.HOST}
+    return (
+        new.reservations.fits(old.reservations)
+        and new.placement == old.placement
+        and all(
+            port.mode is not PublishMode.HOST or (port.published, port.protocol) in ports
+            for port in new.ports
+        )
+    )
 
 
 def is_over(place: Place, now: Millis) -> bool:

@@ -8,7 +8,7 @@ from typing import Final
 
 from controlplane.reconcilers.data_moves import DataMoves, given_up, leaving
 from controlplane.reconcilers.paused_exchange import exchanges
-from controlplane.reconcilers.replica_tasks import Place, is_asked_for_health, place
+from controlplane.reconcilers.replica_tasks import Place, is_asked_for_health, needs_no_more, place
 from controlplane.reconcilers.returning import has_finished_with, replaces_beside_old, returns_to
 from controlplane.reconcilers.suitability import Suitability
 from controlplane.reconcilers.sweep import PROVE_MS, SweepResult, sweep
@@ -29,7 +29,6 @@ from controlplane.state.tables import Node, Release, Replica, Service, SpecKey, 
 from controlplane.state.view import View
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import RUNNING, Availability, NodeStatus, ReleaseStatus, TaskState
-from orb.spec import PublishMode, TaskSpec
 
 NO_NODE_MS: Final = Millis(10_000)
 """How long a task may wait for a node before releases no longer wait for its replica."""
@@ -57,6 +56,8 @@ class Survey:
     """Caches for which revisions a node has room, if their replicas may run on any node."""
     between_tasks: dict[NodeName, list[Place]] = field(default_factory=dict)
     """Caches the replicas that wait for their next task, by the node of their last one."""
+    taken_room: dict[AppKey, tuple[Service, str] | None] = field(default_factory=dict)
+    """Caches which service of a release keeps a replica down, and how."""
     _exchanges: dict[AppKey, Mapping[ServiceKey, int]] = field(default_factory=dict)
     _data_users: dict[AppKey, dict[str, dict[ServiceKey, None]]] = field(default_factory=dict)
     _retained_revisions: dict[ServiceKey, int | None] = field(default_factory=dict)
@@ -115,6 +116,11 @@ class Survey:
         """Whether any node is being drained."""
         nodes = self.state.nodes.values()
         return any(node.availability is Availability.DRAINING for node in nodes)
+
+    @cached_property
+    def global_services(self) -> Sequence[Service]:
+        """The services that run on each suitable node."""
+        return [service for service in self.state.services.values() if service.spec.is_global]
 
     @cached_property
     def silent(self) -> Mapping[NodeName, None]:
@@ -266,7 +272,7 @@ class Survey:
         if not older:
             return False
         former = self.state.spec_of(max(older, key=lambda task: task.id))
-        return _needs_no_more(self.state.specs[service.key, service.revision], former)
+        return needs_no_more(self.state.specs[service.key, service.revision], former)
 
     def kept_places(self) -> Iterator[Place]:
         """All replicas in `kept`, split into their `parts`."""
@@ -285,7 +291,10 @@ class Survey:
         old = tuple(task for task in place.wanted if task.revision != service.revision)
         status = self.status_for(service)
         is_between = bool(old) and all(task.revision > stays_at for task in old)
-        if is_between and has_finished_with(self.state, place, stays_at, self.now):
+        rolls = status is ReleaseStatus.ROLLING and service.is_open and not is_in_steps(service)
+        if rolls and place.has_served_newest and self.serves_newest(service):
+            yield place  # it is updated, and its data may not suit the older revision any more
+        elif is_between and has_finished_with(self.state, place, stays_at, self.now):
             yield place  # a bad revision runs: do not return to finished work
         elif not old and not returns_to(self.state, place, stays_at, status, self.now):
             yield place
@@ -328,9 +337,11 @@ class Survey:
         if self.data_moves.is_elsewhere(service, left):
             return None
         rolls = self.status_for(service) is ReleaseStatus.ROLLING
-        if rolls and not is_in_steps(service) and self.serves_newest(service):
-            return None
-        return found
+        if not rolls or is_in_steps(service):
+            return found
+        if not left and not needs_no_more(service.spec.task, self.state.specs[service.key, found]):
+            return found  # only `rollout` checks whether the newest one fits
+        return None if self.serves_newest(service) else found
 
     def serves_newest(self, service: Service) -> bool:
         """Whether a task of its newest revision is ready."""
@@ -374,19 +385,6 @@ class Survey:
 def look(view: View, now: Millis) -> Survey:
     """Create the input of a pass at *now*."""
     return Survey(view, now, Suitability(view.state.nodes))
-
-
-def _needs_no_more(new: TaskSpec, old: TaskSpec) -> bool:
-    """Whether every node that takes a task of *old* also takes one of *new*."""
-    ports = {(port.published, port.protocol) for port in old.ports if port.mode is PublishMode.HOST}
-    return (
-        new.reservations.fits(old.reservations)
-        and new.placement == old.placement
-        and all(
-            port.mode is not PublishMode.HOST or (port.published, port.protocol) in ports
-            for port in new.ports
-        )
-    )
 
 
 def _untried(state: State, service: Service) -> list[int]:
