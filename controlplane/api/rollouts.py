@@ -13,6 +13,7 @@ from controlplane.reconcilers.health import health_of
 from controlplane.reconcilers.releases import watched_until
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
+from controlplane.reconcilers.taken_room import taken_room
 from controlplane.state.former_revisions import status_for
 from controlplane.state.shares import is_in_steps, share_of, step_count, steps_of
 from controlplane.state.tables import Release, Service, State
@@ -49,11 +50,14 @@ def rollouts(look: Look, wanted: Filter) -> Iterator[RolloutView]:
 
 
 def _why_it_stays(survey: Survey, service: Service, release: Release) -> str:
-    """Why the first outdated task that must stop first still runs; empty if none is held back."""
+    """Why the first outdated task that must stop first still runs, or whose room the service has
+    taken; empty if neither is so."""
     if release.status is not ReleaseStatus.ROLLING:
         return ""
     places = survey.kept.get(service.key, ())
-    return next((why for place in places if (why := why_it_stays(survey, place))), "")
+    stays = next((why for place in places if (why := why_it_stays(survey, place))), "")
+    taken = None if stays else taken_room(survey, release)
+    return taken[1] if taken is not None and taken[0].key == service.key else stays
 
 
 def under_way(look: Look, wanted: Filter) -> Iterator[str]:

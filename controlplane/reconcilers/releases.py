@@ -33,6 +33,7 @@ from controlplane.reconcilers.steps import (
     wanted_new,
 )
 from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.taken_room import taken_room
 from controlplane.state.commands import RollBack, SetReleaseStatus
 from controlplane.state.counts import introduced_by
 from controlplane.state.former_revisions import good_revisions, last_done
@@ -76,6 +77,11 @@ def _judge(survey: Survey, release: Release) -> Iterator[Ruling]:
         if stuck is not None:
             cause = _held_up_by(survey, stuck, late)
             yield _consequence(survey, release, cause, _why_late(survey, stuck))
+    elif (taken := taken_room(survey, release)) is not None:
+        cause, why = taken
+        if overdue(survey, release, [*services, cause], [cause]) is not None:
+            fault = Failure(f"{why}: no progress within the deadline")
+            yield _consequence(survey, release, cause, fault)
     elif not _is_being_watched(survey, release, services):
         yield _end(survey, release, services)
 
@@ -182,11 +188,12 @@ def _has_recovered(survey: Survey, release: Release) -> bool:
     services = list(_services(survey, release.app))
     if survey.state.rules < ENDS_STEPS_RULES and any(map(is_in_steps, services)):
         return False  # its steps would stay open, and the older version would return
-    return all(has_converged(survey, service) for service in services) and all(
+    has_recovered = all(has_converged(survey, service) for service in services) and all(
         survey.now >= newest_ready(survey.state, service) + watch_ms(service)
         and not _has_old(survey, service)
         for service in services
     )
+    return has_recovered and taken_room(survey, release) is None
 
 
 def _has_old(survey: Survey, service: Service) -> bool:

@@ -7,11 +7,8 @@ import sys
 from dataclasses import replace
 from random import Random
 
-from controlplane.reconcilers.health import Health, health_of
-from controlplane.reconcilers.survey import look
 from controlplane.state import colocation
 from controlplane.state.commands import UndoRelease
-from controlplane.state.view import View
 from orb.container import Networking
 from orb.ids import AppKey, ReplicaKey
 from orb.lifecycle import Availability, ReleaseStatus
@@ -37,13 +34,14 @@ CPUS = (1, 5, 10, 20, 30, 45, 70)
 KINDS = ("plain", "own", "own", "shares", "shares", "joins", "stops first", "stops first", "global")
 PORT = Port(target=80, published=80, mode=PublishMode.HOST)
 STEP_MS = 1_000
-PAST_DEADLINE_S = 720
 
 
 class World:
     """One app whose first release fits, a second release that may not, and one fault."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, longer_s: int = 0) -> None:
+        self.longer_s = longer_s
+        """How much longer a node is away; from a minute on, the release may end meanwhile."""
         self.chance = chance = Random(seed)
         self.services: dict[str, ServiceSpec] = {}
         self.story: list[str] = []
@@ -58,8 +56,6 @@ class World:
             if self.cluster.release()[1] is ReleaseStatus.DONE:
                 break
         self.served = self._serving()
-        self.may_wait: set[ReplicaKey] = set()
-        """The replicas that may lose their room by the fault; docs/releases.md has this limit."""
 
     def change(self) -> None:
         """Make the next version of the app, without applying it."""
@@ -84,11 +80,7 @@ class World:
         self.chance.choices(faults, weights=(3, 1, 1, 1))[0]()
         self.cluster.run(30, 2 * STEP_MS)
         down = self.served - self._serving()
-        wrong = {key for key in down - self.may_wait if not self._may_be_down(key)}
-        if down and not wrong:
-            self.cluster.run(PAST_DEADLINE_S, 20 * STEP_MS)
-            wrong = {key for key in self.served - self._serving() if not self._may_stay_down(key)}
-        return sorted(key.name for key in wrong)
+        return sorted(key.name for key in down if not self._is_outranked(key))
 
     def _new(self, name: str, cpus: tuple[int, ...]) -> ServiceSpec:
         chance, kind = self.chance, self.chance.choice(KINDS)
@@ -132,20 +124,17 @@ class World:
             self.cluster.behaviour = breaks(task.id)
 
     def _drain(self) -> None:
-        """Global services stop on purpose, and return with their newest version."""
         self.story.append("n1 is drained for a while")
-        self.may_wait = {key for key in self.served if self.services[key.service].is_global}
         self.cluster.set_availability("n1", Availability.DRAINING)
         self.cluster.run(10, STEP_MS)
+        self.cluster.run(self.longer_s, 4 * STEP_MS)
         self.cluster.set_availability("n1", Availability.ACTIVE)
 
     def _silence(self) -> None:
-        """Only replicas with data must return: the others compete for the room that is left."""
         self.story.append("n1 is lost and returns")
-        services = self.cluster.state.services
-        self.may_wait = {key for key in self.served if not services[key.owner].is_stateful}
         self.cluster.silent = ["n1"]
         self.cluster.run(30, 2 * STEP_MS)
+        self.cluster.run(self.longer_s, 4 * STEP_MS)
         self.cluster.silent = []
 
     def _undo(self) -> None:
@@ -157,32 +146,16 @@ class World:
         tasks = self.cluster.state.tasks.values()
         return {task.replica for task in tasks if task.ready and task.wanted}
 
-    def _may_be_down(self, key: ReplicaKey) -> bool:
-        """Whether a service of a higher priority may have taken its room, or it has crashed after
-        the newest version had proved itself: it then gets that version, which may not fit."""
-        state = self.cluster.state
-        revision = state.services[key.owner].revision
-        tasks = [task for task in state.tasks.values() if task.replica.owner == key.owner]
-        is_proven = any(task.ready and task.revision == revision > 1 for task in tasks)
-        return (is_proven and f"{key.name} crashes" in self.story) or self._is_outranked(key)
-
-    def _may_stay_down(self, key: ReplicaKey) -> bool:
-        """After the deadline, a rollback has brought it back, or `apply` reports it."""
-        state = self.cluster.state
-        health, _ = health_of(look(View(state=state), self.cluster.now), state.services[key.owner])
-        is_done = self.cluster.release()[:2] == (2, ReleaseStatus.DONE)
-        is_excused = (is_done and key in self.may_wait) or self._is_outranked(key)
-        return is_excused and health is Health.FAILING
-
     def _is_outranked(self, key: ReplicaKey) -> bool:
+        """Whether a service of a higher priority may have taken its room."""
         state = self.cluster.state
         mine = colocation.priority(state, key.owner)
         return any(colocation.priority(state, other) > mine for other in state.services)
 
 
-def left_down(seed: int) -> str:
+def left_down(seed: int, longer_s: int = 0) -> str:
     """What is wrong at the end of a world; empty if all that has served still does."""
-    world = World(seed)
+    world = World(seed, longer_s)
     down = world.play()
     if not down:
         return ""

@@ -7,8 +7,9 @@ from tests.soak import blocks
 
 WORLDS_PER_BLOCK = 30
 FAILED_ONCE = (30, 41, 48, 81, 108, 112, 139, 174, 236, 260, 294, 379, 893, 2067, 2629)
-AT_THE_LIMIT = (327, 330, 373, 793, 914, 1069, 1453, 1553, 2299)
-"""A replica finds no room: the release is rolled back, or its service is reported as failing."""
+LOST_THEIR_ROOM = (327, 330, 373, 760, 793, 914, 1069, 1453, 1553, 2037, 2299, 2707, 2749, 4003)
+"""A replica crashes or loses its node while the release needs more."""
+NEVER_CAME_TO_REST = (2680, 2904)
 
 
 @pytest.mark.parametrize("block", blocks(30, tested=1))
@@ -17,11 +18,12 @@ def test_what_has_served_still_serves(block: int) -> None:
     assert [found for found in map(left_down, seeds) if found] == []
 
 
-@pytest.mark.parametrize("seed", FAILED_ONCE)
+@pytest.mark.parametrize("seed", FAILED_ONCE + NEVER_CAME_TO_REST)
 def test_so_it_does_in_a_world_that_failed_once(seed: int) -> None:
     assert left_down(seed) == ""
 
 
-@pytest.mark.parametrize("seed", AT_THE_LIMIT)
-def test_a_replica_that_lost_its_room_returns_with_a_rollback_or_is_reported(seed: int) -> None:
-    assert left_down(seed) == ""
+@pytest.mark.parametrize("longer_s", [0, 120])
+@pytest.mark.parametrize("seed", LOST_THEIR_ROOM)
+def test_a_replica_returns_although_the_release_needs_its_room(seed: int, longer_s: int) -> None:
+    assert left_down(seed, longer_s) == ""
