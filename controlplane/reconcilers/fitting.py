@@ -11,6 +11,7 @@ from controlplane.reconcilers.replica_tasks import Place, needs_no_more
 from controlplane.reconcilers.split_data import why_data_is_apart
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import has_served, tasks_joining
+from controlplane.scheduler.process_volumes import missing_on, remote_volumes
 from controlplane.state import colocation
 from controlplane.state.cordons import takes
 from controlplane.state.former_revisions import is_outgoing
@@ -229,8 +230,8 @@ class _Successor:
             return f"{node.name} takes no tasks now"
         if not may_wait and node.facts.disk_full:
             return f"the disk of {node.name} is full"
-        if not survey.suitability.suits(spec.placement, node.name):
-            return f"{node.name} does not satisfy its constraints or platform"
+        if why := self.why_unsuitable(node):
+            return why
         if not spec.reservations.fits(node.facts.capacity):
             return f"it reserves more than {node.name} has"
         if not self.has_room(node) or self.displaces(node):
@@ -241,6 +242,13 @@ class _Successor:
         if most and self.neighbours(node) >= most:
             return f"{node.name} has {most} of {self.place.service.key.service}, the most allowed"
         return ""
+
+    def why_unsuitable(self, node: Node) -> str:
+        """Why the node could not run the task even without others; empty if it could."""
+        if not self.survey.suitability.suits(self.spec.placement, node.name):
+            return f"{node.name} does not satisfy its constraints or platform"
+        volume = missing_on(node, remote_volumes(self.key.owner, self.spec))
+        return volume and f"{node.name} runs processes, and has no folder for the volume {volume}"
 
     def others(self, node: Node) -> Iterator[Task]:
         """The tasks that would remain on the node."""
