@@ -19,7 +19,10 @@ def why_it_waits(state: State, task: Task, home: NodeName | None) -> str:
         return ""
     for data, node in last_uses.missing_at(state, task.replica, spec, home):
         return _would_be_empty(data.words, home, node)
-    if not state.left_on or len(spec.local_volumes) + len(service.keeps) < 2:
+    if not state.left_on:
+        return ""
+    is_shared = bool(colocation.sharing(state, task.replica))  # its home may be that of others
+    if len(spec.local_volumes) + len(service.keeps) < 2 and not is_shared:
         return ""
     before = (state.spec_of(one) for one in state.tasks_in(task.replica) if one.node == home)
     used = {volume for spec in before for volume in _on_one_node(spec)}

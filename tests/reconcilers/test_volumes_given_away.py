@@ -168,6 +168,17 @@ def test_a_service_that_does_not_run_waits_if_one_of_its_volumes_would_be_empty(
     assert cluster.where("a/1") == first
 
 
+def test_a_service_with_one_volume_does_not_start_empty_beside_one_that_waits() -> None:
+    cluster, volumes = Real(), Volumes()
+    first, second = apart(cluster, volumes)
+    live(cluster, volumes, {}, 30)
+    for node, volume in zip(first + second, "xy", strict=True):
+        has_volumes(cluster, node, volume)
+    for mine in ("xy", "y"):
+        live(cluster, volumes, {"c": "xy", "e": mine}, 30)
+    assert cluster.living() == ["c/1@None r1 NEW", "e/1@None r2 NEW"]
+
+
 def test_it_still_waits_after_it_was_removed_and_added_again() -> None:
     cluster, volumes = Real(), Volumes()
     first, second = apart(cluster, volumes)
