@@ -63,6 +63,7 @@ def test_a_change_whose_first_attempt_got_no_answer_may_have_been_made(
     server: Loopback,
     certificates: dict[str, Credentials],
     first: Refusal,
+    *,
     is_open: bool,
 ) -> None:
     cluster.refusals.extend([first, NO_LEADER])
