@@ -136,7 +136,8 @@ def _join_data(
         if service is None or not old.spec.is_global or service.spec.is_global:
             continue
         mine = {replica.key: None for replica in state.replicas_in(old.key)}
-        has_new = {*_local(state, old.spec.task)}.isdisjoint(_local(state, service.spec.task))
+        data = _local(state, service.spec.task) or service.keeps
+        has_new = {*_local(state, old.spec.task), *old.keeps}.isdisjoint(data)
         for key in mine:
             replica, home = state.replicas[key], _shared(state, key, {**unsettled, **mine})
             home = home or (_left_by(state, service, key) if has_new else None)

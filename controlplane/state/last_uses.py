@@ -5,7 +5,7 @@ confuse. These records are facts: they correct a home that has none of the data,
 from starting with an empty volume.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -47,9 +47,10 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
     service = state.services.get(task.replica.owner)
     if state.rules < LAST_USES_RULES or not has_run or task.node is None or service is None:
         return
-    if service.spec.is_global:
-        return
     key, spec = task.replica, state.spec_of(task)
+    if service.spec.is_global:  # it starts on any node, and goes on with the data there
+        _drop(state, [_unnamed_key(key, folder) for folder in folders or ()])
+        return
     uses = [Use(key=data.key) for data in _named(key, spec)]
     if folders is not None and not service.spec.is_job and task.state is TaskState.RUNNING:
         own = _not_replaced(state, spec, folders)
@@ -69,13 +70,17 @@ def _use_of_image(state: State, key: ReplicaKey, spec: TaskSpec, own: Sequence[s
 
 def _record(state: State, name: NodeName, uses: Iterable[Use]) -> None:
     new = {use.key: use for use in uses if state.used_on.get(use.key) != (name, use)}
-    before = dict.fromkeys(state.used_on[key][0] for key in new if key in state.used_on)
-    for node in (state.nodes[each] for each in before):
-        others = tuple(use for use in node.used if use.key not in new)
-        indexes.put_node(state, replace(node, used=others))
+    _drop(state, new)
     if new:
         node = state.nodes[name]
         indexes.put_node(state, replace(node, used=(*node.used, *new.values())[-USES_MAX:]))
+
+
+def _drop(state: State, keys: Collection[str]) -> None:
+    holders = dict.fromkeys(state.used_on[key][0] for key in keys if key in state.used_on)
+    for node in (state.nodes[each] for each in holders):
+        others = tuple(use for use in node.used if use.key not in keys)
+        indexes.put_node(state, replace(node, used=others))
 
 
 def note_running(state: State, services: Iterable[Service]) -> None:
@@ -139,9 +144,20 @@ def _may_have_data(state: State, key: ReplicaKey, home: NodeName) -> bool:
     inherited = (_node(state, _unnamed_key(key, folder)) for folder in unnamed(service))
     if any(node == home or (node is None and is_own) for node in inherited):
         return True
-    unknown = (data for data in _named(key, spec) if data.key not in state.used_on)
+    unknown = [data for data in _named(key, spec) if data.key not in state.used_on]
+    if is_own and unknown and home not in state.nodes:  # the records went with the node
+        return True
+    used = (data for data in _named(key, spec) if is_own and _may_have_used(state, key, data, home))
     is_recorded = any(node == home for _, node in _found(state, key, spec))
-    return is_recorded or any(_has_copy(state, key, data, home) for data in unknown)
+    return is_recorded or any(_has_copy(state, key, data, home) for data in (*unknown, *used))
+
+
+def _may_have_used(state: State, key: ReplicaKey, data: Data, home: NodeName) -> bool:
+    """Whether the replica has had the volume at *home*, or has no known tasks. The record
+    may be of another service, or from before its service was global."""
+    tasks = state.tasks_in(key)
+    there = (state.spec_of(task) for task in tasks if task.node == home)
+    return not tasks or any(data in _named(key, spec) for spec in there)
 
 
 def _most(nodes: Iterable[NodeName]) -> NodeName | None:

@@ -5,11 +5,14 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state import indexes, last_uses
-from controlplane.state.commands import RemoveNode
+from controlplane.state.commands import RemoveNode, ReportTasks
 from orb.ids import NodeName
 from orb.lifecycle import Availability, TaskState
+from orb.spec import Mode
 from orb.work import Report
 from tests.factories import a_service_spec, a_volume
+from tests.reconcilers.settling import failed
+from tests.reconcilers.test_joiners import newest
 from tests.reconcilers.volume_histories import Disks, Version, wrong_in
 from tests.soak import blocks
 
@@ -72,6 +75,59 @@ def test_a_replica_that_skipped_a_version_follows_the_volume_of_another_service(
     disks.release(3, db=Version("z", 2, is_broken=True))
     disks.release(20, db=Version("xz", 2))
     assert (disks.cluster.where("db/2"), disks.empty_starts) == (["n3"], [])
+
+
+def test_a_replica_stays_with_its_data_if_another_service_has_used_the_volume_elsewhere() -> None:
+    disks, two = Disks(), Version("x", 2)
+    disks.release(20, db=two)
+    disks.release(20, db=Version("x"))
+    disks.release(20, db=Version("x"), worker=two)
+    disks.release(20, db=two, worker=two)
+    assert (disks.cluster.where("db/2"), disks.cluster.where("worker/2")) == (["n2"], ["n1"])
+    disks.release(40, db=two._replace(avoids="n4"))
+    assert disks.cluster.living() == ["db/1@n1 r5 RUNNING", "db/2@n2 r5 RUNNING"]
+
+
+def global_after_two_on_n1(volumes: str) -> Disks:
+    disks = Disks()
+    for availability, mode in (
+        (Availability.CORDONED, Mode.REPLICATED),
+        (Availability.ACTIVE, Mode.GLOBAL),
+    ):
+        for node in ("n2", "n3", "n4"):
+            disks.cluster.set_availability(node, availability)
+        disks.release(20)
+        disks.release(20, db=Version(volumes, 2, mode=mode))
+    assert disks.cluster.where("db/2") == ["n2"]
+    return disks
+
+
+@pytest.mark.parametrize("volumes", ["x", "@", "#"])
+def test_a_replica_that_was_global_is_updated_where_it_ran(volumes: str) -> None:
+    disks = global_after_two_on_n1(volumes)
+    disks.release(40, db=Version(volumes, 2, avoids="n4"))
+    assert disks.cluster.living() == ["db/1@n1 r2 RUNNING", "db/2@n2 r2 RUNNING"]
+
+
+@pytest.mark.parametrize("volumes", ["x", "@", "#"])
+def test_a_replica_that_was_global_restarts_where_it_ran(volumes: str) -> None:
+    disks = global_after_two_on_n1(volumes)
+    cluster = disks.cluster
+    cluster.behaviour = lambda _: None
+    disks.release(40, db=Version(volumes, 2))
+    cluster.do(ReportTasks(node=NodeName("n2"), reports=(failed(newest(cluster, "db/2")),)))
+    cluster.run(20)
+    assert cluster.living() == ["db/1@n1 r1 RUNNING", "db/2@n2 r1 RUNNING"]
+
+
+def test_a_replica_waits_for_a_removed_node_although_another_has_its_new_volume() -> None:
+    disks = with_x_on_n2(Version("y"))
+    disks.release(40, db=Version("y"))
+    disks.cluster.silent.append("n1")
+    disks.cluster.run(20)
+    disks.cluster.do(RemoveNode(node=NodeName("n1")))
+    disks.release(40, db=Version("xy"))
+    assert (disks.cluster.where("db/1"), disks.empty_starts) == (["-"], [])
 
 
 def test_a_service_whose_image_has_lost_its_volume_is_free_to_move() -> None:

@@ -13,7 +13,7 @@ from controlplane.state.commands import DeleteApp
 from controlplane.state.tables import Task
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import Mount, MountKind, Placement, ServiceSpec
+from orb.spec import Mode, Mount, MountKind, Placement, ServiceSpec
 from orb.work import Report
 from tests.factories import a_service_spec, a_task_spec, a_volume
 from tests.reconcilers.test_joiners import Real
@@ -28,6 +28,7 @@ class Version(NamedTuple):
     is_broken: bool = False
     avoids: str = ""
     """A node on which it must not run."""
+    mode: Mode = Mode.REPLICATED
 
     def spec(self, name: str) -> ServiceSpec:
         letters = [each for each in self.volumes if each != "#"]
@@ -37,7 +38,8 @@ class Version(NamedTuple):
             placement=Placement(constraints=(f"node.name != {self.avoids}",) * bool(self.avoids)),
         )
         container = replace(task.container, command=("fail",) if self.is_broken else None)
-        return a_service_spec(name, replicas=self.replicas, task=replace(task, container=container))
+        task = replace(task, container=container)
+        return replace(a_service_spec(name, replicas=self.replicas, task=task), mode=self.mode)
 
 
 @dataclass
