@@ -18,8 +18,9 @@ from tests.docker.engines import HOST
 pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("engine")]
 
 
-def assignment(path: Path, *, may_make: bool) -> Assignment:
+def assignment(path: Path, *, may_make: bool, selinux: str = "") -> Assignment:
     mount = Mount(kind=MountKind.BIND, source=str(path), target="/data", create_host_path=may_make)
+    mount = replace(mount, selinux=selinux)
     return Assignment(
         task=TaskId(1),
         replica=ReplicaKey("default", "shop", "web", 1),
@@ -29,16 +30,17 @@ def assignment(path: Path, *, may_make: bool) -> Assignment:
     )
 
 
+@pytest.mark.parametrize("selinux", ["", "Z"])
 def test_a_path_is_made_only_if_it_may_be_and_no_other_node_has_it(
-    cluster: str, tmp_path: Path
+    cluster: str, tmp_path: Path, selinux: str
 ) -> None:
     path = tmp_path / "data"
-    may = assignment(path, may_make=True)
+    may = assignment(path, may_make=True, selinux=selinux)
 
     async def steps() -> None:
         runtime = DockerRuntime(HOST, Owner(cluster, "n1"), "127.0.0.1")
         try:
-            for one in (assignment(path, may_make=False), may):
+            for one in (assignment(path, may_make=False, selinux=selinux), may):
                 with pytest.raises(RuntimeFailure) as caught:
                     await runtime.start(one)
                 assert str(caught.value).startswith(f"{path} is not on this node: create it here")
@@ -46,6 +48,19 @@ def test_a_path_is_made_only_if_it_may_be_and_no_other_node_has_it(
                 assert not path.exists()
             assert (await runtime.start(replace(may, make_paths=True))).running
             assert path.is_dir()
+        finally:
+            await runtime.close()
+
+    asyncio.run(steps())
+
+
+def test_a_path_with_a_label_is_bound_if_it_is_there(cluster: str, tmp_path: Path) -> None:
+    async def steps() -> None:
+        runtime = DockerRuntime(HOST, Owner(cluster, "n1"), "127.0.0.1")
+        try:
+            started = await runtime.start(assignment(tmp_path, may_make=False, selinux="z"))
+            assert (started.running, started.sources) == (True, (str(tmp_path),))
+            assert [each.task for each in await runtime.list()] == [TaskId(1)]
         finally:
             await runtime.close()
 

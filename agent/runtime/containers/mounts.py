@@ -8,14 +8,17 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, cast
 
+import docker.errors
+
 from agent.runtime.base import RuntimeFailure, missing_path
-from agent.runtime.containers.engine import MAKES_PATHS, SUBPATH, at_least
+from agent.runtime.containers.engine import MAKES_PATHS, SUBPATH, Engine, at_least
 from agent.runtime.task_files import Places, is_a_file, is_needless
 from orb.spec import Mount, MountKind, VolumeSpec
 from orb.work import Assignment
 
 _NO_SOURCE: Final = "bind source path does not exist:"
 """The engine's message before the missing path."""
+_NO_IMAGE: Final = f"sha256:{'0' * 64}"
 _RECURSIVE: Final[Mapping[str, str]] = {
     "disabled": "NonRecursive",
     "writable": "ReadOnlyNonRecursive",
@@ -61,6 +64,31 @@ def explain_missing_path(failure: RuntimeFailure) -> RuntimeFailure:
     if not path:
         return failure
     return missing_path(path)
+
+
+async def check_paths(engine: Engine, mounts: tuple[Mount, ...]) -> None:
+    """Raise RuntimeFailure if a path is missing that must not be created. The engine would create
+    it if its mount needs the `Binds` format.
+
+    The agent may not see the paths of the engine. So it requests a container with these paths and
+    an image that does not exist: the engine checks the paths first, and creates nothing.
+    """
+    api = await engine.connect()
+    asked = [
+        {"Type": "bind", "Source": mount.source, "Target": mount.target}
+        for mount in mounts
+        if _is_old(mount, api.api_version) and not mount.create_host_path
+    ]
+    if not asked:
+        return
+    body = {"Image": _NO_IMAGE, "HostConfig": {"Mounts": asked}}
+    try:
+        await engine.change(api.create_container_from_config, body)
+    except docker.errors.NotFound:
+        return
+    except RuntimeFailure as failure:  # the real request reports other objections
+        if failure.temporary or _NO_SOURCE in str(failure):
+            raise explain_missing_path(failure) from None
 
 
 def binds(api_version: str, mounts: tuple[Mount, ...]) -> list[str]:

@@ -24,7 +24,12 @@ from agent.runtime.containers.host_config import at_all_addresses, by_engine, kn
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.joined import destinations, joined_task, must_run, with_joined
 from agent.runtime.containers.logs import files_of, lines_of
-from agent.runtime.containers.mounts import explain_missing_path, only_found, with_files
+from agent.runtime.containers.mounts import (
+    check_paths,
+    explain_missing_path,
+    only_found,
+    with_files,
+)
 from agent.runtime.containers.networks import Networks
 from agent.runtime.containers.observed import (
     UPDATED,
@@ -299,6 +304,7 @@ class DockerRuntime:
     async def _create(self, assignment: Assignment, networks: tuple[Attachment, ...]) -> str:
         await self._reach.refuse(assignment)
         assignment = at_all_addresses(only_found(assignment), self._free_at, self._address)
+        await check_paths(self._engine, assignment.spec.container.mounts)
         api = await self._engine.connect()
         container, joined = assignment.spec.container, await self._joined(assignment)
         mounted = (
