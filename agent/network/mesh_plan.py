@@ -269,16 +269,17 @@ def _zones(here: Iterable[Zone], table: MeshTable) -> Iterator[PlannedZone]:
 
 
 def _joined(ground: Ground, table: MeshTable) -> Iterator[tuple[IPv4Address, ...]]:
-    """The addresses of each container that is on several networks."""
+    """The addresses of each container that is on several networks. During a release, a node may
+    have two containers of a replica."""
     found: dict[tuple[object, ...], dict[str, str]] = {}
     for zone in ground.zones:
         for one in zone.containers:
-            found.setdefault((ground.name, *one.replica), {})[zone.name] = one.address
+            found.setdefault((ground.name, *one.replica, one.task), {})[zone.name] = one.address
     for name, network in table.networks():
         for each in network.containers:
             key = each.service
             replica = (name, key.environment, key.app, key.service, each.number)
-            found.setdefault(replica, {})[network.name] = each.address
+            found.setdefault((*replica, each.task), {})[network.name] = each.address
     yield from _several(found)
 
 

@@ -11,6 +11,7 @@ from agent.runtime.zones import OnZone, Zone
 from orb.ids import ReplicaKey, ServiceKey, TaskId
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
+from orb.wire import to_message
 from tests.agent.network.builders import a_route, a_table, a_target
 from tests.agent.network.test_names import question
 
@@ -179,3 +180,24 @@ def test_a_list_that_was_interrupted_does_not_replace_what_is_known() -> None:
     table.begin()
     assert table.take(pb.Mesh(way="routes", ranges=["10.9.0.0/16"], settled=0))
     assert sorted(table.nodes) == ["n1", "n3"]
+
+
+def test_two_tasks_of_a_replica_each_keep_all_their_networks() -> None:
+    """A release starts the new task beside the old one, on this node and on another."""
+    web, service = ReplicaKey(*WEB, 1), to_message(WEB, types_pb2.ServiceKey)
+    node, zones = a_node("n3", "10.9.2.0/26", "there"), []
+    for name, first, tasks in (("back", 0, (5, 6)), ("front", 32, (6, 5))):
+        places = list(enumerate(tasks, first + 2))
+        here = tuple(OnZone(web, f"10.9.0.{at}", TaskId(task)) for at, task in places)
+        zones.append(Zone(name, (f"10.9.0.{first}/27",), containers=here))
+        there = node.part.networks.add(name=name, subnets=[f"10.9.2.{first}/27"])
+        for at, task in places:
+            there.containers.add(service=service, number=2, address=f"10.9.2.{at}", task=task + 2)
+
+    plan = plan_of(replace(ground(), zones=zones), a_mesh(node), ROUTES)
+    assert [tuple(map(str, each)) for each in plan.joined] == [
+        ("10.9.0.2", "10.9.0.35"),
+        ("10.9.0.3", "10.9.0.34"),
+        ("10.9.2.2", "10.9.2.35"),
+        ("10.9.2.3", "10.9.2.34"),
+    ]
