@@ -1,25 +1,31 @@
 """Names the networks of an app on an engine, and their bridges and firewall rules."""
 
 import hashlib
+from typing import Final
 
 import msgspec
 
 from agent.runtime.zones import LABEL_NODE, LABEL_ZONE
 from orb.container import DEFAULT_NETWORK, NetworkSpec
 
+LAST: Final = "zz-"
+"""The prefix of internal networks in the container network. The engine does not know that they are
+internal, and routes a container's outgoing traffic through the network whose name sorts first."""
+
 
 def network_name(default: str, spec: NetworkSpec, *, is_closed_by_firewall: bool) -> str:
     """The name of a network of an app whose *default* network has that name. Changed settings of a
     network change its name."""
+    zone = " ".join(spec.labels.get(label, "") for label in (LABEL_ZONE, LABEL_NODE)).strip()
+    prefix = LAST if zone and spec.internal else ""
     if spec.outside:
-        zone = " ".join(spec.labels.get(label, "") for label in (LABEL_ZONE, LABEL_NODE)).strip()
-        return f"{spec.outside}.{_short(zone)}" if zone else spec.outside
+        return f"{prefix}{spec.outside}.{_short(zone)}" if zone else spec.outside
     if is_closed_by_firewall:
         # Engines route a container's outgoing traffic through the network whose name sorts first,
         # which must not be this one.
         return f"{default}_{spec.name}.{fingerprint(spec)}"
     name = default if spec.name == DEFAULT_NETWORK else f"{default}.{spec.name}"
-    return name if spec == NetworkSpec(name=spec.name) else f"{name}.{fingerprint(spec)}"
+    return name if spec == NetworkSpec(name=spec.name) else f"{prefix}{name}.{fingerprint(spec)}"
 
 
 def part_name(name: str, part: int) -> str:
