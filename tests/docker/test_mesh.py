@@ -51,6 +51,7 @@ def test_containers_of_two_engines(tmp_path: Path) -> None:
         "shop1": ["shop1 10.234.1.34", "shop2 10.234.1.34", "shop2 10.234.1.34", *[REFUSED] * 3],
         "news2": [*[REFUSED] * 3, "news1 10.234.2.66", "news2 10.234.2.66", "news2 10.234.2.65"],
         "published": ["shop1 192.0.2.2"],
+        "other network": ["shop2 10.234.2.1"],
     }
 
 
@@ -77,7 +78,7 @@ class Engine:
         self._start()
 
     def run_containers(self) -> None:
-        """One of the app shop, which is published, and one of news."""
+        """One of shop, which is published, one of news, and one on a network of the engine."""
         for app, first, more in (("shop", 32, ("--publish", "8080:80")), ("news", 64, ())):
             block = f"10.234.{self.machine.number}"
             options = {
@@ -93,6 +94,9 @@ class Engine:
             place = ("--name", name, "--network", app, "--ip", f"{block}.{first + 2}")
             command = (IMAGE, "sh", "-c", SERVER.replace("{name}", name))
             self.machine.run("docker", "run", "--detach", *place, *more, *command)
+        self.machine.run("docker", "network", "create", "other")
+        place = ("--name", f"other{self.machine.number}", "--network", "other")
+        self.machine.run("docker", "run", "--detach", *place, IMAGE, "sleep", "1000")
 
     def ask(self, container: str, address: object, port: int = 80) -> str:
         """The answer; empty if the connection is refused."""
@@ -109,4 +113,5 @@ def answers(engines: list[Engine]) -> dict[str, list[str]]:
         "shop1": [engines[0].ask("shop1", address) for address in asked],
         "news2": [engines[1].ask("news2", address) for address in asked],
         "published": [engines[1].ask("news2", "192.0.2.1", 8080)],
+        "other network": [engines[1].ask("other2", SHOP)],
     }
