@@ -7,7 +7,6 @@ replica that is down had its room before them.
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from itertools import islice
 from typing import NamedTuple
 
 from controlplane.scheduler.affinity import (
@@ -25,13 +24,15 @@ from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.indexes import spec_key
 from controlplane.state.tables import Service, State, Task
 from orb.colocation import Ties
-from orb.ids import NodeName, ReplicaKey, ServiceKey
+from orb.ids import NodeName, ReplicaKey
 from orb.lifecycle import RUN, TERMINAL, TaskState
 from orb.resources import Resources
 from orb.spec import TaskSpec
 
 Coming = dict[ReplicaKey, dict[NodeName, PlacementRequest]]
 """The requirements of tasks that do not exist yet, by replica and possible node."""
+
+_Homes = dict[ReplicaKey, NodeName | None]
 
 
 class Reservation(NamedTuple):
@@ -119,12 +120,12 @@ def _is_given_up(room: Room, request: PlacementRequest, row: int) -> bool:
 def coming(state: State, demands: Demands) -> Coming:
     """The missing tasks of replicas and units that have a node, with the possible nodes."""
     found = {key: _kept_on(state, demands, key, [node]) for key, node in _returning(state)}
+    of_units: _Homes = {}
     for app, ties in state.ties.items():
         for name, count in ties.counts.items():
-            service = state.services[ServiceKey(*app, name)]
             for number in range(1, count + 1):
                 key = ReplicaKey(*app, name, number)
-                nodes = list(dict.fromkeys(_where_it_comes(state, ties, service, key)))
+                nodes = list(dict.fromkeys(_where_it_comes(state, ties, key, of_units)))
                 if nodes:
                     found[key] = _kept_on(state, demands, key, nodes)
     return found
@@ -253,17 +254,15 @@ def _needs_no_task(state: State, service: Service, tasks: Sequence[Task]) -> boo
 
 
 def _where_it_comes(
-    state: State, ties: Ties, service: Service, key: ReplicaKey
+    state: State, ties: Ties, key: ReplicaKey, of_units: _Homes
 ) -> Iterator[NodeName]:
-    tasks = state.tasks_in(key)
+    service, tasks = state.services[key.owner], state.tasks_in(key)
     living = [task for task in tasks if not task.ended]
     if not living and _needs_no_task(state, service, tasks):
         return
     if key.service not in ties.follows:
         if all(task.node is None for task in living):
-            members = (key, *colocation.group(state, key))
-            homes = (data_node(state, each) for each in members)
-            yield from islice((home for home in homes if home is not None), 1)
+            yield from filter(None, [data_node(state, key) or _home_of_unit(state, key, of_units)])
         return
     mine = {other for task in living if task.wanted for other in task.beside}
     leaving = {task.node: None for task in living if _leaves_room(state, service, task)}
@@ -273,7 +272,19 @@ def _where_it_comes(
             if task.node is not None and task.id not in mine and task.node not in leaving:
                 yield task.node
         if not placed and key.number <= service.spec.replicas:
-            yield from _where_it_comes(state, ties, state.services[leader.owner], leader)
+            yield from _where_it_comes(state, ties, leader, of_units)
+
+
+def _home_of_unit(state: State, key: ReplicaKey, known: _Homes) -> NodeName | None:
+    """The first node with data of those that must be with the replica. It is searched once for all
+    of them, because hundreds may share a volume."""
+    if key in known:
+        return known[key]
+    members = colocation.group(state, key)
+    home = next(filter(None, (data_node(state, each) for each in members)), None)
+    if not state.apps[key.owner.owner].outgoing:  # else members may have other units
+        known.update(dict.fromkeys(members, home))
+    return home
 
 
 def _leaves_room(state: State, service: Service, task: Task) -> bool:
