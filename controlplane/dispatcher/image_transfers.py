@@ -15,6 +15,11 @@ from orb.v1 import types_pb2
 SILENT_S_MAX: Final = 30.0
 """The timeout for messages of the receiver, in seconds. While its engine loads the image, its agent
 reports every second."""
+PREPARING_S_MAX: Final = 7_200.0
+"""The timeout for messages of the sender before its first data, in seconds. Its engine writes the
+whole archive first, and twice if the receiver has a part of another one."""
+STALLED_S_MAX: Final = 120.0
+"""The same after its first data. At both limits the sender has failed, and others are preferred."""
 
 Told = Callable[[int], None]
 """Receives the number of bytes that have arrived."""
@@ -51,16 +56,24 @@ async def _source(relays: Relays, node: NodeName, pin: str) -> AsyncIterator[Sou
 
 async def _parts(out: SourceRelay, into: SinkRelay) -> None:
     """Relay data until the receiver has everything. Raises SourceFailed."""
+    parts, patience_s = out.incoming.read(), PREPARING_S_MAX
     try:
-        async for part in out.incoming.read():
+        while True:
+            async with asyncio.timeout(patience_s):
+                part = await anext(parts)
             if part.HasField("error"):
                 raise SourceFailed(part.error)
+            if part.HasField("chunk"):
+                patience_s = STALLED_S_MAX
             await into.outgoing.put(part)
             if part.HasField("end"):
                 await asyncio.Event().wait()  # the receiver ends the transfer
     except Unavailable as error:
         raise SourceFailed(error.message) from None
-    raise SourceFailed("it ended too soon")
+    except TimeoutError:
+        raise SourceFailed(f"it has sent nothing for {patience_s:.0f} s") from None
+    except StopAsyncIteration:
+        raise SourceFailed("it ended too soon") from None
 
 
 async def _words(into: SinkRelay, out: SourceRelay, told: Told) -> None:
