@@ -157,7 +157,7 @@ class Changes:
     async def undo(self, request: pb.UndoRequest, author: str, trace: str) -> pb.ApplyReply:
         """Restore an app to a kept release."""
         command = undo_command(request)
-        checks.check_undo((await self._reading.look(stale=False)).state, command)
+        await checks.check_undo((await self._reading.look(stale=False)).state, command)
         return _reply(command.app.app, await self._measured(command, request, author, trace))
 
     async def restart(self, request: pb.RestartRequest, author: str, trace: str) -> pb.ApplyReply:

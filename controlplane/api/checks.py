@@ -27,7 +27,7 @@ from controlplane.state.commands import (
 from controlplane.state.tables import Release, State
 from controlplane.state.vocabulary import agreed, lacking
 from orb import pem
-from orb.contents import digest_of
+from orb.contents import SecretSpec, digest_of
 from orb.errors import Conflict, InvalidInput
 from orb.ids import AppKey, NodeName, ServiceKey
 from orb.spec import AppSpec
@@ -54,9 +54,10 @@ async def check_declared(state: State, command: ApplyApp, request: pb.ApplyReque
         await check_app(state, command)
 
 
-def check_undo(state: State, command: UndoRelease) -> None:
+async def check_undo(state: State, command: UndoRelease) -> None:
     """Raises Conflict if the environment no longer allows what the old release needs, another app
-    writes to its volumes now, or a service would stop for one that cannot start."""
+    writes to its volumes now, or a service would stop for one that cannot start; InvalidInput if a
+    stored secret that becomes a certificate again holds none any more."""
     found = restored.target(state, command)
     if found is None:
         return
@@ -64,6 +65,19 @@ def check_undo(state: State, command: UndoRelease) -> None:
         check_trust(state, command.app.environment, found.spec, asked)
     check_volumes(state, command.app, found.spec)
     check_successors(state, command.app, found.spec)
+    spec = found.spec if command.with_secrets else restored.with_current_secrets(state, found)
+    for name, content in _new_certificates(state, command.app, spec).items():
+        await _check(name, content)
+
+
+def _new_certificates(state: State, app: AppKey, spec: AppSpec) -> dict[str, bytes]:
+    """The contents of the stored secrets that are certificates in *spec*, and are none now."""
+    now, then = releases.current(state, app), externals.completed(state, app.environment, spec)
+    if now is None or isinstance(then, str):
+        return {}  # the state refuses the change
+    shown = {one.digest for one in _certificates(now.spec)}
+    new = (one for one in _certificates(then) if one.external and one.digest not in shown)
+    return {one.name: state.blobs[one.digest] for one in new if one.digest in state.blobs}
 
 
 def check_restart(state: State, command: RestartServices) -> None:
@@ -184,11 +198,8 @@ def shows_certificates(spec: AppSpec) -> bool:
 
 async def check_app(state: State, command: ApplyApp) -> None:
     """Raises InvalidInput unless each secret that a rule names holds a certificate and its key."""
-    named = dict.fromkeys(_named(command.spec))
     brought = {digest_of(content): content for content in command.contents}
-    for secret in command.spec.secrets:
-        if secret.name not in named:
-            continue
+    for secret in _certificates(command.spec):
         digest = secret.digest
         if secret.external:
             stored = state.secrets.get((command.environment, secret.stored_name))
@@ -203,11 +214,15 @@ async def check_stored(state: State, environment: str, name: str, content: bytes
     for app in state.apps.values():
         if app.key.environment == environment:
             spec = state.releases[app.key][app.release].spec
-            named = dict.fromkeys(_named(spec))
-            secrets = (one for one in spec.secrets if externals.is_stored_as(one, name))
-            if any(secret.name in named for secret in secrets):
+            if any(externals.is_stored_as(one, name) for one in _certificates(spec)):
                 await _check(name, content)
                 return
+
+
+def _certificates(spec: AppSpec) -> list[SecretSpec]:
+    """The secrets of the app that are certificates of hosts."""
+    named = frozenset(_named(spec))
+    return [one for one in spec.secrets if one.name in named]
 
 
 def _named(spec: AppSpec) -> Iterator[str]:

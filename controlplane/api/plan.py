@@ -51,7 +51,7 @@ class Plans:
                 notes = notes_on_same_project(look.state, app, request.apply)
                 notes += notes_on_data_elsewhere(look.state, app, command.spec)
             else:
-                check_undo(look.state, command)
+                await check_undo(look.state, command)
             check_understood(look, command)
             copy = fork(look.state)  # before any await: the thread must not see later changes
             # A thread cannot be cancelled, so the turn lasts until it has ended.

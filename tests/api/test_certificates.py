@@ -10,7 +10,7 @@ from controlplane.api.certificates import authority, certificates, of_service, p
 from controlplane.api.look import Filter
 from controlplane.api.status import status
 from controlplane.state.apply import apply
-from controlplane.state.commands import Applied, ApplyApp, Entry, SetSecret, Single
+from controlplane.state.commands import Applied, ApplyApp, Entry, SetSecret, Single, UndoRelease
 from controlplane.state.own_commands import (
     FailCertificate,
     MarkCertificates,
@@ -251,6 +251,28 @@ def test_a_stored_secret_that_is_shown_stays_a_certificate() -> None:
     asyncio.run(checks.check_stored(state, "default", "cert", PAIR))
     with pytest.raises(InvalidInput, match="it contains no valid certificate"):
         asyncio.run(checks.check_stored(state, "default", "cert", b"anything"))
+
+
+def test_an_undo_makes_no_stored_secret_a_certificate_that_holds_none_any_more() -> None:
+    state = do(State(), SetSecret(environment="default", name="cert", content=PAIR))
+    secret = SecretSpec(name="cert", external=True)
+    for spec in (shop(Ingress(host=HOST, tls="cert"), secrets=(secret,)), shop(Ingress(host=HOST))):
+        do(state, ApplyApp(environment="default", spec=spec))
+    undo = UndoRelease(app=WEB.owner, to=1)
+    asyncio.run(checks.check_undo(state, undo))
+    do(state, SetSecret(environment="default", name="cert", content=BAD))
+    with pytest.raises(InvalidInput, match="the secret cert is the certificate of a host, but"):
+        asyncio.run(checks.check_undo(state, undo))
+    asyncio.run(checks.check_undo(state, replace(undo, with_secrets=True)))
+
+
+def test_a_certificate_that_is_unusable_already_prevents_no_undo() -> None:
+    state = do(State(), SetSecret(environment="default", name="cert", content=BAD))
+    secrets = (SecretSpec(name="cert", external=True),)
+    for host in ("old.example.com", HOST):
+        spec = shop(Ingress(host=host, tls="cert"), secrets=secrets)
+        do(state, ApplyApp(environment="default", spec=spec))
+    asyncio.run(checks.check_undo(state, UndoRelease(app=WEB.owner, to=1)))
 
 
 def test_an_app_without_rules_is_not_looked_at() -> None:

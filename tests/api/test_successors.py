@@ -122,7 +122,7 @@ def test_apply_plan_and_undo_check_it() -> None:
     state.releases[SHOP] = {1: replace(now, spec=spec), 2: replace(now, number=2)}
     state.apps[SHOP] = replace(state.apps[SHOP], release=2)
     with pytest.raises(Conflict, match="db would stop"):
-        check_undo(state, UndoRelease(app=SHOP, to=1))
+        asyncio.run(check_undo(state, UndoRelease(app=SHOP, to=1)))
 
 
 def test_the_command_to_stop_a_service_names_its_environment() -> None:
