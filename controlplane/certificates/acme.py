@@ -25,6 +25,8 @@ POLL_S_MAX: Final = 10.0
 """The longest pause between two polls. Each pause doubles, or is what the directory asks for."""
 POLLING_S_MAX: Final = 120.0
 """An operation that takes longer has failed."""
+SIGNING_S_MAX: Final = 900.0
+"""The same for the signature: a new order would take as long, and count against the limits."""
 LOOK_AGAIN_S: Final = (1.0, 5.0, 25.0)
 """The pauses before a failed read is repeated, in seconds."""
 ISSUED_AFTER_MS: Final = DAY_MS
@@ -157,7 +159,7 @@ class Acme:
         if order.get("status") == "ready":
             request = await self._aside(lambda: pem.request_for(host, key))
             await self._finalize(order, where, {"csr": pem.base64url(request)})
-            order = await self._until(where, ("valid",))
+            order = await self._until(where, ("valid",), SIGNING_S_MAX)
         try:
             found = (await self._look(_text(order, "certificate"))).body
             chain = found.rstrip() + b"\n"  # the caller appends the key
@@ -207,9 +209,9 @@ class Acme:
         await self._post(_text(challenge, "url"), {})
         await self._until(url, ("valid",))
 
-    async def _until(self, url: str, wanted: Sequence[str]) -> Json:
+    async def _until(self, url: str, wanted: Sequence[str], limit_s: float = POLLING_S_MAX) -> Json:
         """Poll until the status is one of *wanted*. Raises AcmeTrouble."""
-        deadline, wait = self._clock.monotonic() + POLLING_S_MAX, POLL_FIRST_S
+        deadline, wait = self._clock.monotonic() + limit_s, POLL_FIRST_S
         while True:
             answer = await self._look(url)
             found = self._read(answer)
@@ -219,7 +221,7 @@ class Acme:
             if status not in {"pending", "processing", "ready"}:
                 raise AcmeTrouble(f"{self._host}: {_why(found) or f'it is {status}'}")
             if self._clock.monotonic() >= deadline:
-                raise AcmeTrouble(f"{self._host} has not finished within {POLLING_S_MAX:.0f} s")
+                raise AcmeTrouble(f"{self._host} has not finished within {limit_s:.0f} s")
             asked = self._after_ms(answer) / 1000
             await self._clock.sleep(min(max(wait, asked), POLL_S_MAX))
             wait = min(wait * 2, POLL_S_MAX)

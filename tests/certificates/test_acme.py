@@ -1,11 +1,12 @@
 """The conversation with a directory that is strict, and with one that is bad."""
 
+import asyncio
 from collections.abc import Mapping
 from dataclasses import replace
 
 import pytest
 
-from controlplane.certificates.acme import POLLING_S_MAX, Acme, AcmeTrouble, Binding
+from controlplane.certificates.acme import SIGNING_S_MAX, Acme, AcmeTrouble, Binding
 from controlplane.certificates.web import Unreachable, Web, WebAnswer
 from orb import pem
 from tests.certificates.fake_acme import FakeDirectory
@@ -126,7 +127,7 @@ def test_a_host_that_does_not_answer_as_it_should_is_told() -> None:
 def test_an_order_that_never_ends_is_given_up() -> None:
     directory = well()
     directory.bad.never_ends = True
-    assert trouble_of(directory).message == f"ca.test has not finished within {POLLING_S_MAX:.0f} s"
+    assert trouble_of(directory).message == f"ca.test has not finished within {SIGNING_S_MAX:.0f} s"
 
 
 def test_a_certificate_for_another_name_or_that_has_ended_is_not_taken() -> None:
@@ -274,3 +275,19 @@ def test_a_directory_that_refuses_a_nonce_is_left_alone_for_as_long_as_it_says()
     with pytest.raises(AcmeTrouble) as caught:
         run(work())
     assert (caught.value.message, caught.value.after_ms) == ("ca.test: status 503", 600_000)
+
+
+def test_a_directory_may_take_minutes_to_sign() -> None:
+    """A new order would take as long, and each one counts against its limits."""
+    directory = well()
+    directory.bad.never_ends = True
+
+    async def work() -> bytes:
+        def sign() -> None:
+            (order,) = directory.orders.values()
+            order["status"] = "valid"
+
+        asyncio.get_running_loop().call_later(600, sign)
+        return await asked(directory)
+
+    assert pem.read(run(work()) + HOST_KEY).names == (HOST,)
