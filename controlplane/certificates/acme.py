@@ -190,9 +190,10 @@ class Acme:
             try:
                 return await self._post(url, None)
             except AcmeTrouble as trouble:
-                if not trouble.passes:
+                asked_s = trouble.after_ms / 1000 if trouble.kind == RATE_LIMITED else 0
+                if not (trouble.passes or trouble.kind == RATE_LIMITED) or asked_s > POLLING_S_MAX:
                     raise
-            await self._clock.sleep(wait_s)
+            await self._clock.sleep(max(wait_s, asked_s))
         return await self._post(url, None)
 
     async def _prove(self, url: str, proxies_know: Callable[[], Awaitable[None]]) -> None:
@@ -322,7 +323,8 @@ class Acme:
             problem = self._read(answer)
         except AcmeTrouble:
             problem = {}
-        kind = str(problem.get("type", "")).removeprefix(_PROBLEM)
+        usual = RATE_LIMITED if answer.status == 429 else ""  # a balancer names no type
+        kind = str(problem.get("type", usual)).removeprefix(_PROBLEM)
         said = _detail(problem) or f"status {answer.status}"
         what = f"{self._host} refuses: {said}" if answer.status < 500 else f"{self._host}: {said}"
         after_ms, passes = self._after_ms(answer), answer.status >= 500

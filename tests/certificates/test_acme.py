@@ -291,3 +291,41 @@ def test_a_directory_may_take_minutes_to_sign() -> None:
         return await asked(directory)
 
     assert pem.read(run(work()) + HOST_KEY).names == (HOST,)
+
+
+class Throttled:
+    """A directory that refuses all requests for a while from the download of a certificate on."""
+
+    def __init__(self, directory: FakeDirectory, seconds: int) -> None:
+        self.directory, self.seconds = directory, seconds
+        self.refused = 0
+        self._until: float | None = None
+
+    async def ask(
+        self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None
+    ) -> WebAnswer:
+        now = asyncio.get_running_loop().time()
+        if self._until is None and "/certificate/" in url:
+            self._until = now + self.seconds
+        if self._until is not None and now < self._until:
+            self.refused += 1
+            return WebAnswer(status=429, headers={"retry-after": str(self.seconds)})
+        return await self.directory.ask(method, url, headers, body)
+
+    async def certificate(self) -> bytes:
+        acme = Acme(outside(self), self.directory.directory, KEY)
+        await acme.register()
+        return await asked(self.directory, acme)
+
+
+def test_a_short_limit_of_requests_costs_no_certificate() -> None:
+    web = Throttled(well(), 60)
+    assert pem.read(run(web.certificate()) + HOST_KEY).names == (HOST,)
+    assert (web.directory.issued, web.refused) == ([HOST], 1)
+
+
+def test_a_read_is_not_repeated_within_a_long_limit_of_requests() -> None:
+    web = Throttled(well(), 3_600)
+    with pytest.raises(AcmeTrouble, match="status 429"):
+        run(web.certificate())
+    assert web.refused == 1
