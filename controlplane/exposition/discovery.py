@@ -86,10 +86,11 @@ def tasks(state: State) -> Iterator[str]:
         if count % TASKS_PER_PIECE == 0:
             yield ""
         task = state.tasks.get(number)
-        if task is not None and task.ready and task.wanted:
+        if task is not None and task.ready and task.wanted and task.ports:
+            meta = _meta(state, task)  # its spec may be deleted between two pieces
             for port in task.ports:
                 if port.protocol == "tcp":
-                    labels = {**_meta(state, task), "__meta_orb_port": str(port.container)}
+                    labels = {**meta, "__meta_orb_port": str(port.container)}
                     target = str(Address(port.address, port.host))
                     yield comma + json.dumps(_group(target, labels))
                     comma = ",\n"

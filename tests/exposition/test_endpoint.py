@@ -7,6 +7,7 @@ from pathlib import Path
 
 from controlplane.exposition import discovery
 from controlplane.exposition.discovery import find_with, reached_at
+from controlplane.state import indexes
 from orb.clock import SystemClock
 from orb.config_kinds import Address
 from orb.ids import NodeName, ServiceKey
@@ -158,3 +159,15 @@ def test_ready_tasks_are_targets_by_each_of_their_tcp_ports() -> None:
             },
         }
     ]
+
+
+def test_the_list_of_targets_is_finished_although_a_task_is_deleted_meanwhile() -> None:
+    ports = tuple(BoundPort(container=n, host=20_000 + n, address="10.0.0.5") for n in (80, 81))
+    service, task = a_service(), replace(a_task(1, "web/1", node="n1"), ports=ports)
+    state, text = a_state_with(service, task), ""
+    for piece in discovery.tasks(state):
+        text += piece
+        if "targets" in piece and state.tasks:
+            indexes.drop_service(state, service)
+            indexes.drop_task(state, task)
+    assert [one["targets"] for one in json.loads(text)] == [["10.0.0.5:20080"], ["10.0.0.5:20081"]]
