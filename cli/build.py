@@ -17,6 +17,7 @@ from cli.docker_contexts import program_options
 from cli.image_exclusions import exclude_clusters
 from cli.queries import Failed
 from cli.screen import note
+from orb.combined_specs import needed_by
 from orb.errors import InvalidInput, NotFound, Unavailable
 from orb.images import host_of, with_tag
 from orb.manifest import Loaded
@@ -80,7 +81,8 @@ def jobs(loaded: Loaded, *, everything: bool) -> list[Job]:
                     remedy="enable its profile, or name an image: `docker-image://NAME`",
                 )
             names.append(base)
-    return list(_in_order({name: _job(services[name], builds[name]) for name in names}))
+    needs = {name: set(needed_by([name], services)).intersection(names) - {name} for name in names}
+    return list(_in_order({name: _job(services[name], builds[name]) for name in names}, needs))
 
 
 def build_all(work: Sequence[Job], at: str, given_up: Event | None = None) -> Mapping[str, str]:
@@ -294,8 +296,9 @@ def _job(service: ServiceSpec, build: BuildSpec) -> Job:
     return Job(service.name, service.task.container.image, build, platform)
 
 
-def _in_order(wanted: Mapping[str, Job]) -> Iterator[Job]:
-    """The jobs, each after those whose images it uses. Raises InvalidInput for a circle."""
+def _in_order(wanted: Mapping[str, Job], needs: Mapping[str, set[str]]) -> Iterator[Job]:
+    """The jobs, each after those in its contexts, and if possible after the services that it
+    *needs*: its Dockerfile may start `FROM` their images. Raises InvalidInput for a circle."""
     done: set[str] = set()
     while len(done) < len(wanted):
         ready = [
@@ -306,7 +309,7 @@ def _in_order(wanted: Mapping[str, Job]) -> Iterator[Job]:
         if not ready:
             names = ", ".join(sorted(wanted.keys() - done))
             raise InvalidInput(f"the images of {names} depend on each other in a circle")
-        for name in ready:
+        for name in [name for name in ready if needs[name] <= done] or ready:
             done.add(name)
             yield wanted[name]
 
