@@ -12,6 +12,7 @@ from cli.queries import Failed
 from cli.screen import note
 
 IGNORE_FILE: Final = ".dockerignore"
+_A_KEY: Final = "certs/users/admin/key.pem"
 
 
 def exclude_clusters(context: Path, dockerfile: str = "") -> None:
@@ -50,12 +51,18 @@ def _exclude(cluster: PurePath, file: Path) -> None:
 
 
 def _is_excluded(cluster: PurePath, lines: Iterable[str]) -> bool:
-    """Whether the last line that matches the cluster, or a folder above it, excludes it."""
+    """Whether a line surely excludes the cluster or a folder above it, and no later one may bring
+    back a key. For Docker, `*` matches no slash."""
     folders = [each.as_posix() for each in (cluster, *cluster.parents) if each.name]
+    key = cluster / _A_KEY
+    to_key = [each.as_posix() for each in (key, *key.parents) if each.name]
     is_excluded = False
     for line in map(str.strip, lines):
         pattern = line.removeprefix("!").removeprefix("./").strip("/").removeprefix("**/")
         pattern = pattern.removesuffix("/**")
-        if any(fnmatchcase(folder, pattern) for folder in folders):
-            is_excluded = not line.startswith("!")
+        if line.startswith("!"):
+            is_excluded &= not any(fnmatchcase(path, pattern) for path in to_key)
+        else:
+            alike = (folder for folder in folders if folder.count("/") == pattern.count("/"))
+            is_excluded |= any(fnmatchcase(folder, pattern) for folder in alike)
     return is_excluded

@@ -32,6 +32,8 @@ def start_in(directory: Path) -> None:
         (".orb/dev", "*\n!src\n", "*\n!src\n"),
         (".orb/dev", "./.orb/*\n", "./.orb/*\n"),
         (".orb/dev", ".orb\n!.orb/dev\n", ".orb\n!.orb/dev\n.orb/dev\n"),
+        (".orb/dev", "*dev*\n", "*dev*\n.orb/dev\n"),
+        (".orb/dev", "*\n!**/*.pem\n", "*\n!**/*.pem\n.orb/dev\n"),
         ("shop/.orb/dev", "", "shop/.orb/dev\n"),
         ("cluster", "", "cluster\n"),
         ("../other/.orb/dev", "", ""),
