@@ -112,7 +112,7 @@ def prepare(plan: Plan) -> None:
     devplan.check_folder(plan.directory)
     devplan.check_ports(plan.servers)
     plan.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    (plan.directory / ".gitignore").write_text("*\n", encoding="utf-8")
+    (plan.directory / ".gitignore").write_text(devplan.IGNORE_ALL, encoding="utf-8")
     authority, _ = authority_in(plan.certificates, plan.context)
     wanted = {Identity("server", server.name): [LOOPBACK] for server in plan.servers}
     ensure(plan.certificates, authority, wanted)

@@ -34,6 +34,8 @@ OWN: Final = frozenset(
     {"cluster.json", "processes.json", "lock", "certs", "config", "logs", "data", ".gitignore"}
 )
 """All files and folders of a local cluster in its folder."""
+IGNORE_ALL: Final = "*\n"
+"""The content of its `.gitignore`, which is written first."""
 
 Runtime = Literal["docker", "process", "fake"]
 RUNTIMES: Final = ("docker", "process", "fake")
@@ -137,7 +139,10 @@ def check_folder(directory: Path) -> None:
     deletes its own files, and a .gitignore covers the folder."""
     if holds_local_cluster(directory) or not directory.is_dir():
         return
-    others = sorted(name for each in directory.iterdir() if not is_own(name := each.name))
+    mark = directory / ".gitignore"
+    was_begun = mark.is_file() and mark.read_bytes() == IGNORE_ALL.encode()
+    names = sorted(each.name for each in directory.iterdir())
+    others = [name for name in names if not (was_begun and is_own(name))]
     if others:
         raise InvalidInput(
             f"{directory} contains {others[0]}, which does not belong to a local cluster",

@@ -172,6 +172,20 @@ def test_a_cluster_wants_a_folder_of_its_own_and_deletes_nothing_else(home: Path
     assert [each.name for each in project.iterdir()] == ["main.py"]
 
 
+@pytest.mark.parametrize("name", ["data", "certs"])
+def test_a_new_cluster_takes_over_no_folder_that_is_named_like_one_of_its_own(
+    home: Path, name: str
+) -> None:
+    """Wiping the cluster would delete it."""
+    (home / "work" / name).mkdir(parents=True)
+    plan = a_plan(home / "work")
+    with pytest.raises(InvalidInput, match=f"contains {name}, which does not belong"):
+        prepare(plan)
+    (home / "work/.gitignore").write_text("*\n")  # a first start that was interrupted
+    prepare(plan)
+    assert devplan.load(home / "work") == plan
+
+
 def test_a_damaged_plan_is_refused_with_its_file(tmp_path: Path) -> None:
     (tmp_path / "cluster.json").write_text("{}")
     with pytest.raises(InvalidInput, match=r"cluster\.json cannot be read"):
