@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
 from typing import TYPE_CHECKING, Final
@@ -66,7 +66,7 @@ def plan_for(wish: Wish) -> Plan:
         reason = old.reason
     return Plan(
         directory=wish.directory,
-        context=old.context if old else _context_name(),
+        context=old.context if old and not _is_name_taken(old) else _context_name(),
         runtime=runtime,
         reason=reason,
         docker_host=engine.host(),
@@ -79,7 +79,7 @@ def check_original(plan: Plan) -> None:
     """Raises Conflict for a copied local cluster: its processes, containers and volumes belong to
     the original, which still needs them."""
     own = folder_of(plan.certificates, USER) / "ca.pem"
-    known = next((each for each in all_contexts() if each.name == plan.context), None)
+    known = _saved_context(plan)
     other = own if known is None else known.certificates / "ca.pem"
     if not (own.is_file() and other.is_file()) or other.samefile(own):
         return
@@ -111,6 +111,7 @@ def prepare(plan: Plan) -> None:
         end(current, END_WITHIN_S)  # their supervisor was killed: stop them and start again
     devplan.check_folder(plan.directory)
     devplan.check_ports(plan.servers)
+    is_new = not devplan.holds_local_cluster(plan.directory)
     plan.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     (plan.directory / ".gitignore").write_text(devplan.IGNORE_ALL, encoding="utf-8")
     authority, _ = authority_in(plan.certificates, plan.context)
@@ -120,7 +121,8 @@ def prepare(plan: Plan) -> None:
     ensure(plan.certificates, authority, others, renew=True)  # some may have been forgotten
     devplan.save(plan)
     context = context_of(plan)
-    save(context)
+    known = _saved_context(plan)
+    save(replace(context, environment=known.environment) if known and not is_new else context)
     if context.folder and (context.folder / "Dockerfile").is_file():
         try:
             exclude_clusters(context.folder)
@@ -198,9 +200,11 @@ def stop(plan: Plan, *, keep_tasks: bool, wipe: bool, tell: Tell) -> None:
         removed = remove_tasks(plan, volumes=wipe)
         tell(f"{count(removed, 'task')} of the cluster removed from this machine")
     if wipe:
+        is_taken = _is_name_taken(plan)
         _wipe(plan.directory)
-        remove(plan.context)
-        tell(f"deleted {plan.directory} and the context {plan.context}")
+        if not is_taken:
+            remove(plan.context)
+        tell(f"deleted {plan.directory}" + ("" if is_taken else f" and the context {plan.context}"))
 
 
 def _wipe(directory: Path) -> None:
@@ -297,6 +301,18 @@ def _context_name() -> str:
     taken = {context.name for context in all_contexts() if not _has_no_cluster(context)}
     names = ["dev", *(f"dev-{number}" for number in range(2, len(taken) + 3))]
     return next(name for name in names if name not in taken)
+
+
+def _saved_context(plan: Plan) -> Context | None:
+    return next((each for each in all_contexts() if each.name == plan.context), None)
+
+
+def _is_name_taken(plan: Plan) -> bool:
+    """Whether the name of the cluster's context now leads to another cluster."""
+    known = _saved_context(plan)
+    if known is None or _has_no_cluster(known):
+        return False
+    return not known.certificates.resolve().is_relative_to(plan.certificates.resolve())
 
 
 def _has_no_cluster(context: Context) -> bool:

@@ -150,6 +150,28 @@ def test_what_is_meant_for_a_local_cluster_that_was_moved_reaches_no_other_one(h
     assert resolve(None, os.environ, home / "moved").folder == home / "moved"
 
 
+def test_a_local_cluster_leaves_the_context_of_one_that_took_its_name(home: Path) -> None:
+    """Commands in the folder of the other one would reach the current context."""
+    prepare(a_plan(home / "shop/.orb/dev"))
+    save(Context(name="prod", servers=("127.0.0.1:1",), certificates=home))
+    use("prod")
+    (home / "shop").rename(home / "moved")
+    prepare(plan_for(Wish(directory=home / "blog/.orb/dev", runtime="fake")))
+    blog = resolve(None, os.environ, home / "blog")
+    moved = devplan.load(home / "moved/.orb/dev")
+    assert (blog.name, plan_for(Wish(directory=moved.directory)).context) == ("dev", "dev-2")
+    stop(moved, keep_tasks=True, wipe=True, tell=lambda _: None)
+    assert resolve(None, os.environ, home / "blog") == blog
+
+
+def test_a_second_start_keeps_the_environment_of_the_context(home: Path) -> None:
+    plan = a_plan(home / "shop/.orb/dev")
+    prepare(plan)
+    save(context := replace(resolve("dev", os.environ, home), environment="test"))
+    prepare(plan)
+    assert resolve("dev", os.environ, home) == context
+
+
 def test_a_port_that_another_program_has_is_named(tmp_path: Path) -> None:
     plan = a_plan(tmp_path)
     with socket.socket() as other:
