@@ -8,6 +8,7 @@ from typing import Final
 from orb.manifest.diagnostics import Place, Problems
 from orb.manifest.merge import merge_maps
 from orb.manifest.nodes import Entry, ListNode, MapNode, Node, Scalar, is_null, text_scalar
+from orb.manifest.resources import amounts_in
 from orb.manifest.service_keys import OF_CONTAINER, PRE_START
 from orb.manifest.values import Values
 
@@ -73,6 +74,10 @@ def _job(service: MapNode, step: Node, problems: Problems) -> MapNode:
             shared.pop(key, None)
     if "networks" in shared:
         shared["networks"] = _anonymous_on(shared["networks"])
+    if priority := _inside(service.entries, "x-orb").get("priority"):
+        shared["x-orb"] = Entry(step.place, MapNode(step.place, {"priority": priority}))
+    if _limits_swap({**shared, **own}) and (memory := _memory_limit(service)):
+        shared.setdefault("mem_limit", memory)
     base, over = MapNode(step.place, _anonymous(shared)), MapNode(step.place, own)
     job = merge_maps(base, over, ("services", ""), problems)
     return replace(job, entries={**job.entries, "deploy": _once(service, step.place)})
@@ -93,6 +98,16 @@ def _anonymous_on(networks: Entry) -> Entry:
         for name, entry in networks.node.entries.items()
     }
     return Entry(networks.key_place, replace(networks.node, entries=joined))
+
+
+def _limits_swap(entries: Entries) -> bool:
+    """Whether `memswap_limit` is an amount, which is only valid beside a limit of memory."""
+    node = entries["memswap_limit"].node if "memswap_limit" in entries else None
+    return isinstance(node, Scalar) and not is_null(node) and node.text not in {"-1", "0"}
+
+
+def _memory_limit(service: MapNode) -> Entry | None:
+    return amounts_in(_inside(service.entries, "deploy"), "limits").get("memory")
 
 
 def _is_false(node: Node) -> bool:

@@ -306,7 +306,8 @@ def _steps() -> Iterator[str]:
     inherited = ", ".join(f"`{name}`" for name in service.OF_CONTAINER)
     yield f"A step also accepts these keys of a service: {inherited}."
     yield "It inherits them from its service, except `hostname`, aliases and fixed addresses."
-    yield "The `constraints` of the service apply to its steps too."
+    yield "The `constraints` and `x-orb.priority` of the service apply to its steps too."
+    yield "Its `deploy.resources` do not, except the limit of memory beside a `memswap_limit`."
     yield ""
     own = service.PRE_START.keys() - {*service.OF_CONTAINER}
     yield from _keys({name: service.PRE_START[name] for name in sorted(own)})

@@ -174,6 +174,22 @@ def test_a_step_runs_only_where_its_service_may_run(tmp_path: Path) -> None:
     assert step.task.placement == replace(web.task.placement, max_replicas_per_node=0)
 
 
+@pytest.mark.parametrize("priority", ["low", "high"])
+def test_a_step_has_the_priority_of_its_service(tmp_path: Path, priority: str) -> None:
+    """Otherwise it waits for room that its service may take, or takes room that this may not."""
+    keys = f"pre_start: [{{command: migrate}}], x-orb: {{priority: {priority}}}"
+    web, step = loaded(tmp_path, f"services: {{web: {{image: i, {keys}}}}}").app.services
+    assert step.priority == web.priority
+
+
+def test_a_step_inherits_a_limit_of_swap_with_that_of_memory(tmp_path: Path) -> None:
+    def app(limit: str) -> object:
+        keys = f"pre_start: [{{command: a}}, {{mem_limit: 2g}}], memswap_limit: 2g, {limit}"
+        return loaded(tmp_path, f"services: {{web: {{image: i, {keys}}}}}").app
+
+    assert app("deploy: {resources: {limits: {memory: 1g}}}") == app("mem_limit: 1g")
+
+
 def test_a_changed_file_that_is_bound_is_another_app_where_the_nodes_are_this_machine(
     tmp_path: Path,
 ) -> None:
