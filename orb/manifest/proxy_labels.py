@@ -111,7 +111,7 @@ def _of_traefik(labels: Mapping[str, str], defined: Mapping[str, str]) -> Proxie
 
 def _sites_of(rule: str) -> Iterator[Site | None]:
     """The hosts and paths of a rule; None if it contains any other condition."""
-    for part in rule.split("||") if rule else ():
+    for part in _alternatives(rule) if rule else ():
         hosts: list[str] = []
         paths = ["/"]
         for matcher in part.split("&&"):
@@ -128,6 +128,16 @@ def _sites_of(rule: str) -> Iterator[Site | None]:
         if not hosts:
             yield None
         yield from (Site(host, path) for host in hosts for path in paths)
+
+
+def _alternatives(rule: str) -> list[str]:
+    """The parts of a rule between `||` that stand outside all brackets."""
+    parts: list[str] = []
+    depth = 0
+    for part in rule.split("||"):
+        parts.append(f"{parts.pop()}||{part}" if depth else part)
+        depth += part.count("(") - part.count(")")
+    return parts
 
 
 def _port_of(router: Mapping[str, str], labels: Mapping[str, str]) -> int:
@@ -193,12 +203,18 @@ def _of_caddy(labels: Mapping[str, str]) -> Proxied:
         }
         port = _number("".join(_UPSTREAM_PORT.findall(" ".join(inner.values()))[:1]))
         hosts = [_bare(text) for text in addresses.replace(",", " ").split()]
-        if all(map(_HOST.fullmatch, hosts)) and all(map(_CADDY_PLAIN.fullmatch, inner)):
+        if all(map(_HOST.fullmatch, hosts)) and all(map(_is_plain, inner, inner.values())):
             sites += [Site(host, port=port) for host in hosts]
         else:
             unclear.append(block)
     guards = [name for name, value in ours.items() if _is_caddy_guard(name, value.lower())]
     return Proxied("Caddy", _unique(sites), _unique(guards), _unique(unclear))
+
+
+def _is_plain(name: str, value: str) -> bool:
+    """Whether a label of a site lets all its requests through; a path or `@name` selects some."""
+    selects = name.endswith("reverse_proxy") and value.lstrip().startswith(("/", "@"))
+    return _CADDY_PLAIN.fullmatch(name) is not None and not selects
 
 
 def _is_caddy_guard(label: str, value: str) -> bool:

@@ -30,11 +30,15 @@ class Suggestion:
     said: Place
     """The place of the warning about the labels."""
     ingress: tuple[Ingress, ...]
+    unclear: tuple[str, ...] = ()
+    """The rules that *ingress* does not replace."""
 
     @property
     def lines(self) -> tuple[str, ...]:
         """The suggestion as lines of the manifest, inside the service."""
-        return ("x-orb:", "  ingress:", *(f"    - {written(one)}" for one in self.ingress))
+        lacking = (f"# orb: Orb cannot convert {excerpt(rule)}." for rule in self.unclear)
+        rules = (f"    - {written(one)}" for one in self.ingress)
+        return (*lacking, "x-orb:", "  ingress:", *rules)
 
 
 def note_proxied(app: AppSpec, context: Context) -> Mapping[str, Suggestion]:
@@ -60,7 +64,7 @@ def note_proxied(app: AppSpec, context: Context) -> Mapping[str, Suggestion]:
         context.problems.warn(place, *_message(said, ingress, own, leader))
         first = None if leader else _first_key(service, context)
         if ingress and first is not None and own is None and not said.guards:
-            found[service.name] = Suggestion(first, place, ingress)
+            found[service.name] = Suggestion(first, place, ingress, said.unclear)
     return found
 
 

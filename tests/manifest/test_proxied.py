@@ -99,6 +99,18 @@ def test_a_guard_that_is_defined_elsewhere_is_not_passed_over(
     assert said.guards == guards
 
 
+@pytest.mark.parametrize("other", ["ClientIP(`10.0.0.0/8`)", "PathPrefix(`/api`)"])
+def test_a_host_in_brackets_is_not_parted_from_its_conditions(other: str) -> None:
+    rule = f"(Host(`a.b`) || Host(`c.d`) || Host(`e.f`)) && {other}"
+    assert proxied({f"{ROUTER}.rule": rule}, {}, {}) == Proxied("Traefik", unclear=(rule,))
+
+
+@pytest.mark.parametrize("matcher", ["/api/*", "@inside"])
+def test_a_part_of_a_site_of_caddy_does_not_become_all_of_it(matcher: str) -> None:
+    labels = {"caddy": "a.b", "caddy.reverse_proxy": f"{matcher} {{{{upstreams 80}}}}"}
+    assert proxied(labels, {}, {}) == Proxied("Caddy", unclear=("caddy",))
+
+
 def test_a_long_name_that_is_no_host_is_refused_at_once() -> None:
     labels = {"caddy": ".".join("a" * 40) + "/x"}
     assert proxied(labels, {}, labels) == Proxied("Caddy", unclear=("caddy",))
@@ -136,6 +148,17 @@ def test_what_orb_does_not_read_is_said_with_what_to_write(tmp_path: Path) -> No
         "  Write `x-orb: {ingress: [{host: a.example, port: 80}]}`, as `orbctl new --from` does."
     )
     assert loaded(tmp_path, text).suggested["web"].ingress == (Ingress(host="a.example", port=80),)
+
+
+def test_a_suggestion_names_the_rules_that_it_lacks(tmp_path: Path) -> None:
+    """It replaces the warning in the file that `new --from` writes."""
+    text = manifest('      traefik.http.routers.y.rule: "Host(`b.example`) && Path(`/x`)"')
+    assert loaded(tmp_path, text).suggested["web"].lines == (
+        "# orb: Orb cannot convert 'Host(`b.example`) && Path(`/x`)'.",
+        "x-orb:",
+        "  ingress:",
+        "    - {host: a.example, port: 80}",
+    )
 
 
 def test_what_keeps_strangers_out_is_said_also_beside_an_ingress(tmp_path: Path) -> None:
