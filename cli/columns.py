@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple, cast
 
-from cli.formatting import age, coloured, cpus, local_time, memory, plain, until
+from cli.formatting import age, coloured, cpus, local_time, memory, per_second, plain, until
 from cli.queries import View
 from cli.tables import table
 from orb.cluster import (
@@ -318,7 +318,7 @@ def proxy_of(view: NodeView) -> str:
 
 def rate(traffic: TrafficView | None) -> str:
     """Requests per second, such as `12.5/s`; `-` without traffic."""
-    return f"{traffic.requests_per_second:.3g}/s" if traffic is not None else "-"
+    return per_second(None if traffic is None else traffic.requests_per_second)
 
 
 def errors(traffic: TrafficView | None) -> str:

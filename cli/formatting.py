@@ -104,6 +104,13 @@ def memory(amount: int) -> str:
     raise AssertionError("the last unit takes everything")
 
 
+def per_second(rate: float | None) -> str:
+    """A rate, such as `12.5/s` or `1234/s`; `-` if it is unknown."""
+    if rate is None:
+        return "-"
+    return f"{rate:.0f}/s" if rate >= 100 else f"{rate:.3g}/s"
+
+
 def cpus(amount: float) -> str:
     """A number of CPUs: `0.25`, `4`."""
     return f"{amount:.2f}".rstrip("0").rstrip(".")

@@ -7,7 +7,7 @@ import click
 
 from cli.columns import Column, table_of
 from cli.completion import complete_name, completes
-from cli.formatting import cpus, memory, now
+from cli.formatting import cpus, memory, now, per_second
 from cli.get import Kind, missing
 from cli.naming import narrowed
 from cli.output import (
@@ -116,12 +116,7 @@ SERVICES: Final = (
     Column("RESERVED", lambda view, _now: cpus(view.reserved.cpus)),
     Column("MEMORY USED", lambda view, _now: _memory(view.used)),
     Column("RESERVED", lambda view, _now: memory(view.reserved.memory_bytes)),
-    Column(
-        "REQUESTS",
-        lambda view, _now: (
-            "-" if view.requests_per_second is None else f"{view.requests_per_second:.3g}/s"
-        ),
-    ),
+    Column("REQUESTS", lambda view, _now: per_second(view.requests_per_second)),
     Column("SUGGESTED EACH", lambda view, _now: _suggested(view)),
 )
 REPLICAS: Final = (

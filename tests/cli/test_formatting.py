@@ -11,6 +11,7 @@ from cli.formatting import (
     memory,
     parse_duration,
     parse_moment,
+    per_second,
     plain,
 )
 from cli.output import rfc3339
@@ -207,3 +208,8 @@ def test_the_search_for_passwords_takes_linear_time(part: str) -> None:
         return time.process_time() - began
 
     assert seconds(80_000) < 20 * max(seconds(8_000), 0.01)
+
+
+def test_a_high_rate_is_written_without_an_exponent() -> None:
+    rates = (None, 12.54, 999.7, 12_345.6)
+    assert [per_second(rate) for rate in rates] == ["-", "12.5/s", "1000/s", "12346/s"]
