@@ -237,7 +237,8 @@ def config(
         return
     from orb.manifest.render import render
 
-    click.echo(render(loaded.app, loaded.given, loaded.builds, loaded.unselected), nl=False)
+    links = loaded.unselected_links
+    click.echo(render(loaded.app, loaded.given, loaded.builds, loaded.unselected, links), nl=False)
 
 
 @click.command()

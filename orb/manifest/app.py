@@ -20,7 +20,7 @@ from orb.manifest.other_keys import (
     X_ORB_TOP,
     X_ORB_VOLUME,
 )
-from orb.manifest.relations import completions, links_in
+from orb.manifest.relations import completions, link_names, links_in
 from orb.manifest.relative_paths import has_bound_device
 from orb.manifest.service import read_service
 from orb.manifest.service_keys import SERVICE
@@ -64,10 +64,14 @@ def read_app(name: str, root: Node, profiles: Iterable[str], context: Context) -
 
 
 def _read_x_orb(entry: Entry | None, context: Context) -> tuple[dict[str, Place], dict[str, Place]]:
-    """The services in `unselected` and in `awaited` of the file's `x-orb`."""
+    """The services in `unselected` and in `awaited` of the file's `x-orb`. Its `links` are added
+    to *context*."""
     if entry is None:
         return {}, {}
     found = read_block(entry, X_ORB_TOP, x_orb_shapes.TOP, "`x-orb` of a manifest", context)
+    if "links" in found:
+        for name, links in context.values.entries(found["links"].node, "`links`").items():
+            context.unselected_links[name] = link_names(links.node)
 
     def names(key: str) -> dict[str, Place]:
         return dict(context.values.texts(found[key].node, f"`{key}`")) if key in found else {}

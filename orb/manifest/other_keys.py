@@ -204,6 +204,7 @@ X_ORB_TOP: Final[Table] = table(
     ignored("retention", "the limits of the cluster apply"),
     honoured("unselected", "services that the file omits and that stay in the cluster"),
     honoured("awaited", "services that an `unselected` one waits for to complete"),
+    honoured("links", "the `links` of each `unselected` service: the names that they give stay"),
 )
 
 NOT_ACTIVE_YET: Final = "not active yet"

@@ -87,7 +87,12 @@ def completions(services: Iterable[Node]) -> Iterator[str]:
 def links_in(service: Node) -> tuple[tuple[str, str], ...]:
     """The linked services with their additional names, for a service that is not read."""
     entry = service.entries.get("links") if isinstance(service, MapNode) else None
-    items = entry.node.items if entry is not None and isinstance(entry.node, ListNode) else ()
+    return () if entry is None else link_names(entry.node)
+
+
+def link_names(links: Node) -> tuple[tuple[str, str], ...]:
+    """The services in a list of links that get an additional name, each with that name."""
+    items = links.items if isinstance(links, ListNode) else ()
     parts = (item.text.partition(":") for item in items if isinstance(item, Scalar))
     return tuple((name, alias) for name, _, alias in parts if alias not in {"", name})
 

@@ -29,13 +29,14 @@ def render(
     given: Given | None = None,
     builds: Mapping[str, BuildSpec] | None = None,
     unselected: Sequence[str] = (),
+    links: Mapping[str, Sequence[tuple[str, str]]] | None = None,
 ) -> str:
     """A manifest that loads as *app* again.
 
     *given* contains the sources of its configs and secrets. Unknown contents and the text of
     secrets are omitted; then loading is refused unless the secret can be read again. *builds* are
     the build settings, and *unselected* the services that no enabled profile selects: applying the
-    text leaves them unchanged.
+    text leaves them unchanged, and keeps the names that their *links* give to others.
     """
     needs = (each for service in app.services for each in service.depends_on)
     awaited = {each.service for each in needs if each.condition is Condition.COMPLETED}
@@ -69,6 +70,11 @@ def render(
             {
                 "unselected": [text(name) for name in unselected],
                 "awaited": [text(name) for name in by_others],
+                "links": {
+                    name: [text(f"{other}:{alias}") for other, alias in linked]
+                    for name, linked in (links or {}).items()
+                    if linked
+                },
             }
         ),
     }

@@ -192,6 +192,7 @@ _TOP: Final[dict[str, Shape]] = {
     ),
     "unselected": Each(Text()),
     "awaited": Each(Text()),
+    "links": Named(Each(Text())),
 }
 
 

@@ -292,3 +292,11 @@ def test_a_service_keeps_the_name_by_which_an_unselected_one_reaches_it(tmp_path
 def test_a_link_of_a_service_that_does_not_run_gives_no_name(tmp_path: Path) -> None:
     found = loaded(tmp_path, LINKED)
     assert with_other_services(Seen(1, found.app), found.app, found, keep=False) == found.app
+
+
+def test_what_config_prints_keeps_the_names_that_an_unselected_service_links_to(
+    orbctl: Orbctl, home: Path, tmp_path: Path
+) -> None:
+    before = loaded(home / "project", LINKED, "debug").app
+    after = loaded(tmp_path, orbctl("config").stdout)
+    assert with_other_services(Seen(1, before), after.app, after, keep=False) == before

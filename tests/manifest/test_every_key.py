@@ -407,6 +407,7 @@ secrets.*: environment: S, name: b | environment: S
 secrets.*.external: name: a
 x-orb: unselected: [a]
 x-orb: awaited: [web]
+x-orb: links: {a: ['web:www']}
 """
 FILES = {
     "other.yaml": "services: {other: {image: 'o:${A:-none}', env_file: {path: b.env, required: "
@@ -440,7 +441,7 @@ def meaning(folder: Path, text: str) -> tuple[object, ...]:
     except ManifestError as error:
         return (str(error),)
     said = [(each.severity, each.message) for each in (*found.warnings, *found.notes)]
-    return (found.app, found.contents, found.builds, found.unselected, said)
+    return (found.app, found.contents, found.builds, found.unselected, found.unselected_links, said)
 
 
 @pytest.mark.parametrize("line", LINES)
