@@ -55,11 +55,13 @@ class Place:
         same = [task for task in self.ended if task.revision == self.revision]
         return (same or self.ended)[-1]
 
-    @property
-    def has_served_newest(self) -> bool:
-        """Whether a task of the newest revision has been ready."""
-        tasks = (*self.wanted, *self.stopping, *self.ended)
-        return any(t.revision == self.service.revision and t.served_since for t in tasks)
+    def has_left(self, revision: int) -> bool:
+        """Whether the replica has been updated from the older *revision*: the newest one has been
+        ready here, or the last task that was ready came with a release in between."""
+        served = [task for task in (*self.wanted, *self.stopping, *self.ended) if task.served_since]
+        if any(task.revision == self.service.revision for task in served):
+            return True
+        return bool(served) and max(served, key=lambda task: task.id).revision > revision
 
     def count(self, revision: int) -> int:
         """The number of wanted tasks of that revision."""

@@ -292,7 +292,7 @@ class Survey:
         status = self.status_for(service)
         is_between = bool(old) and all(task.revision > stays_at for task in old)
         rolls = status is ReleaseStatus.ROLLING and service.is_open and not is_in_steps(service)
-        if rolls and place.has_served_newest and self.serves_newest(service):
+        if rolls and place.has_left(stays_at) and self.serves_newest(service):
             yield place  # it is updated, and its data may not suit the older revision any more
         elif is_between and has_finished_with(self.state, place, stays_at, self.now):
             yield place  # a bad revision runs: do not return to finished work

@@ -151,3 +151,23 @@ def test_a_replica_that_may_not_return_to_a_node_keeps_nobody_from_growing_there
     cluster.run(20, STEP_MS)
 
     assert cluster.living() == ["db/1@n1 r2 RUNNING", "web/1@None r1 NEW"]
+
+
+def test_a_replica_that_an_unfinished_release_has_updated_does_not_return_as_it_was() -> None:
+    def db(image: str, cpus: int, delay_ms: int = 0) -> ServiceSpec:
+        needs, update = some_resources(cpus=cpus), replace(STOP_FIRST, delay_ms=delay_ms)
+        mounts = (a_volume("data"),)
+        return a_service_spec(
+            "db", replicas=3, image=image, needs=needs, mounts=mounts, update=update
+        )
+
+    cluster = running(db("db:15", 10), nodes=3)
+    cluster.apply_app(db("db:16", 20))
+    cluster.run(20, STEP_MS)
+    cluster.apply_app(db("db:16.1", 20, delay_ms=60_000))
+    cluster.run(10, STEP_MS)
+
+    cluster.behaviour = breaks(newest(cluster, "db/3").id)
+    cluster.run(10, STEP_MS)
+
+    assert cluster.living() == ["db/1@n1 r3 RUNNING", "db/2@n2 r2 RUNNING", "db/3@n3 r3 RUNNING"]
