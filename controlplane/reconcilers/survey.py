@@ -61,6 +61,7 @@ class Survey:
     _exchanges: dict[AppKey, Mapping[ServiceKey, int]] = field(default_factory=dict)
     _data_users: dict[AppKey, dict[str, dict[ServiceKey, None]]] = field(default_factory=dict)
     _retained_revisions: dict[ServiceKey, int | None] = field(default_factory=dict)
+    _serves_newest: dict[ServiceKey, bool] = field(default_factory=dict)
     _spreads: dict[ServiceKey, Spread] = field(default_factory=dict)
 
     @property
@@ -345,15 +346,12 @@ class Survey:
 
     def serves_newest(self, service: Service) -> bool:
         """Whether a task of its newest revision is ready."""
-        tasks = (
-            task
-            for replica in self.state.replicas_in(service.key)
-            for task in self.state.tasks_in(replica.key)
-        )
-        return any(
-            task.revision == service.revision and task.wanted and self.is_proven(task)
-            for task in tasks
-        )
+        if service.key not in self._serves_newest:
+            keys = (replica.key for replica in self.state.replicas_in(service.key))
+            tasks = chain.from_iterable(map(self.state.tasks_in, keys))
+            new = (task for task in tasks if task.revision == service.revision and task.wanted)
+            self._serves_newest[service.key] = any(map(self.is_proven, new))
+        return self._serves_newest[service.key]
 
     def release_of(self, service: Service) -> Release | None:
         """The current release of its app."""

@@ -1,0 +1,35 @@
+"""The work of one pass grows with the size of a release, not with its square."""
+
+import cProfile
+
+from controlplane.reconcilers import decide
+from controlplane.state.view import View
+from orb.spec import ServiceSpec, UpdateConfig
+from tests.factories import a_service_spec, some_resources
+from tests.reconcilers.test_joiners import Real
+
+STEP_MS = 5_000
+
+
+def web(replicas: int, cpus: float) -> ServiceSpec:
+    needs, at_once = some_resources(cpus=cpus), UpdateConfig(parallelism=0)
+    return a_service_spec(replicas=replicas, needs=needs, update=at_once)
+
+
+def calls_of_a_pass(cluster: Real) -> int:
+    view = View(state=cluster.state, heard=cluster.heard, leading_since=cluster.leading_since)
+    profile = cProfile.Profile()
+    profile.runcall(decide, view, cluster.now)
+    return sum(entry.callcount for entry in profile.getstats())
+
+
+def test_while_all_new_tasks_are_ready_but_not_proven() -> None:
+    def calls(replicas: int) -> int:
+        cluster = Real(nodes=2)
+        cluster.apply_app(web(replicas, 0.2))
+        cluster.run(10, STEP_MS)
+        cluster.apply_app(web(replicas, 0.1))
+        cluster.run(0.5)
+        return calls_of_a_pass(cluster)
+
+    assert calls(80) < 5 * calls(20)
