@@ -81,6 +81,11 @@ def prevents_return(survey: Survey, place: Place) -> bool:
     return (may_return or not old.objection) and bool(new.objection)
 
 
+def allowed_nodes(survey: Survey, place: Place) -> Iterator[Node]:
+    """The only node on which the replica may run, or all nodes."""
+    return _Successor(survey, place, place.revision, {}).nodes
+
+
 def would_fit(
     survey: Survey, place: Place, revision: int, node: Node, going: Iterable[Task], *added: Planned
 ) -> bool:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import chain
 
-from controlplane.reconcilers.fitting import Planned, would_fit
+from controlplane.reconcilers.fitting import Planned, allowed_nodes, would_fit
 from controlplane.reconcilers.growing import between_tasks, missing_globals
 from controlplane.reconcilers.replica_tasks import Place, is_over, needs_no_more
 from controlplane.reconcilers.survey import Survey
@@ -103,7 +103,7 @@ class _Change:
         waiting, mine = place.wanted[-1], colocation.priority(state, key.owner)
         has_grown = not needs_no_more(state.spec_of(waiting), state.spec_of(served))
         unit = list(self._waiting_with(key))
-        for node in state.nodes.values():
+        for node in allowed_nodes(survey, place):
             grown = [task for task in self.grown.get(node.name, ()) if task.priority <= mine]
             if not node.schedulable or not (grown or has_grown):
                 continue

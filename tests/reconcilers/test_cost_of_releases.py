@@ -5,7 +5,7 @@ import cProfile
 from controlplane.reconcilers import decide
 from controlplane.state.view import View
 from orb.spec import ServiceSpec, UpdateConfig
-from tests.factories import a_service_spec, some_resources
+from tests.factories import a_service_spec, a_volume, some_resources
 from tests.reconcilers.test_joiners import Real
 
 STEP_MS = 5_000
@@ -33,3 +33,18 @@ def test_while_all_new_tasks_are_ready_but_not_proven() -> None:
         return calls_of_a_pass(cluster)
 
     assert calls(80) < 5 * calls(20)
+
+
+def test_while_replicas_wait_for_the_nodes_with_their_data() -> None:
+    def calls(nodes: int) -> int:
+        cluster = Real(nodes=nodes)
+        db = a_service_spec("db", replicas=nodes, mounts=(a_volume("data"),))
+        cluster.apply_app(db, web(nodes, 1))
+        cluster.run(10, STEP_MS)
+        cluster.silent = [f"n{number}" for number in range(1, nodes + 1, 4)]
+        cluster.run(40, STEP_MS)
+        cluster.apply_app(db, web(nodes, 2))
+        cluster.run(15, STEP_MS)
+        return calls_of_a_pass(cluster)
+
+    assert calls(48) < 5 * calls(12)
