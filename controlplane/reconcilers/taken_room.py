@@ -15,7 +15,7 @@ from controlplane.reconcilers.replica_tasks import Place, is_over, needs_no_more
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
 from controlplane.state import colocation, diffs
-from controlplane.state.former_revisions import last_done
+from controlplane.state.former_revisions import last_done, revisions_like
 from controlplane.state.tables import Node, Release, Service, Task
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.spec import ServiceSpec, TaskSpec
@@ -97,11 +97,20 @@ class _Change:
         is_added = not old.is_global and old.autoscale is None and key.number > old.replicas
         return None if is_added else old.task
 
+    def _former(self, served: Task) -> int:
+        """The revision with which the replica would run without this release: that of *served*,
+        unless it has been down since before the last good release, which needs more."""
+        state, old = self.survey.state, self.before.get(served.replica.service)
+        if old is None or needs_no_more(old.task, state.spec_of(served)):
+            return served.revision
+        return max(revisions_like(state, served.replica.owner, old), default=served.revision)
+
     def _while_it_waits(self, place: Place, served: Task) -> Iterator[Taken]:
         """The nodes that would take the replica as it has served, if nothing had grown."""
         survey, state, key = self.survey, self.survey.state, place.replica.key
         waiting, mine = place.wanted[-1], colocation.priority(state, key.owner)
-        has_grown = not needs_no_more(state.spec_of(waiting), state.spec_of(served))
+        former = self._former(served)
+        has_grown = not needs_no_more(state.spec_of(waiting), state.specs[key.owner, former])
         unit = list(self._waiting_with(key))
         for node in allowed_nodes(survey, place):
             grown = [task for task in self.grown.get(node.name, ()) if task.priority <= mine]
@@ -112,7 +121,7 @@ class _Change:
                 continue  # it waits for something else
             had = ((task.replica, self._had(task.replica)) for task in grown)
             beside += (Planned(node.name, each, spec) for each, spec in had if spec is not None)
-            if would_fit(survey, place, served.revision, node, grown, *beside):
+            if would_fit(survey, place, former, node, grown, *beside):
                 by = place.service if has_grown else state.services[grown[0].replica.owner]
                 needs = f"{by.key.service} needs more of {node.name} than before this release"
                 yield by, f"no node takes {key.name}, because {needs}"
@@ -136,12 +145,13 @@ class _Change:
         node = survey.state.nodes[home]
         if not survey.suitability.suits(service.spec.task.placement, home):
             return
-        if needs_no_more(service.spec.task, survey.state.spec_of(served)):
+        former = self._former(served)
+        if needs_no_more(service.spec.task, survey.state.specs[service.key, former]):
             return
         old, new = (list(self._returning(place, node, is_new=each)) for each in (False, True))
         if would_fit(survey, place, service.revision, node, (), *new):
             return
-        if would_fit(survey, place, served.revision, node, (), *old):
+        if would_fit(survey, place, former, node, (), *old):
             why = f"the new {place.replica.key.name} will have no place when {home} returns"
             yield service, why
 

@@ -171,3 +171,37 @@ def test_a_replica_that_an_unfinished_release_has_updated_does_not_return_as_it_
     cluster.run(10, STEP_MS)
 
     assert cluster.living() == ["db/1@n1 r3 RUNNING", "db/2@n2 r2 RUNNING", "db/3@n3 r3 RUNNING"]
+
+
+def test_a_release_is_not_blamed_for_the_room_that_an_earlier_one_needs() -> None:
+    def app(web: int, db: int) -> tuple[ServiceSpec, ServiceSpec]:
+        two = sized("web", web, replicas=2, update=STOP_FIRST)
+        return two, sized("db", db, on="n2", update=STOP_FIRST)
+
+    cluster = running(*app(20, 40), nodes=2)
+    cluster.silent = ["n1"]
+    cluster.run(60, STEP_MS)
+    cluster.apply_app(*app(22, 40))
+    cluster.run(100, STEP_MS)
+
+    cluster.apply_app(*app(22, 21))  # there is room for web/2 only as it was in release 1
+    cluster.run(60, STEP_MS)
+
+    assert cluster.living() == ["db/1@n2 r3 RUNNING", "web/1@n2 r2 RUNNING", "web/2@None r2 NEW"]
+    assert cluster.release() == (3, ReleaseStatus.DONE, "")
+
+
+def test_nor_does_it_wait_for_a_node_that_was_lost_during_an_earlier_one() -> None:
+    web, slowly = sized("web", 30, on="n1"), replace(STOP_FIRST, delay_ms=20_000)
+    old, new = (sized("log", cpus, mode=Mode.GLOBAL, update=slowly) for cpus in (5, 20))
+    cluster = running(web, old, nodes=2)
+    cluster.set_availability("n1", Availability.CORDONED)  # n2 is updated first
+    cluster.apply_app(web, new)
+    cluster.silent = ["n1"]
+    cluster.run(120, STEP_MS)
+    assert cluster.release() == (2, ReleaseStatus.DONE, "")
+
+    cluster.apply_app(web, new, sized("metrics", 20, mode=Mode.GLOBAL))
+    cluster.run(120, STEP_MS)
+
+    assert cluster.release() == (3, ReleaseStatus.DONE, "")
