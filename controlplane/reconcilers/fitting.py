@@ -6,7 +6,7 @@ from functools import cached_property
 from itertools import chain
 from typing import Final, NamedTuple
 
-from controlplane.reconcilers.growing import claims, grows
+from controlplane.reconcilers.growing import claims, grows, joiners_between_tasks
 from controlplane.reconcilers.replica_tasks import Place, needs_no_more
 from controlplane.reconcilers.split_data import why_data_is_apart
 from controlplane.reconcilers.survey import Survey
@@ -269,13 +269,14 @@ class _Successor:
 
     @cached_property
     def followers(self) -> Sequence[tuple[Task, Resources]]:
-        """A task of each replica that has joined its container and stays, with the least that the
-        next one reserves."""
+        """A task of each replica that has joined its container and stays or returns, with the least
+        that the next one reserves."""
         state, found = self.survey.state, {}
-        for name in tasks_joining(state, (task.id for task in self.place.wanted)):
-            task = state.tasks[name]
+        names = tasks_joining(state, (task.id for task in self.place.wanted))
+        down = joiners_between_tasks(self.survey, self.place)
+        for task in chain(down, (state.tasks[name] for name in names)):
             owner = task.replica.owner
-            if task.node and name not in self.going and not is_outgoing(state, owner):
+            if task.node and task.id not in self.going and not is_outgoing(state, owner):
                 old, new = state.spec_of(task), state.services[owner].spec.task
                 least = new if new.reservations.fits(old.reservations) else old
                 found[task.replica] = task, least.reservations

@@ -5,6 +5,7 @@ from itertools import chain
 
 from controlplane.reconcilers.replica_tasks import Place, is_over, runs_once
 from controlplane.reconcilers.survey import Survey
+from controlplane.scheduler.affinity import last_served
 from controlplane.state import colocation
 from controlplane.state.cordons import is_cordoned
 from controlplane.state.former_revisions import is_outgoing
@@ -47,6 +48,19 @@ def between_tasks(survey: Survey, node: NodeName) -> Sequence[Place]:
                 if not is_placed and (place.wanted or not is_over(place, survey.now)):
                     survey.between_tasks[last.node].append(place)
     return survey.between_tasks[node]
+
+
+def joiners_between_tasks(survey: Survey, place: Place) -> Iterator[Task]:
+    """The last task of each replica that has served in the container of this one, and is about to
+    return there."""
+    state, key = survey.state, place.replica.key
+    if key.owner.owner not in state.ties:
+        return
+    for node in dict.fromkeys(task.node for task in place.wanted if task.node in state.nodes):
+        for other in between_tasks(survey, node) if node else ():
+            served = last_served(state, other.replica.key)
+            if served is not None and key in colocation.leaders(state, other.replica.key):
+                yield served
 
 
 def missing_globals(survey: Survey, node: NodeName) -> Iterator[Service]:

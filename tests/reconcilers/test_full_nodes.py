@@ -10,6 +10,7 @@ FAILED_ONCE = (30, 41, 48, 81, 108, 112, 139, 174, 236, 260, 294, 379, 893, 2067
 LOST_THEIR_ROOM = (327, 330, 373, 760, 793, 914, 1069, 1453, 1553, 2037, 2299, 2707, 2749, 4003)
 """A replica crashes or loses its node while the release needs more."""
 NEVER_CAME_TO_REST = (2680, 2904)
+HAD_A_SIDECAR_DOWN = (4966,)
 
 
 @pytest.mark.parametrize("block", blocks(30, tested=1))
@@ -18,7 +19,7 @@ def test_what_has_served_still_serves(block: int) -> None:
     assert [found for found in map(left_down, seeds) if found] == []
 
 
-@pytest.mark.parametrize("seed", FAILED_ONCE + NEVER_CAME_TO_REST)
+@pytest.mark.parametrize("seed", FAILED_ONCE + NEVER_CAME_TO_REST + HAD_A_SIDECAR_DOWN)
 def test_so_it_does_in_a_world_that_failed_once(seed: int) -> None:
     assert left_down(seed) == ""
 
