@@ -7,7 +7,7 @@ from controlplane.api.look import Filter, Look, amounts, option_for
 from controlplane.api.mesh import mesh_of
 from controlplane.api.traffic import troubles_of_node
 from controlplane.reconcilers.blocks import routes_all
-from controlplane.reconcilers.drain import is_awaited
+from controlplane.reconcilers.drain import is_awaited, why_it_is_kept
 from controlplane.reconcilers.survey import look as survey
 from controlplane.state import homes
 from controlplane.state.tables import Node, State, Task
@@ -119,7 +119,7 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
     tasks = _to_move(look, node)
     bound = [task for task in tasks if homes.ties_to_node(look.state, task)]
     movable = [task for task in tasks if task not in bound]
-    waits = {_names([task]): why for task in movable if (why := _why_it_waits(look, task))}
+    waits = dict(_waiting(look, movable)) if movable else {}
     if bound:
         yield f"the volumes of {_names(bound)} lie there{_way_out(look, node, bound)}"
     if movable and not any(other.schedulable for other in look.state.nodes.values()):
@@ -150,6 +150,14 @@ def _scaling(look: Look, counts: Mapping[ServiceKey, int]) -> str:
         )
         words[key.environment] = f"{before} {key.app}.{key.service}={count}"
     return " and ".join(f"`{command}`" for command in words.values())
+
+
+def _waiting(look: Look, tasks: Sequence[Task]) -> Iterator[tuple[str, str]]:
+    """The replicas whose replacements have no node or would find none, with the reasons."""
+    seen = survey(View(state=look.state), look.now)
+    for task in tasks:
+        if why := _why_it_waits(look, task) or why_it_is_kept(seen, task):
+            yield task.replica.name, why
 
 
 def _why_it_waits(look: Look, task: Task) -> str:

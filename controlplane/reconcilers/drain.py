@@ -5,11 +5,12 @@ from itertools import islice
 from typing import Final
 
 from controlplane.reconcilers.dependencies import starts_no_tasks
-from controlplane.reconcilers.fitting import why_it_fits_nowhere
+from controlplane.reconcilers.fitting import why_it_fits_nowhere, why_no_node_takes
 from controlplane.reconcilers.replica_tasks import (
     Place,
     is_over,
     next_try_at,
+    place_of,
     repeats_work,
     replacements,
     runs_once,
@@ -63,7 +64,7 @@ def _chosen(survey: Survey) -> Iterator[Place]:
         places = [part for place in kept for part in survey.parts(place)]
         leaving = [p for p in places if any(survey.is_leaving(task) for task in p.wanted)]
         if leaving and not starts_no_tasks(survey, service):
-            yield from islice(_to_move(survey, service, leaving), _room(survey, places, service))
+            yield from islice(_to_move(survey, leaving), _room(survey, places, service))
 
 
 def _may_have_to_move(survey: Survey, service: Service) -> bool:
@@ -79,10 +80,27 @@ def is_bound(survey: Survey, task: Task) -> bool:
     return home is not None and home == task.node and survey.is_leaving(task)
 
 
-def _to_move(survey: Survey, service: Service, leaving: Sequence[Place]) -> Iterator[Place]:
+def why_it_is_kept(survey: Survey, task: Task) -> str:
+    """Why a task that must stop before its successor starts is not moved; empty if it will be, or
+    if it only stays with others."""
+    service = survey.state.services.get(task.replica.owner)
+    whole = None if service is None else place_of(survey.state, service, task.replica)
+    if whole is None or not survey.keeps(whole.service, whole.replica) or is_bound(survey, task):
+        return ""
+    for place in survey.parts(whole):
+        if task in place.wanted and _must_stop_first(survey, place):
+            return "" if _follows_later(survey, place) else why_no_node_takes(survey, place)
+    return ""
+
+
+def _must_stop_first(survey: Survey, place: Place) -> bool:
+    return stops_first(survey.state, place) or repeats_work(place.service)
+
+
+def _to_move(survey: Survey, leaving: Sequence[Place]) -> Iterator[Place]:
     """The replicas whose tasks must all leave, can leave, and may be replaced now."""
     for place in leaving:
-        has_to_stop_first = stops_first(survey.state, place) or repeats_work(service)
+        has_to_stop_first = _must_stop_first(survey, place)
         must_move = all(survey.is_leaving(task) for task in place.wanted)
         can_move = not any(is_bound(survey, t) or is_awaited(survey, t) for t in place.wanted)
         if not (must_move and can_move and survey.now >= next_try_at(place)):

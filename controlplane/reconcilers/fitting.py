@@ -45,6 +45,16 @@ def why_it_fits_nowhere(survey: Survey, place: Place, revision: int) -> str:
     return _Successor(survey, place, revision, _tasks_of([place])).objection
 
 
+def why_no_node_takes(survey: Survey, place: Place) -> str:
+    """Why no node could run the next task after the old one has stopped, by the reason of a node
+    that takes tasks if there is one; empty if a node could."""
+    successor = _Successor(survey, place, place.revision, _tasks_of([place]))
+    if not successor.objection:
+        return ""
+    node = max(successor.nodes, key=lambda each: each.schedulable, default=None)
+    return (node and successor.of_node(node)) or successor.objection
+
+
 def finds_data(survey: Survey, place: Place) -> bool:
     """Whether one node has the data of all volumes of the newest revision."""
     return not why_it_finds_no_data(survey, place)
