@@ -31,6 +31,8 @@ _HOOKS: Final = msgspec.json.Decoder(tuple[Hook, ...])
 log = Logger("docker")
 
 STOP_POLL_SECONDS: Final = 0.2
+END_POLLS_MAX: Final = 10
+"""The engine reports the end of a container a little after that of the commands in it."""
 DEFAULT_SIGNAL: Final = "SIGTERM"
 KILL: Final = "SIGKILL"
 UNKNOWN: Final = 400
@@ -40,7 +42,30 @@ CONFLICT: Final = 409
 
 
 async def after_start(engine: Engine, container: str, hooks: tuple[Hook, ...]) -> None:
-    """Run the commands one after another. Raises RuntimeFailure if one fails."""
+    """Run the commands one after another. Raises RuntimeFailure if one fails, unless the container
+    has crashed: then its own exit code and output show the cause."""
+    try:
+        await _run_all(engine, container, hooks)
+    except RuntimeFailure as failure:
+        if failure.temporary or (code := await _exit_code(engine, container)) is None:
+            raise
+        if not code:
+            raise RuntimeFailure("the container ended before its `post_start` did") from failure
+
+
+async def _exit_code(engine: Engine, container: str) -> int | None:
+    """The exit code of a container; None if it still runs or is gone. Raises RuntimeFailure."""
+    api = await engine.connect()
+    with contextlib.suppress(docker.errors.NotFound):
+        for _ in range(END_POLLS_MAX):
+            state = (await engine.read(api.inspect_container, container))["State"]
+            if not state["Running"]:
+                return int(state["ExitCode"])
+            await asyncio.sleep(STOP_POLL_SECONDS)
+    return None
+
+
+async def _run_all(engine: Engine, container: str, hooks: tuple[Hook, ...]) -> None:
     for hook in hooks:
         try:
             async with asyncio.timeout(HOOK_SECONDS_MAX):

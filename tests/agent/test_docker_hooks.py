@@ -1,0 +1,77 @@
+"""Commands after the start of a container: only their own result is their failure."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, cast
+
+import docker.errors
+import pytest
+
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.hooks import after_start
+from orb.container import Hook
+from tests.agent.test_docker_health import Writer
+from tests.virtual_time import run
+
+
+class Engine:
+    """Its command ends with *code*; None: it has forgotten the command. The container is seen to
+    end with *ends_with* a moment later; None: it keeps running."""
+
+    def __init__(self, code: int | None, ends_with: int | None = None) -> None:
+        self.code, self.ends_with = code, ends_with
+
+    async def connect(self) -> Any:
+        return self
+
+    async def read(self, call: Callable[..., Any], *words: Any, **more: Any) -> Any:
+        return call(*words, **more)
+
+    change = read
+
+    async def open(self, *_: object) -> tuple[asyncio.StreamReader, Writer]:
+        self.began = asyncio.get_running_loop().time()
+        reader = asyncio.StreamReader()
+        reader.feed_eof()
+        return reader, Writer()
+
+    def exec_create(self, *_: object, **__: object) -> dict[str, str]:
+        return {"Id": "command"}
+
+    def exec_inspect(self, _: str) -> dict[str, object]:
+        if self.code is None:
+            raise docker.errors.NotFound("No such exec instance")
+        return {"Running": False, "ExitCode": self.code}
+
+    def inspect_container(self, _: str) -> dict[str, object]:
+        runs = self.ends_with is None or asyncio.get_running_loop().time() < self.began + 0.3
+        return {"State": {"Running": runs, "ExitCode": 0 if runs else self.ends_with}}
+
+
+def outcome(engine: Engine) -> tuple[str, bool] | None:
+    """The failure of the start, and whether it is tried again."""
+    try:
+        run(after_start(cast("Any", engine), "c", (Hook(command=("warm",)),)))
+    except RuntimeFailure as failure:
+        return str(failure), failure.temporary
+    return None
+
+
+@pytest.mark.parametrize(
+    ("engine", "expected"),
+    [
+        (Engine(0), None),
+        (Engine(3), ("`post_start`: warm failed with 3", False)),
+        (Engine(137, ends_with=0), ("the container ended before its `post_start` did", False)),
+    ],
+)
+def test_a_start_fails_unless_its_commands_succeed(
+    engine: Engine, expected: tuple[str, bool] | None
+) -> None:
+    assert outcome(engine) == expected
+
+
+@pytest.mark.parametrize("code", [1, 137])
+def test_a_crash_of_the_container_is_not_blamed_on_the_command(code: int) -> None:
+    """A failed start would remove the container with its exit code and output."""
+    assert outcome(Engine(code, ends_with=3)) is None
