@@ -75,3 +75,9 @@ def test_a_start_fails_unless_its_commands_succeed(
 def test_a_crash_of_the_container_is_not_blamed_on_the_command(code: int) -> None:
     """A failed start would remove the container with its exit code and output."""
     assert outcome(Engine(code, ends_with=3)) is None
+
+
+def test_a_command_that_a_restarted_engine_has_forgotten_is_run_again() -> None:
+    """With `live-restore` the container runs on, and must not be stopped for it."""
+    why = "the Docker Engine has lost track of the command warm, perhaps by a restart"
+    assert outcome(Engine(None)) == (why, True)

@@ -104,6 +104,11 @@ async def _run(engine: Engine, container: str, hook: Hook) -> tuple[int, str]:
         async for _, chunk in running.output():
             said += chunk[: ANSWER_BYTES_MAX - len(said)]
         return await running.wait(), said.decode(errors="replace").strip()
+    except RuntimeFailure as failure:
+        if failure.temporary or not await _runs(engine, container):
+            raise
+        why = f"the Docker Engine has lost track of the command {hook.command[0]}"
+        raise RuntimeFailure(f"{why}, perhaps by a restart", temporary=True) from failure
     finally:
         with contextlib.suppress(RuntimeFailure):
             await running.close()
