@@ -40,7 +40,7 @@ class Contents:
         fetch = _Fetch(set(digests))
         self._fetches.append(fetch)
         try:
-            while not fetch.complete.is_set():
+            while fetch.missing:
                 self._wake()
                 try:
                     async with asyncio.timeout(ASK_AGAIN_SECONDS):

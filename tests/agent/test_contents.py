@@ -104,3 +104,11 @@ def test_many_questions_come_in_several_messages() -> None:
         fetch.cancel()
 
     with_bench(story)
+
+
+def test_nobody_waits_for_nothing() -> None:
+    async def story(bench: Bench) -> None:
+        async with asyncio.timeout(1):
+            assert await bench.contents.fetch(()) == {}
+
+    with_bench(story)
