@@ -1,11 +1,14 @@
 """What containers take over from images that say little."""
 
+import asyncio
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import docker
 import pytest
 
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images, OfImage, error_in
 from agent.runtime.containers.registry_errors import is_about_image, is_passing
@@ -108,3 +111,31 @@ def test_a_registry_that_is_away_says_nothing_of_an_image(error: str, *, passes:
 )
 def test_an_error_among_progress_is_seen(step: dict[str, object], error: str) -> None:
     assert error_in(step) == error
+
+
+class NeverAsked(Engine):
+    """An engine whose client does not connect before its first request."""
+
+    async def pulls(self) -> docker.APIClient:
+        return docker.APIClient(base_url=self.host, version="1.41")
+
+
+@pytest.mark.filterwarnings("ignore:docker-credential-nonesuch")
+def test_a_missing_credential_helper_is_not_blamed_on_the_engine(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Else the task waits for ever, although another node could send the image."""
+    (tmp_path / "config.json").write_text('{"credsStore": "nonesuch"}')
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    engine = NeverAsked(f"unix://{tmp_path}/engine.sock")
+
+    with pytest.raises(RuntimeFailure) as caught:
+        asyncio.run(Images(engine).pull("web:1", ""))
+    asyncio.run(engine.close())
+
+    assert (caught.value.temporary, caught.value.image_missing) == (False, True)
+    assert str(caught.value) == (
+        "the image web:1 is not on this node and cannot be pulled: the credential helper in the "
+        "agent's ~/.docker/config.json fails: docker-credential-nonesuch not installed or not "
+        "available in PATH; repair it or remove it there, and restart the agent"
+    )

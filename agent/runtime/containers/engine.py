@@ -14,6 +14,7 @@ from typing import Final, ParamSpec, TypeVar
 from urllib.parse import urlencode, urlsplit
 
 import docker
+import docker.credentials
 import docker.errors
 import requests
 import urllib3.exceptions
@@ -240,6 +241,11 @@ class Engine:
             message = str(error.explanation or error)
             raise refusal(message, status, temporary=was_replaced) from error
         except (*_BROKEN, OSError) as error:
+            if isinstance(error.__cause__, docker.credentials.StoreError):
+                raise RuntimeFailure(
+                    "the credential helper in the agent's ~/.docker/config.json fails: "
+                    f"{error.__cause__}; repair it or remove it there, and restart the agent"
+                ) from error
             raise RuntimeFailure(self._silent(error), temporary=True) from error
 
     def _silent(self, error: Exception) -> str:
