@@ -261,10 +261,21 @@ def test_what_this_machine_may_not_have_is_asked_for(
     assert {key: host[key] for key in expected} == expected
 
 
-def test_an_old_engine_is_not_asked_for_what_it_would_silently_not_do(tmp_path: Path) -> None:
-    written = "volumes: [{type: volume, source: data, target: /d, volume: {subpath: a/b}}]"
-    made = assignment(service(tmp_path, written))
-    with pytest.raises(RuntimeFailure, match="too old for `subpath`"):
+@pytest.mark.parametrize(
+    ("mount", "key"),
+    [
+        ("type: volume, source: data, volume: {subpath: a/b}", "subpath"),
+        *(
+            (f"type: bind, source: /srv, read_only: true, bind: {{{bind}}}", "recursive: readonly")
+            for bind in ("recursive: readonly", "recursive: readonly, create_host_path: false")
+        ),
+    ],
+)
+def test_an_old_engine_is_not_asked_for_what_it_would_silently_not_do(
+    tmp_path: Path, mount: str, key: str
+) -> None:
+    made = assignment(service(tmp_path, f"volumes: [{{{mount}, target: /d}}]"))
+    with pytest.raises(RuntimeFailure, match=f"too old for `{key}`"):
         container_body("1.41", Owner("c", "n1"), made, "127.0.0.1", ())
 
 

@@ -11,7 +11,13 @@ from typing import Final, cast
 import docker.errors
 
 from agent.runtime.base import RuntimeFailure, missing_path
-from agent.runtime.containers.engine import MAKES_PATHS, SUBPATH, Engine, at_least
+from agent.runtime.containers.engine import (
+    MAKES_PATHS,
+    READ_ONLY_RECURSIVE,
+    SUBPATH,
+    Engine,
+    at_least,
+)
 from agent.runtime.task_files import Places, is_a_file, is_needless
 from orb.spec import Mount, MountKind, VolumeSpec
 from orb.work import Assignment
@@ -102,9 +108,19 @@ def mount_bodies(
 ) -> list[Mapping[str, object]]:
     """All other mounts. Raises RuntimeFailure for options that an old engine would ignore
     silently."""
-    return [
-        _body(api_version, mount, volumes) for mount in mounts if not _is_old(mount, api_version)
-    ]
+    for mount in mounts:
+        if mount.subpath and mount.kind is MountKind.VOLUME:
+            _require(api_version, SUBPATH, "subpath")
+        if mount.recursive == "readonly":
+            _require(api_version, READ_ONLY_RECURSIVE, "recursive: readonly")
+    return [_body(mount, volumes) for mount in mounts if not _is_old(mount, api_version)]
+
+
+def _require(api_version: str, needed: str, key: str) -> None:
+    if not at_least(api_version, needed):
+        raise RuntimeFailure(
+            f"the Docker Engine of this node is too old for `{key}`: it has no API {needed}"
+        )
 
 
 def _is_old(mount: Mount, api_version: str) -> bool:
@@ -117,11 +133,11 @@ def _bind_text(mount: Mount) -> str:
     return f"{mount.source}:{mount.target}:{','.join(filter(None, options))}"
 
 
-def _body(api_version: str, mount: Mount, volumes: OwnVolumes) -> Mapping[str, object]:
+def _body(mount: Mount, volumes: OwnVolumes) -> Mapping[str, object]:
     body: dict[str, object] = {"Target": mount.target, "ReadOnly": mount.read_only}
     match mount.kind:
         case MountKind.VOLUME:
-            options = _volume_options(api_version, mount, volumes)
+            options = _volume_options(mount, volumes)
             return {
                 **body,
                 "Type": "volume",
@@ -147,7 +163,7 @@ def _body(api_version: str, mount: Mount, volumes: OwnVolumes) -> Mapping[str, o
             return {**body, "Type": "tmpfs", "TmpfsOptions": said}
 
 
-def _volume_options(api_version: str, mount: Mount, volumes: OwnVolumes) -> Mapping[str, object]:
+def _volume_options(mount: Mount, volumes: OwnVolumes) -> Mapping[str, object]:
     volume = mount.volume or VolumeSpec(name=mount.source)
     options: dict[str, object] = {"NoCopy": mount.no_copy}
     if not volume.external:
@@ -156,10 +172,6 @@ def _volume_options(api_version: str, mount: Mount, volumes: OwnVolumes) -> Mapp
         driver = volume.driver or "local"
         options["DriverConfig"] = {"Name": driver, "Options": dict(volume.driver_opts)}
     if mount.subpath:
-        if not at_least(api_version, SUBPATH):
-            raise RuntimeFailure(
-                f"the Docker Engine of this node is too old for `subpath`: it has no API {SUBPATH}"
-            )
         options["Subpath"] = mount.subpath
     return options
 
