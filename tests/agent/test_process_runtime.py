@@ -836,3 +836,40 @@ def test_without_a_place_for_files_a_task_with_some_is_refused(tmp_path: Path) -
             await runtime.start(shell("true", files=(a_grant(),)))
 
     with_runtime(tmp_path, story)
+
+
+CLOSED = (
+    "its user cannot enter the agent's folder, which contains HOME and volumes: keep its data in a "
+    "bind that this user owns"
+)
+
+
+@pytest.mark.skipif(not ROOT, reason="only root may run processes as somebody else")
+def test_another_user_starts_although_the_folder_of_the_agent_is_private(tmp_path: Path) -> None:
+    async def story(runtime: ProcessRuntime) -> None:
+        task = shell("touch mine; ls", user="65534")
+        await runtime.prepare(task)
+        await runtime.start(task)
+        await ended(runtime)
+        assert await output(runtime) == ["mine"]
+
+    tmp_path.chmod(0o700)
+    with_runtime(tmp_path, story)
+
+
+@pytest.mark.skipif(not ROOT, reason="only root may run processes as somebody else")
+def test_another_user_is_told_that_volumes_are_out_of_reach(tmp_path: Path) -> None:
+    """With a working directory such tasks have always started, and may not need the volume."""
+    mounts = (Mount(kind=MountKind.VOLUME, source="data", target="/data"),)
+
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.prepare(running("true", user="0", mounts=mounts))
+        with pytest.raises(RuntimeFailure) as caught:
+            await runtime.prepare(running("true", user="65534", mounts=mounts))
+        assert str(caught.value) == CLOSED
+        task = running("sleep", "300", user="65534", mounts=mounts, working_dir="/")
+        await runtime.prepare(task)
+        assert (await runtime.start(task)).remark == CLOSED
+
+    tmp_path.chmod(0o700)
+    with_runtime(tmp_path, story)

@@ -34,6 +34,10 @@ FILES_REMARK: Final = (
     "runs as a process: ORB_CONFIG_… and ORB_SECRET_… name the paths of its configs and secrets"
 )
 """A remark on tasks with files, which cannot be mounted."""
+CLOSED: Final = (
+    "its user cannot enter the agent's folder, which contains HOME and volumes: keep its data in a "
+    "bind that this user owns"
+)
 MARK: Final = "ORB_TASK_FOLDER"
 """An environment variable of all processes of a task, by which leftover ones are found."""
 
@@ -90,6 +94,13 @@ class Place:
         """The folder that contains one folder for each named volume: `environment.app.volume`."""
         return self.data / "volumes"
 
+    def is_closed_to(self, user: User | None) -> bool:
+        """Whether the user cannot reach these folders by their paths."""
+        if user is None or user[0] == 0:
+            return False
+        found = (path.stat() for path in (self.data, *self.data.parents) if path.exists())
+        return any(each.st_uid != user[0] and not each.st_mode & 0o011 for each in found)
+
     def has_lost(self, volume: Path) -> bool:
         """Whether its data is on a machine that this one has replaced."""
         if volume.parent != self.volumes or volume.exists():
@@ -102,7 +113,10 @@ def check(assignment: Assignment, place: Place) -> None:
     """Raise RuntimeFailure if the task can never run as a process on this machine."""
     container = assignment.spec.container
     _command(container)
-    user_of(container.user)
+    is_closed = place.is_closed_to(user_of(container.user))
+    has_data = any(mount.kind is MountKind.VOLUME or _is_kept(mount) for mount in container.mounts)
+    if is_closed and has_data and not container.working_dir:  # older agents run those with one
+        raise RuntimeFailure(CLOSED)
     signal_number(container.stop_signal)
     for mount in container.mounts:
         if mount.kind is MountKind.BIND and not _has_path(mount, assignment):
@@ -143,6 +157,11 @@ def plan(
     user = user_of(container.user)
     _make_folder(work, user)
     ports = list(_bind(assignment.spec.ports, place, set(given)))
+    remarks = (
+        CLOSED if place.is_closed_to(user) else "",
+        FILES_REMARK if container.files else "",
+        remark(container),
+    )
     return Plan(
         command=_command(container),
         environment={
@@ -161,9 +180,7 @@ def plan(
         cgroups=[str(group) for group in cgroups],
         image=container.image,
         ports=ports,
-        remark="; ".join(
-            filter(None, (FILES_REMARK if container.files else "", remark(container)))
-        ),
+        remark="; ".join(filter(None, remarks)),
         keeps=sorted(mount.target for mount in container.mounts if _is_kept(mount)),
         stop_grace_ms=container.stop_grace_period_ms,
         stop_signal=container.stop_signal,

@@ -116,7 +116,7 @@ def become(task: Task, words: list[str], parent: int = 0) -> NoReturn:
         prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)  # only now: a change of user resets it
         if os.getppid() != parent:
             os._exit(EXIT_CANNOT_RUN)
-    os.chdir(task["directory"])
+    os.chdir(task["directory"].removeprefix(f"{os.getcwd()}/"))  # the folders above are private
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
     for number in (signal.SIGPIPE, signal.SIGXFSZ):
         signal.signal(number, signal.SIG_DFL)
