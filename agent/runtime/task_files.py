@@ -52,7 +52,7 @@ class Places:
     def folder(self, kind: FileKind, task: TaskId) -> Path | None:
         """The folder of one task."""
         root = self.root(kind)
-        return None if root is None else root / str(task)
+        return None if root is None else root.absolute() / str(task)
 
     def files(self, task: TaskId, grants: Sequence[Grant]) -> list[tuple[Grant, Path]]:
         """The files of the task, with their paths on this machine. The files of a task never

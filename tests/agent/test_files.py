@@ -177,3 +177,13 @@ def test_the_folder_is_the_first_that_is_in_memory_or_the_one_that_was_named() -
     assert memory_folder("", "") is None
     with pytest.raises(InvalidInput, match="which is not in memory"):
         memory_folder("/var/lib", MOUNTS)
+
+
+def test_files_have_absolute_paths_although_the_folders_of_the_agent_are_relative() -> None:
+    """The engine binds no others, and processes have another working directory."""
+    places = Places(Path("data/configs"), Path("memory/secrets"))
+
+    assert places.files(TaskId(1), (CONFIG, SECRET)) == [
+        (CONFIG, Path.cwd() / "data/configs/1/0-site"),
+        (SECRET, Path.cwd() / "memory/secrets/1/1-pass"),
+    ]
