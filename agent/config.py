@@ -1,5 +1,6 @@
 """The configuration of `orb-agent`: the one table of its options."""
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
@@ -181,4 +182,10 @@ def read_config(arguments: Sequence[str], environ: Mapping[str, str]) -> AgentCo
     config = load(AgentConfig, program="agent", about=ABOUT, arguments=arguments, environ=environ)
     if not config.servers:
         raise InvalidInput("`servers` is empty", remedy="name at least one server: host:7400")
+    may_use_engine = config.runtime in {RuntimeKind.AUTO, RuntimeKind.DOCKER}
+    if may_use_engine and not re.match(r"unix:/|\w+://[^/]", config.docker_host):
+        raise InvalidInput(
+            f"`docker-host` is {config.docker_host!r}, which is not the address of an engine",
+            remedy="write it as unix:///var/run/docker.sock or tcp://host:2375",
+        )
     return config

@@ -42,6 +42,7 @@ def test_file_environment_and_flags_are_one_table(tmp_path: Path) -> None:
     ("arguments", "message"),
     [
         ([], "`name` is required"),
+        ([*LEAST, "--docker-host", "/run/engine.sock"], "which is not the address of an engine"),
         (["--name", "N 1", "--servers", "s1:1"], "is not a valid name"),
         (["--name", "n1", "--servers", ""], "`servers` is empty"),
         ([*LEAST, "--runtime", "podman"], "not one of auto, docker, process, fake"),
