@@ -101,7 +101,10 @@ class Names:
         name = question.name
         if name == ZONE or name.endswith(f".{ZONE}"):
             found = self._absolute(name.removesuffix(ZONE).rstrip("."), asker)
-            return self._said(found, question.kind, asker) or Answer(Code.NO_SUCH_NAME)
+            said = self._said(found, question.kind, asker)
+            if said is None and asker is not None:  # a service or an app may be called `orb`
+                said = self._said(self._relative(name, asker), question.kind, asker)
+            return said or Answer(Code.NO_SUCH_NAME)
         if name.endswith(_REVERSE):
             return self._reverse(name.removesuffix(_REVERSE))
         if asker is None:

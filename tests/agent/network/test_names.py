@@ -51,6 +51,17 @@ def test_a_host_name_with_the_number_of_the_replica_leads_to_that_one() -> None:
     ]  # fmt: skip
 
 
+def test_a_service_or_an_app_may_be_called_like_the_domain() -> None:
+    table = a_table(a_route("orb"), a_route("web", place=3, app="orb"), a_route("worker", place=4))
+    names = Names(table, here)
+
+    assert [names.answer(question(name), SHOP) for name in ("orb", "web.orb", "db.orb")] == [
+        Answer(addresses=("10.210.0.2",)),
+        Answer(addresses=("10.210.0.3",)),
+        Answer(Code.NO_SUCH_NAME),
+    ]
+
+
 def test_an_alias_leads_to_its_service_only_on_the_network_that_has_it() -> None:
     both = ("back", "front")
     alias = Alias(name="api", networks=("front",))
