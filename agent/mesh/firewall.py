@@ -142,8 +142,9 @@ def _passing(network: IPv4Network, services: IPv4Network) -> Iterator[tuple[str,
     yield (*to, "-m", "conntrack", "!", "--ctstate", "DNAT", *accept)
     yield (*to, "-m", "conntrack", "--ctorigdst", str(services), *accept)
     # The caller may be behind another bridge of the engine, such as an external network.
-    answer = ("-m", "conntrack", "--ctorigdst", str(services), "--ctdir", "REPLY")
-    yield ("-s", str(network), *answer, *accept)
+    for asked in (services, network):
+        answer = ("-m", "conntrack", "--ctorigdst", str(asked), "--ctdir", "REPLY")
+        yield ("-s", str(network), *answer, *accept)
 
 
 def whole(table: Table) -> str:

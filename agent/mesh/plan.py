@@ -135,6 +135,9 @@ class Plan:
     services: tuple[Service, ...] = ()
     joined: tuple[tuple[IPv4Address, ...], ...] = ()
     """The addresses of each container, on any node, that is on several networks."""
+    mixed: Mapping[IPv4Address, tuple[str, ...]] = field(default_factory=dict)
+    """The names of all networks of each container on this machine that is also on a network outside
+    of `ranges`, by each of its addresses. These names need not be in `zones`."""
     containers: Mapping[IPv4Address, tuple[IPv4Address, ...]] = field(default_factory=dict)
     """Some tasks on each other machine, by its address, to check that packets reach them."""
 

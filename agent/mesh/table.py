@@ -81,7 +81,7 @@ def table_of(plan: Plan, before: Mapping[IPv4Address, int] | None = None) -> Tab
     filled = {at: max(count, (before or {}).get(at, 0)) for at, count in counts.items()}
     zones = _Zones(plan.zones)
     # A container on several networks sends everything through its default route.
-    several = {at: zones.of(each) for each in plan.joined for at in each}
+    several = {at: zones.of(each) for each in plan.joined for at in each} | dict(plan.mixed)
     holders = {
         **_fixed_sets(plan),
         "direct": _set(ADDRESSES, tasks),
@@ -128,11 +128,13 @@ def _fixed_sets(plan: Plan) -> dict[str, Holder]:
     internal = [subnet for zone in plan.zones if zone.is_internal for subnet in zone.subnets]
     balanced = (one for one in plan.services if one.by_kernel)
     held = [one.address for one in balanced if one.is_held and not slots(one.backends)]
+    guests = (at for at in plan.mixed if not any(at in each for each in plan.ranges))
     return {
         "inside": _set(NETWORKS, plan.ranges),
         "own": _set(NETWORKS, plan.blocks),
         "known": _set(NETWORKS, [*machines, *subnets]),
         "internal": _set(NETWORKS, internal),
+        "guests": _set(ADDRESSES, guests),
         "hold": _set(ADDRESSES, held),
     }
 
@@ -164,6 +166,7 @@ def _fixed_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
             # Other nodes have no route to callers outside of the cluster's ranges: programs of this
             # machine, and containers on other networks.
             f"ip saddr != @inside {balanced} snat to {plan.address}",
+            f"ip saddr @guests ct original ip daddr @inside snat to {plan.address}",
             "ip saddr @own ip daddr != @inside masquerade",
         ),
         "passing": (
@@ -180,6 +183,8 @@ def _fixed_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
             "ip saddr @internal goto refuse",
             # Published ports are open to everybody.
             "ip daddr @inside ct status dnat accept",
+            # The default route of these containers is a network outside of the cluster's ranges.
+            'ip saddr @guests ip daddr @inside meta iifkind "bridge" ip saddr vmap @several',
             "ip daddr @inside drop",
         ),
         "coming": (
@@ -263,6 +268,8 @@ def _reached(plan: Plan, zones: "_Zones") -> dict[str, list[object]]:
     """What containers of each network reach: its subnets, the other addresses of its containers,
     and its services."""
     found: dict[str, list[object]] = {zone.name: list(zone.subnets) for zone in plan.zones}
+    for name in (name for names in plan.mixed.values() for name in names):
+        found.setdefault(name, [])
     for addresses in plan.joined:
         for name in zones.of(addresses):
             found[name] += (address for address in addresses if zones.at(address) != name)

@@ -6,11 +6,13 @@ The messages name the other nodes, with the networks that this node shares with 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network, ip_address
+from itertools import chain
 from typing import Final
 
 from agent.mesh.plan import Peer, Plan, Way
 from agent.mesh.plan import Zone as PlannedZone
 from agent.network.kernel_services import NOTHING_LED, Leading, Reached, services_of
+from agent.network.mixed_callers import mixed_callers
 from agent.network.route_table import Table
 from agent.runtime.zones import OnZone, Zone
 from orb.address_blocks import blocks_with, effective_way
@@ -167,12 +169,15 @@ class MeshTable:
             if network.name in everywhere and node not in without:
                 on = everywhere[network.name]
                 for each in network.containers:
-                    key = ServiceKey(
-                        each.service.environment, each.service.app, each.service.service
-                    )
-                    one = OnZone(ReplicaKey(*key, each.number), each.address, TaskId(each.task))
-                    on.setdefault(key, {}).setdefault(each.number, one)
+                    one = _on_zone(each)
+                    on.setdefault(one.replica.owner, {}).setdefault(each.number, one)
         return everywhere
+
+
+def _on_zone(told: pb.MeshContainer) -> OnZone:
+    key = told.service
+    replica = ReplicaKey(key.environment, key.app, key.service, told.number)
+    return OnZone(replica, told.address, TaskId(told.task))
 
 
 def plan_of(ground: Ground, table: MeshTable, routes: Table | None) -> Plan:
@@ -189,22 +194,33 @@ def plan_of(ground: Ground, table: MeshTable, routes: Table | None) -> Plan:
     peers = () if ground.is_alone else tuple(_peers(others, ground.way))
     zones = tuple(_zones(ground.zones, table))
     reached = Reached(ground.leading, frozenset(map(str, blocks)) | ground.leading.direct)
+    ranges = _ranges(table.ranges, [*blocks, *(block for one in peers for block in one.blocks)])
+    mixed = mixed_callers(_callers(ground, beside), routes, ranges) if routes else {}
+    names = dict.fromkeys(chain((zone.name for zone in zones), *mixed.values()))
     return Plan(
         cluster=ground.cluster,
         version=ground.version,
         way=ground.way,
-        ranges=_ranges(table.ranges, [*blocks, *(block for one in peers for block in one.blocks)]),
+        ranges=ranges,
         service_range=IPv4Network(routes.network if routes else SERVICE_NETWORK),
         address=blocks[0][1],
         blocks=blocks,
         peers=peers,
         zones=zones,
-        services=tuple(services_of(routes, [zone.name for zone in zones], reached))
-        if routes
-        else (),
+        services=tuple(services_of(routes, names, reached)) if routes else (),
         joined=tuple(_joined(ground, table)),
+        mixed=mixed,
         containers=_some_tasks(routes, peers) if routes else {},
     )
+
+
+def _callers(ground: Ground, beside: Mapping[str, pb.MeshNode]) -> Iterator[tuple[str, OnZone]]:
+    """The containers of all nodes on this machine, each with the name of its network."""
+    for zone in ground.zones:
+        yield from ((zone.name, one) for one in zone.containers)
+    for node in (node for name, node in beside.items() if name != ground.name):
+        for network in node.part.networks:
+            yield from ((network.name, _on_zone(each)) for each in network.containers)
 
 
 def _some_tasks(routes: Table, peers: Sequence[Peer]) -> dict[IPv4Address, tuple[IPv4Address, ...]]:

@@ -39,6 +39,8 @@ class OnZone:
     replica: ReplicaKey
     address: str
     task: TaskId
+    others: tuple[str, ...] = ()
+    """Its addresses on other networks of any kind; known only on its own node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,9 +155,11 @@ class Zones:
         """Replace the containers by these running ones, as the engine lists them."""
         found: dict[str, list[OnZone]] = {}
         for replica, task, container in containers:
-            for network in container["NetworkSettings"]["Networks"].values():
-                if network["IPAddress"]:
-                    on = OnZone(replica, network["IPAddress"], task)
+            networks = container["NetworkSettings"]["Networks"].values()
+            addresses = {network["IPAddress"] for network in networks} - {""}
+            for network in networks:
+                if address := network["IPAddress"]:
+                    on = OnZone(replica, address, task, tuple(sorted(addresses - {address})))
                     found.setdefault(network["NetworkID"], []).append(on)
         now = {
             identity: tuple(sorted(each, key=lambda one: (one.replica, one.address)))

@@ -111,6 +111,30 @@ def test_a_container_on_several_networks_reaches_all_of_them(tmp_path: Path) -> 
     assert reaching == ["both1"] * 8
 
 
+def test_a_container_with_an_external_network_reaches_what_is_on_its_networks(
+    tmp_path: Path,
+) -> None:
+    """Whichever has its default route. The service news is on the external network only."""
+    ours, theirs = IPv4Address("10.234.1.40"), IPv4Address("172.18.0.2")
+    mixed = dict.fromkeys((ours, theirs), ("/edge", "shop"))
+    services = (a_service(NEWS, "/edge", news_task(2)),)
+    with a_cluster(2, tmp_path, mixed=mixed, services=services) as cluster:
+        machine = cluster.machines[1]
+        machine.add_network("br-edge", "172.18.0.1/24")
+        machine.add_container("inner1", ("br-shop", f"{ours}/27"), ("br-edge", "172.18.0.3/24"))
+        machine.add_container("outer1", ("br-edge", f"{theirs}/24"), ("br-shop", "10.234.1.41/27"))
+        found = {
+            caller: [cluster.ask(caller, at)[0] for at in (shop_task(2), news_task(2), NEWS)]
+            for caller in ("inner1", "outer1", "shop1")
+        }
+
+    assert found == {
+        "inner1": ["shop2 10.234.1.40", "ECONNREFUSED", "news2 10.234.1.40"],
+        "outer1": ["shop2 10.234.1.1", "TIMEOUT", "news2 10.234.1.1"],
+        "shop1": ["shop2 10.234.1.34", "ECONNREFUSED", "ECONNREFUSED"],
+    }
+
+
 def test_the_way_out_has_the_machines_address_except_from_internal_networks(tmp_path: Path) -> None:
     """The third machine is on the link, but not in the cluster."""
     with machines(3, tmp_path) as found:

@@ -54,6 +54,11 @@ def any_plan(rng: Random) -> Plan:
         zones=tuple(zones),
         services=tuple(services),
         joined=tuple(joined),
+        mixed={
+            at: ("/edge", *names[:1])
+            for at in (*tasks[:1], IPv4Address("172.18.0.2"))
+            if rng.random() < 0.5
+        },
     )
 
 

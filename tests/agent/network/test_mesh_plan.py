@@ -7,7 +7,7 @@ from agent.mesh.plan import Peer, Plan, Service, Way
 from agent.mesh.plan import Zone as PlannedZone
 from agent.network.mesh_plan import Ground, MeshTable, plan_of
 from agent.network.names import Names
-from agent.runtime.zones import OnZone, Zone
+from agent.runtime.zones import OnZone, Zone, Zones
 from orb.ids import ReplicaKey, ServiceKey, TaskId
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
@@ -200,4 +200,36 @@ def test_two_tasks_of_a_replica_each_keep_all_their_networks() -> None:
         ("10.9.0.3", "10.9.0.34"),
         ("10.9.2.2", "10.9.2.35"),
         ("10.9.2.3", "10.9.2.34"),
+    ]
+
+
+def test_a_container_keeps_its_networks_outside_of_the_container_network() -> None:
+    """`web` is also on an external network, and `db` on one with its own `ipam`. A replica of `db`
+    runs on another node of this machine, and one on another machine."""
+    zones = Zones()
+    zones.take_network("id-default", {"orb.zone": HERE.name}, ["10.9.0.32/27"])
+    networks = {
+        name: {"NetworkID": f"id-{name}", "IPAddress": address}
+        for name, address in (("default", "10.9.0.34"), ("edge", "172.18.0.2"))
+    }
+    listed = {"NetworkSettings": {"Networks": networks}}
+    zones.take_containers([(ReplicaKey(*WEB, 1), TaskId(1), listed)])
+    table = a_mesh(
+        a_node("n1", "10.9.4.0/26", "here", "10.9.4.32/27", "10.9.4.34"),
+        a_node("n3", "10.9.2.0/26", "there", "10.9.2.32/27", "10.9.2.34"),
+    )
+    routes = a_table(
+        a_route("web", networks=["default", "/edge"]),
+        a_route("db", place=3, networks=["default", "fixed"]),
+    )
+
+    plan = plan_of(replace(ground(), zones=zones.here), table, routes)
+    assert {str(at): names for at, names in plan.mixed.items()} == {
+        "10.9.0.34": ("/edge", HERE.name),
+        "172.18.0.2": ("/edge", HERE.name),
+        "10.9.4.34": (HERE.name, "default/shop/fixed"),
+    }
+    assert [one.zones for one in plan.services] == [
+        (HERE.name, "/edge"),
+        (HERE.name, "default/shop/fixed"),
     ]
