@@ -138,6 +138,9 @@ class Plan:
     mixed: Mapping[IPv4Address, tuple[str, ...]] = field(default_factory=dict)
     """The names of all networks of each container on this machine that is also on a network outside
     of `ranges`, by each of its addresses. These names need not be in `zones`."""
+    listed: frozenset[IPv4Address] | None = None
+    """The addresses of the containers on this machine whose networks the plan has. Other callers
+    have just started: they wait instead of being refused. None: nobody waits."""
     containers: Mapping[IPv4Address, tuple[IPv4Address, ...]] = field(default_factory=dict)
     """Some tasks on each other machine, by its address, to check that packets reach them."""
 

@@ -13,7 +13,7 @@ import hashlib
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Address
 from math import gcd
 from typing import Final
 
@@ -135,6 +135,7 @@ def _fixed_sets(plan: Plan) -> dict[str, Holder]:
         "known": _set(NETWORKS, [*machines, *subnets]),
         "internal": _set(NETWORKS, internal),
         "guests": _set(ADDRESSES, guests),
+        "listed": _set(ADDRESSES, sorted(plan.listed or ())),
         "hold": _set(ADDRESSES, held),
     }
 
@@ -148,7 +149,7 @@ def _fixed_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
     balance = f'ip daddr {services} meta iifkind "bridge" ip daddr vmap @count'
     to_proxy = "ip daddr . tcp dport @proxied"
     return {
-        **_judging_chains(services),
+        **_judging_chains(plan),
         "pre": (
             "type nat hook prerouting priority -105; policy accept;",
             f"{to_proxy} accept",
@@ -199,9 +200,10 @@ def _fixed_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
     }
 
 
-def _judging_chains(services: IPv4Network) -> dict[str, tuple[str, ...]]:
+def _judging_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
     """The chains that refuse packets, that drop errors, and that filter packets between
     containers."""
+    services = plan.service_range
     unreachable = "icmp type destination-unreachable icmp code host-unreachable"
     return {
         "refuse": (
@@ -225,6 +227,8 @@ def _judging_chains(services: IPv4Network) -> dict[str, tuple[str, ...]]:
             "ip saddr vmap @zone",
             # This node may learn of the network a moment later, and the second packet then passes.
             "ip daddr @inside ip daddr != @known drop",
+            # The same for a container that has just started, which may have further networks.
+            *([] if plan.listed is None else ["ip saddr != @listed drop"]),
             "goto refuse",
         ),
     }

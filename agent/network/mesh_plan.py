@@ -195,7 +195,8 @@ def plan_of(ground: Ground, table: MeshTable, routes: Table | None) -> Plan:
     zones = tuple(_zones(ground.zones, table))
     reached = Reached(ground.leading, frozenset(map(str, blocks)) | ground.leading.direct)
     ranges = _ranges(table.ranges, [*blocks, *(block for one in peers for block in one.blocks)])
-    mixed = mixed_callers(_callers(ground, beside), routes, ranges) if routes else {}
+    callers = tuple(_callers(ground, beside))
+    mixed = mixed_callers(callers, routes, ranges) if routes else {}
     names = dict.fromkeys(chain((zone.name for zone in zones), *mixed.values()))
     return Plan(
         cluster=ground.cluster,
@@ -210,6 +211,7 @@ def plan_of(ground: Ground, table: MeshTable, routes: Table | None) -> Plan:
         services=tuple(services_of(routes, names, reached)) if routes else (),
         joined=tuple(_joined(ground, table)),
         mixed=mixed,
+        listed=frozenset(IPv4Address(one.address) for _, one in callers),
         containers=_some_tasks(routes, peers) if routes else {},
     )
 

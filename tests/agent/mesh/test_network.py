@@ -111,6 +111,19 @@ def test_a_container_on_several_networks_reaches_all_of_them(tmp_path: Path) -> 
     assert reaching == ["both1"] * 8
 
 
+def test_a_new_container_is_not_refused_before_its_networks_are_known(tmp_path: Path) -> None:
+    """Its kernel repeats the packet, which passes if it is on that network too."""
+    with a_cluster(1, tmp_path, listed=frozenset([shop_task(1)])) as cluster:
+        pair = (("br-shop", "10.234.1.40/27"), ("br-news", "10.234.1.72/27"))
+        cluster.machines[1].add_container("new1", *pair)
+        found = {
+            caller: [cluster.ask(caller, at)[0].split()[0] for at in (SHOP, NEWS)]
+            for caller in ("new1", "shop1")
+        }
+
+    assert found == {"new1": ["shop1", "TIMEOUT"], "shop1": ["shop1", "ECONNREFUSED"]}
+
+
 def test_a_container_with_an_external_network_reaches_what_is_on_its_networks(
     tmp_path: Path,
 ) -> None:

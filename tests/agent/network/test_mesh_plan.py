@@ -104,6 +104,7 @@ def test_a_plan_has_the_other_machines_and_the_networks_of_this_one() -> None:
             Service(address=IPv4Address("10.210.0.3"), zones=(HERE.name, OTHER.name)),
             Service(address=IPv4Address("10.210.0.4"), zones=("default/shop/back",)),
         ),
+        listed=frozenset(map(IPv4Address, ("10.9.0.34", "10.9.0.35"))),
     )
 
 
