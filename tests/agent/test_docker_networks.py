@@ -12,7 +12,9 @@ from agent.runtime.containers.body import LABEL_REPLICA, Owner
 from agent.runtime.containers.cluster_networks import ClusterNetworks
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.networks import Networks
-from orb.container import NetworkSpec
+from agent.runtime.firewall import Firewall
+from orb.container import Ipam, IpamPool, Networking, NetworkSpec
+from orb.spec import ContainerSpec, TaskSpec
 from tests.agent.builders import an_assignment
 from tests.virtual_time import run
 
@@ -180,3 +182,39 @@ def test_a_network_takes_the_next_subnet_if_another_node_takes_the_first() -> No
 
     assert run(networks.have("default", "shop", NetworkSpec(name="default"))) == "9f"
     assert engine.changed == ["198.51.100.0/25", "198.51.100.128/27", "198.51.100.160/27"]
+
+
+class Agreeing(Firewall):
+    """It has every rule already."""
+
+    async def have_forwarding(self, *_: str) -> None:
+        pass
+
+
+@pytest.mark.parametrize(
+    ("others", "first"),
+    [
+        ([NetworkSpec(name="back", internal=True)], "back"),
+        ([NetworkSpec(name="back", internal=True), NetworkSpec(name="front")], "front"),
+        ([NetworkSpec(name="shared", outside_name="web")], "shared"),
+    ],
+)
+def test_an_internal_network_with_its_own_addresses_does_not_get_the_default_route(
+    others: list[NetworkSpec], first: str
+) -> None:
+    """The firewall lets nothing leave it, not even for the container's other networks."""
+    ipam = Ipam(pools=(IpamPool(subnet="198.51.100.0/24"),))
+    specs = (NetworkSpec(name="fixed", internal=True, ipam=ipam), *others)
+    names, networking = tuple(spec.name for spec in specs), Networking(networks=specs)
+    task = TaskSpec(container=ContainerSpec(image="app:v1", networks=names, networking=networking))
+    networks = Networks(Shared(), Owner("cluster", "n1"), Agreeing())
+
+    async def in_force() -> str:
+        return ""
+
+    async def by_name() -> str:
+        async with networks.attached(an_assignment(spec=task), by_node=False) as found:
+            return min(found, key=lambda each: each.name).endpoint.network
+
+    networks.zones.is_on, networks.zones.guard = True, in_force
+    assert run(by_name()) == first

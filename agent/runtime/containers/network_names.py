@@ -1,6 +1,7 @@
 """Names the networks of an app on an engine, and their bridges and firewall rules."""
 
 import hashlib
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
@@ -11,6 +12,8 @@ from orb.container import DEFAULT_NETWORK, NetworkSpec
 LAST: Final = "zz-"
 """The prefix of internal networks in the container network. The engine does not know that they are
 internal, and routes a container's outgoing traffic through the network whose name sorts first."""
+FIRST: Final = "0-"
+"""The prefix of a part of a network in the container network that must have the default route."""
 
 
 def network_name(default: str, spec: NetworkSpec, *, is_closed_by_firewall: bool) -> str:
@@ -26,6 +29,14 @@ def network_name(default: str, spec: NetworkSpec, *, is_closed_by_firewall: bool
         return f"{default}_{spec.name}.{fingerprint(spec)}"
     name = default if spec.name == DEFAULT_NETWORK else f"{default}.{spec.name}"
     return name if spec == NetworkSpec(name=spec.name) else f"{prefix}{name}.{fingerprint(spec)}"
+
+
+def before_closed(name: str, spec: NetworkSpec, beside: Sequence[NetworkSpec]) -> str:
+    """The name of a network for a container that is also on one that the firewall closes. That one
+    leads to no other network, so it must not have the default route. *beside* are all networks of
+    the container: an internal one comes first only if none leads outside."""
+    is_needed = all(each.internal for each in beside) if spec.internal else bool(spec.outside)
+    return f"{FIRST}{name}" if is_needed and LABEL_ZONE in spec.labels else name
 
 
 def part_name(name: str, part: int) -> str:

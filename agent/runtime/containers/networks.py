@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 import docker.errors
@@ -20,15 +21,16 @@ from docker import types
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.blocks import LARGE, SMALL, Blocks
 from agent.runtime.containers.attachments import Attachment, wanted
-from agent.runtime.containers.body import (
-    LABEL_CLUSTER,
-    Owner,
-    aliases,
-    replica_alias,
-)
+from agent.runtime.containers.body import LABEL_CLUSTER, Owner, aliases, replica_alias
 from agent.runtime.containers.cluster_networks import ClusterNetworks
 from agent.runtime.containers.engine import SEVERAL_NETWORKS, Engine, at_least
-from agent.runtime.containers.network_names import bridge, network_name, part_name, wall
+from agent.runtime.containers.network_names import (
+    before_closed,
+    bridge,
+    network_name,
+    part_name,
+    wall,
+)
 from agent.runtime.containers.segments import PARTS_MAX, drop_ways, is_full, may_grow, open_ways
 from agent.runtime.containers.subnets import Subnets, ipam_body, room_of
 from agent.runtime.firewall import FORWARDING, Firewall, precedes_engine
@@ -131,9 +133,12 @@ class Networks:
         replica, container = assignment.replica, assignment.spec.container
         names = aliases(assignment)
         found: list[Attachment] = []
-        for said, endpoint in wanted(container):
-            spec = in_zone(self.zones, replica.environment, replica.app, said)
-            name = await self._name_on_engine(replica.environment, replica.app, spec)
+        app, said = (replica.environment, replica.app), wanted(container)
+        specs = [in_zone(self.zones, *app, spec) for spec, _ in said]
+        for spec, (_, endpoint) in zip(specs, said, strict=True):
+            name = await self._name_on_engine(*app, spec)
+            if any(map(self._is_closed_by_firewall, specs)):
+                name = before_closed(name, spec, specs)
             identity = await self._with_room(name, spec, assignment.reserved)
             if LABEL_ZONE in spec.labels:
                 await self._wait_for_firewall(identity)
@@ -252,8 +257,7 @@ class Networks:
     def _is_closed_by_firewall(self, spec: NetworkSpec) -> bool:
         """Whether the agent's firewall closes this internal network instead of the engine, which
         would also cut off the containers' own node, and so services on others."""
-        is_ours = not spec.outside and spec.driver in {"", "bridge"}
-        is_ours = is_ours and LABEL_ZONE not in spec.labels
+        is_ours = not (spec.outside or LABEL_ZONE in spec.labels) and spec.driver in {"", "bridge"}
         return spec.internal and is_ours and self._firewall is not None
 
     async def connect(self, container: str, attachments: tuple[Attachment, ...]) -> None:
@@ -344,13 +348,9 @@ class Networks:
     async def _name_on_engine(self, environment: str, app: str, spec: NetworkSpec) -> str:
         """The name of a network of the app. Agents before 0.2 used different names: new containers
         must join the old network to reach older containers."""
-        owner, is_closed_by_firewall = self._owner, self._is_closed_by_firewall(spec)
-        usual = network_name(
-            owner.network(environment, app), spec, is_closed_by_firewall=is_closed_by_firewall
-        )
-        older = network_name(
-            owner.older_network(environment, app), spec, is_closed_by_firewall=is_closed_by_firewall
-        )
+        named = partial(network_name, is_closed_by_firewall=self._is_closed_by_firewall(spec))
+        usual = named(self._owner.network(environment, app), spec)
+        older = named(self._owner.older_network(environment, app), spec)
         found = await self._find(older, ours=True) if older != usual else None
         return older if found and await self._is_used(found, environment, app) else usual
 
