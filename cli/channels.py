@@ -44,6 +44,7 @@ PAUSE_S: Final = 0.15
 """The pause between two attempts, in seconds."""
 UNANSWERED: Final = "\nThe servers had not answered yet: the change may or may not have been made."
 LOST_ANSWER: Final = "; an answer was lost, so the change may or may not have been made"
+LOST_BEFORE: Final = "\nbefore that an answer was lost, so the change may or may not have been made"
 READS: Final = frozenset({"Authority", "Describe", "FindImages", "Get", "History", "Plan", "Top"})
 """The methods that change nothing."""
 SERVICE: Final = "/orb.v1.Control/"
@@ -94,9 +95,9 @@ class Channels:
             if is_change:
                 note(UNANSWERED)
             raise
-        except Unavailable as error:
+        except (Unavailable, Unreachable) as error:
             if is_change and patience.has_lost_answer:
-                error.message += LOST_ANSWER
+                error.message += LOST_BEFORE if isinstance(error, Unreachable) else LOST_ANSWER
             raise
         except Unknown:
             if method not in READS:
@@ -200,6 +201,7 @@ class Channels:
         task = asyncio.current_task()
         if task is None or task.cancelling():
             raise asyncio.CancelledError
+        patience.has_lost_answer = True
         if begun or patience.is_over:
             raise Unavailable("the connection to the server was closed", remedy="try again")
         await self._clock.sleep(PAUSE_S)

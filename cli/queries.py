@@ -90,7 +90,7 @@ class Unsupported(OrbError):
 
 
 class Unreachable(OrbError):
-    """No server answered; nothing was done."""
+    """No server answered; nothing was done, unless the message says that an answer was lost."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,15 +2,19 @@
 
 import asyncio
 from collections import deque
+from typing import Any
 
+import grpc
 import pytest
 
 from cli.channels import Channels
 from cli.client import Client
 from cli.contexts import Context
+from cli.queries import Unreachable
 from orb.clock import SystemClock
 from orb.errors import Unavailable
 from orb.tls import Credentials
+from orb.v1 import control_pb2 as pb
 from tests.cli.fake_control import FakeCluster, Loopback, Refusal
 
 NO_LEADER = Refusal(error="NotLeader")
@@ -82,3 +86,66 @@ def test_a_change_whose_first_attempt_got_no_answer_may_have_been_made(
     with pytest.raises(Unavailable, match=r"^the servers have no leader") as raised:
         asyncio.run(change())
     assert raised.value.message.endswith("the change may or may not have been made") is is_open
+
+
+@pytest.mark.parametrize(
+    ("first", "is_open"), [(Refusal(details="reset"), True), (NO_LEADER, False)]
+)
+def test_a_change_may_have_been_made_although_the_server_is_gone_since(
+    cluster: FakeCluster,
+    server: Loopback,
+    certificates: dict[str, Credentials],
+    first: Refusal,
+    *,
+    is_open: bool,
+) -> None:
+    class StopsTheServer(OverAfterOnePause):
+        async def sleep(self, seconds: float) -> None:
+            await asyncio.to_thread(server.stop)
+            await channels.close()
+            channels._open.clear()
+            await super().sleep(seconds)
+
+    cluster.refusals.append(first)
+    folder = certificates["user"].ca.parent
+    context = Context(name="c", servers=(server.address,), certificates=folder)
+    channels = Channels(context, StopsTheServer())
+
+    with pytest.raises(Unreachable, match=r"^no server of the context 'c'") as raised:
+        asyncio.run(scale(channels))
+    assert raised.value.message.endswith("the change may or may not have been made") is is_open
+
+
+def test_a_change_whose_connection_another_request_closes_may_have_been_made(
+    certificates: dict[str, Credentials],
+) -> None:
+    class Closed:
+        """gRPC cancels the calls of a closed connection."""
+
+        def get_state(self) -> grpc.ChannelConnectivity:
+            return grpc.ChannelConnectivity.READY
+
+        def unary_unary(self, *_: object) -> Any:
+            raise asyncio.CancelledError
+
+        async def close(self, _: None) -> None:
+            pass
+
+    context = Context(name="c", servers=("s1",), certificates=certificates["user"].ca.parent)
+    channels = Channels(context, OverAfterOnePause())
+    closed: Any = Closed()
+    channels._open["s1"] = closed
+
+    with pytest.raises(Unavailable) as raised:
+        asyncio.run(scale(channels))
+    assert raised.value.message == (
+        "the connection to the server was closed; an answer was lost, so the change may or may not "
+        "have been made"
+    )
+
+
+async def scale(channels: Channels) -> None:
+    try:
+        await channels.call("Scale", pb.ScaleRequest(sequence=1), pb.ApplyReply)
+    finally:
+        await channels.close()
