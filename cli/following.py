@@ -271,7 +271,7 @@ async def last_log_lines(client: "Client", known: ReleaseState) -> list[str]:
     if not named and failing is None:
         return []
     name = named or (failing.name if failing is not None else "")
-    full = f"{known.app}.{name}"
+    full, task = f"{known.app}.{name}", None
     try:
         task = await _failed_task(client, known, full)
         if failing is None and task is None:
@@ -284,7 +284,8 @@ async def last_log_lines(client: "Client", known: ReleaseState) -> list[str]:
         )
         lines = await _lines(client, query)
     except OrbError as error:
-        return _read_before(known, name, error)
+        never_ran = task is not None and task.started_at is None
+        return [] if never_ran else _read_before(known, name, error)
     written = [line.text for line in lines if line.stream != ORB]
     if written:
         return _quoted(name, written[-LINES_MAX:])
@@ -325,13 +326,17 @@ def _failed_replica_name(known: ReleaseState) -> str:
 
 
 async def _failed_task(client: "Client", known: ReleaseState, name: str) -> TaskView | None:
-    """The newest task of the replica that failed by the end of this release; None if there is
-    none."""
-    if not _failed_replica_name(known):
+    """The newest task of the replica that failed during this release, else its newest task of this
+    release that is not ready; None if there is none."""
+    if known.release is None or not _failed_replica_name(known):
         return None
-    found = await client.describe(known.environment, name, "replica")
-    ended = [t for t in found.tasks if t.release <= known.number and t.state == "failed"]
-    return max(ended, key=lambda task: (task.release, task.finished_at or 0), default=None)
+    tasks = (await client.describe(known.environment, name, "replica")).tasks
+    own = [t for t in tasks if t.release == known.number and not t.ready]
+    began = known.release.time
+    older = [t for t in tasks if t.release < known.number and (t.finished_at or 0) >= began]
+    ended = [t for t in (*own, *older) if t.state == "failed"]
+    last = max(ended, key=lambda task: (task.release, task.finished_at or 0), default=None)
+    return last or next(iter(own), None)
 
 
 def culprit(known: ReleaseState) -> ReplicaView | None:

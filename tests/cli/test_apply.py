@@ -17,6 +17,7 @@ from orb.v1 import types_pb2
 from orb.wire import to_message
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import (
+    NOW,
     FakeCluster,
     Refusal,
     a_log_line,
@@ -124,8 +125,8 @@ def test_the_last_lines_are_those_of_the_task_that_failed_also_if_a_later_releas
     _rolling(cluster)
     tasks = [
         types_pb2.TaskView(task="9", state="running", release=2),
-        types_pb2.TaskView(task="8", state="failed", release=1, finished_at=8),
-        types_pb2.TaskView(task="7", state="stopped", release=1, finished_at=7),
+        types_pb2.TaskView(task="8", state="failed", release=1, finished_at=NOW + 8),
+        types_pb2.TaskView(task="7", state="stopped", release=1, finished_at=NOW + 7),
     ]
     cluster.description.tasks.extend(tasks)
     cluster.lines = [a_log_line("cannot open /data")]
@@ -134,6 +135,46 @@ def test_the_last_lines_are_those_of_the_task_that_failed_also_if_a_later_releas
     assert "    | cannot open /data" in orbctl("apply").stderr.splitlines()
     asked = cluster.asked("Logs")[-1]
     assert asked.task == "8"
+
+
+def test_a_crash_before_the_release_does_not_explain_why_its_task_was_never_ready(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    _rolling(cluster)
+    tasks = [
+        types_pb2.TaskView(task="9", state="stopped", release=2, finished_at=NOW + 9),
+        types_pb2.TaskView(task="8", state="running", release=1, ready=True),
+        types_pb2.TaskView(task="7", state="failed", release=1, finished_at=NOW - 7),
+    ]
+    cluster.description.tasks.extend(tasks)
+    cluster.steps.append(_it_has_failed)
+
+    assert orbctl("apply").exit_code == 1
+    assert cluster.asked("Logs")[-1].task == "9"
+
+
+def test_the_lines_of_the_task_before_are_not_shown_for_one_that_could_not_start(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    _rolling(cluster)
+    cluster.replicas = [a_replica_view(1, ready=False, state="failed", restarts=1)]
+    cluster.lines = [a_log_line("the old version says hello")]
+    cluster.description.tasks.append(types_pb2.TaskView(task="8", state="failed", release=2))
+
+    def without_container(after: FakeCluster) -> None:
+        while not after.asked("Logs"):
+            time.sleep(0.01)
+        _it_has_failed(after)
+        after.replicas = [a_replica_view(1)]
+        no_log = Refusal(code=grpc.StatusCode.ABORTED, error="Conflict", method="Logs")
+        after.refusals.append(no_log)
+
+    cluster.steps.append(without_container)
+
+    assert orbctl("apply").stderr.splitlines() == [
+        "error: release 2 of shop failed: web/1 failed 3 times, last on n1: exit code 7",
+        "  → see `orbctl describe shop`; correct the cause and apply again",
+    ]
 
 
 def test_a_replica_that_never_started_has_no_last_lines(
