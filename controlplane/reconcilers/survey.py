@@ -62,6 +62,7 @@ class Survey:
     _data_users: dict[AppKey, dict[str, dict[ServiceKey, None]]] = field(default_factory=dict)
     _retained_revisions: dict[ServiceKey, int | None] = field(default_factory=dict)
     _serves_newest: dict[ServiceKey, bool] = field(default_factory=dict)
+    _statuses: dict[ServiceKey, ReleaseStatus] = field(default_factory=dict)
     _spreads: dict[ServiceKey, Spread] = field(default_factory=dict)
 
     @property
@@ -365,7 +366,9 @@ class Survey:
             return ReleaseStatus.DONE
         if self.after_exchange(service) is not None:
             return release.status  # services that exchange data are paused together
-        return status_for(self.state, service, release)
+        if service.key not in self._statuses:
+            self._statuses[service.key] = status_for(self.state, service, release)
+        return self._statuses[service.key]
 
     def is_held(self, service: Service) -> bool:
         """Whether the current release has failed or is paused, so that the older revision stays."""

@@ -1,11 +1,14 @@
 """The work of one pass grows with the size of a release, not with its square."""
 
 import cProfile
+from dataclasses import replace
 
 from controlplane.reconcilers import decide
 from controlplane.state.view import View
-from orb.spec import ServiceSpec, UpdateConfig
+from orb.lifecycle import ReleaseStatus
+from orb.spec import FailureAction, ServiceSpec, UpdateConfig
 from tests.factories import a_service_spec, a_volume, some_resources
+from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
 
 STEP_MS = 5_000
@@ -48,3 +51,19 @@ def test_while_replicas_wait_for_the_nodes_with_their_data() -> None:
         return calls_of_a_pass(cluster)
 
     assert calls(48) < 5 * calls(12)
+
+
+def test_while_a_failure_has_paused_the_release() -> None:
+    def calls(replicas: int) -> int:
+        cluster = Real(nodes=2)
+        update = UpdateConfig(parallelism=0, failure_action=FailureAction.PAUSE)
+        old, new = (replace(web(replicas, cpus), update=update) for cpus in (0.02, 0.01))
+        cluster.apply_app(old)
+        cluster.run(10, STEP_MS)
+        cluster.behaviour = lambda task: failed(task) if task.revision == 2 else None
+        cluster.apply_app(new)
+        cluster.run(60, STEP_MS)
+        assert cluster.release()[1] is ReleaseStatus.PAUSED
+        return calls_of_a_pass(cluster)
+
+    assert calls(80) < 5 * calls(20)
