@@ -12,7 +12,6 @@ from cli.queries import Failed
 from cli.screen import note
 
 IGNORE_FILE: Final = ".dockerignore"
-_A_KEY: Final = "certs/users/admin/key.pem"
 
 
 def exclude_clusters(context: Path, dockerfile: str = "") -> None:
@@ -22,8 +21,9 @@ def exclude_clusters(context: Path, dockerfile: str = "") -> None:
     own = root / f"{dockerfile or 'Dockerfile'}{IGNORE_FILE}"
     files = [root / IGNORE_FILE, *([own] if own.is_file() else [])]
     for cluster in sorted(set(_clusters_in(root))):
+        keys = [each.relative_to(root) for each in (cluster / "certs").rglob("*.pem")]
         for file in files:
-            _exclude(cluster.relative_to(root), file)
+            _exclude(cluster.relative_to(root), keys, file)
 
 
 def _clusters_in(root: Path) -> Iterator[Path]:
@@ -34,11 +34,11 @@ def _clusters_in(root: Path) -> Iterator[Path]:
             yield folder
 
 
-def _exclude(cluster: PurePath, file: Path) -> None:
+def _exclude(cluster: PurePath, keys: Iterable[PurePath], file: Path) -> None:
     path = cluster.as_posix()
     try:
         text = file.read_bytes().decode(errors="replace") if file.exists() else ""
-        if _is_excluded(cluster, text.splitlines()):
+        if _is_excluded(cluster, keys, text.splitlines()):
             return
         with file.open("a", encoding="utf-8") as output:
             output.write("\n" * (text[-1:] not in {"", "\n"}) + f"{path}\n")
@@ -50,19 +50,20 @@ def _exclude(cluster: PurePath, file: Path) -> None:
     note(f"{file}: added {path}, so that images do not contain the keys of the local cluster")
 
 
-def _is_excluded(cluster: PurePath, lines: Iterable[str]) -> bool:
+def _is_excluded(cluster: PurePath, keys: Iterable[PurePath], lines: Iterable[str]) -> bool:
     """Whether a line surely excludes the cluster or a folder above it, and no later one may bring
     back a key. For Docker, `*` matches no slash."""
     folders = [each.as_posix() for each in (cluster, *cluster.parents) if each.name]
-    key = cluster / _A_KEY
-    to_key = [each.as_posix() for each in (key, *key.parents) if each.name]
+    to_keys = {each.as_posix() for key in keys for each in (key, *key.parents) if each.name}
     is_excluded = False
     for line in map(str.strip, lines):
-        pattern = line.removeprefix("!").removeprefix("./").strip("/").removeprefix("**/")
-        pattern = pattern.removesuffix("/**")
+        pattern = line.removeprefix("!").lstrip().removeprefix("./").strip("/").removesuffix("/**")
         if line.startswith("!"):
-            is_excluded &= not any(fnmatchcase(path, pattern) for path in to_key)
+            is_excluded &= not any(
+                fnmatchcase(path, pattern.replace("**/", "*")) for path in to_keys
+            )
         else:
+            pattern = pattern.removeprefix("**/")
             alike = (folder for folder in folders if folder.count("/") == pattern.count("/"))
             is_excluded |= any(fnmatchcase(folder, pattern) for folder in alike)
     return is_excluded
