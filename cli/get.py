@@ -22,6 +22,7 @@ from cli.output import (
 )
 from cli.queries import Query
 from cli.scope import Scope, with_scope
+from cli.screen import note
 from orb.cluster import EventView
 from orb.errors import NotFound
 from orb.passwords import discreet
@@ -78,6 +79,12 @@ class Kind(click.ParamType[str]):
 
         del ctx, param
         return [CompletionItem(kind) for kind in WORDS if kind.startswith(incomplete)]
+
+
+def warn_of_idle_node(kind: str, node: str) -> None:
+    """Say so if `--node` does not limit the list of that kind."""
+    if node and kind not in {"nodes", "replicas", "events"}:
+        note(f"warning: --node has no effect on {kind}: `replicas` lists what runs on a node")
 
 
 def missing(kind: str, name: str, environment: str) -> NotFound:
@@ -156,6 +163,7 @@ def get(
     NAME limits the list: `get replicas web`, `get replicas web/3`, `get releases shop`. The words
     of other tools work too: pods, tasks, deployments.
     """
+    warn_of_idle_node(kind, node)
     query = narrowed(
         Query(
             kind=kind,

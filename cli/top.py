@@ -8,7 +8,7 @@ import click
 from cli.columns import Column, table_of
 from cli.completion import complete_name, completes
 from cli.formatting import cpus, memory, now, per_second
-from cli.get import Kind, missing
+from cli.get import Kind, missing, warn_of_idle_node
 from cli.naming import narrowed
 from cli.output import (
     JSON_VERSION,
@@ -156,6 +156,7 @@ def top(scope: Scope, *, what: str, name: str, output: str, watch: bool, node: s
     suggested reservation. PRESSURE is the share of time in which processes waited for CPU, memory
     and disks; NETWORK and DISK are bytes per second, in and out.
     """
+    warn_of_idle_node(what, node)
     environment = "" if what == "nodes" else scope.filter_environment
     query = narrowed(Query(kind=what, environment=environment, node=node), name)
 

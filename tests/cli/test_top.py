@@ -117,3 +117,13 @@ def test_only_what_is_measured_can_be_asked_for(orbctl: Orbctl) -> None:
     result = orbctl("top", "events")
     assert result.exit_code == 2
     assert "'events' is not one of nodes, services, replicas" in result.stderr
+
+
+def test_a_node_that_does_not_limit_the_list_is_not_ignored_in_silence(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    fill(cluster)
+    warning = "warning: --node has no effect on services: `replicas` lists what runs on a node"
+    for verb in ("top", "get"):
+        assert warning in orbctl(verb, "services", "--node", "n1").stderr.splitlines()
+        assert "warning" not in orbctl(verb, "replicas", "--node", "n1").stderr
