@@ -63,14 +63,17 @@ def dev(
     place = directory_of(directory, Path.cwd())
     if holds_local_cluster(place):
         check_original(load(place))
-    if _is_running(place):
-        plan = load(place)
-        note(f"The local cluster in {plan.directory} is already running.")
-        _start(plan, detach=detach, is_running=supervisor_of(plan) is not None)
-        return
     wish = Wish(
         directory=place, servers=servers, nodes=nodes, runtime=cast("Runtime | None", runtime)
     )
+    if _is_running(place):
+        plan = load(place)
+        note(f"The local cluster in {plan.directory} is already running.")
+        if unmet := " ".join(wish.unmet_by(plan)):
+            first = f"orbctl dev stop{_dir_option(plan)}"
+            note(f"warning: {unmet} has no effect while the cluster runs: run `{first}` first")
+        _start(plan, detach=detach, is_running=supervisor_of(plan) is not None)
+        return
     plan = plan_for(wish)
     prepare(plan)
     _start(plan, detach=detach, is_running=False)

@@ -54,6 +54,15 @@ class Wish:
     nodes: int | None = None
     runtime: Runtime | None = None
 
+    def unmet_by(self, plan: Plan) -> list[str]:
+        """The given options that differ from the plan."""
+        pairs = (
+            ("--servers", self.servers, len(plan.servers)),
+            ("--nodes", self.nodes, len(plan.nodes)),
+            ("--runtime", self.runtime, plan.runtime),
+        )
+        return [f"{flag} {wanted}" for flag, wanted, has in pairs if wanted not in {None, has}]
+
 
 def plan_for(wish: Wish) -> Plan:
     """The existing plan with the requested changes, or a new one. Raises InvalidInput, Conflict."""

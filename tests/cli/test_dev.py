@@ -109,6 +109,17 @@ def test_a_second_start_keeps_the_plan_but_for_what_was_asked(home: Path) -> Non
         plan_for(Wish(directory=directory, servers=5))
 
 
+def test_options_that_a_running_cluster_does_not_follow_are_named(tmp_path: Path) -> None:
+    plan = a_plan(tmp_path)
+    same = Wish(directory=tmp_path, servers=3, nodes=4, runtime="fake")
+    other = Wish(directory=tmp_path, servers=1, nodes=5, runtime="process")
+    assert [wish.unmet_by(plan) for wish in (Wish(directory=tmp_path), same, other)] == [
+        [],
+        [],
+        ["--servers 1", "--nodes 5", "--runtime process"],
+    ]
+
+
 def test_the_name_of_a_cluster_whose_folder_was_removed_is_free(home: Path) -> None:
     wish = Wish(directory=home / "dev", runtime="fake")
     prepare(plan_for(wish))
