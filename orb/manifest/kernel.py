@@ -90,7 +90,7 @@ def _pids(entries: Entries, limits: Entries, context: Context) -> int:
 
     short = values.optional(entries, "pids_limit", read)
     long = values.optional(limits, "pids", read)
-    if short is not None and long is not None and short != long:
+    if short and long is not None and short != long:
         message = "`pids_limit` and `deploy.resources` contradict each other"
         context.problems.error(entries["pids_limit"].key_place, message, "Keep one of them.")
     return long if long is not None else short or 0

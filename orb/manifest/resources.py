@@ -106,13 +106,13 @@ def _amounts(entry: Entry | None, table: Table, what: str, context: Context) -> 
 def _with_short(
     written: _Amounts, service: Entries, names: tuple[str, str], context: Context
 ) -> _Amounts:
-    """Add the short keys of a service; a contradiction to `deploy` is refused."""
+    """Add the short keys of a service; a contradiction to `deploy` is refused, but 0 yields."""
     values = context.values
     cpus = values.optional(service, names[0], values.milli_cpus)
     memory = values.optional(service, names[1], values.size_bytes)
     pairs = ((cpus, written.milli_cpus), (memory, written.memory_bytes))
     for name, (short, long) in zip(names, pairs, strict=True):
-        if short is not None and long is not None and short != long:
+        if short and long is not None and short != long:
             place = service[name].key_place
             message = f"`{name}` and `deploy.resources` contradict each other"
             context.problems.error(place, message, "Keep one of them.")

@@ -278,3 +278,11 @@ def test_a_profile_without_a_name_is_enabled_unless_others_are(
     db = "{image: db, profiles: ['${WITHOUT_DB:+never}']}"
     found = loaded(tmp_path, f"services: {{web: {{image: a}}, db: {db}}}", variables)
     assert [service.name for service in found.app.services] == services
+
+
+@pytest.mark.parametrize("key", ["cpus", "mem_limit", "mem_reservation", "pids_limit"])
+def test_a_short_key_with_0_contradicts_nothing(tmp_path: Path, key: str) -> None:
+    """Compose reads it as unset: `mem_limit: ${LIMIT:-0}`."""
+    limits = "limits: {cpus: 1, memory: 1g, pids: 9}"
+    deploy = f"deploy: {{resources: {{{limits}, reservations: {{memory: 1m}}}}}}"
+    assert service_of(tmp_path, f"{key}: 0\n{deploy}") == service_of(tmp_path, deploy)
