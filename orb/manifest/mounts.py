@@ -349,7 +349,7 @@ def _with_options(mount: Mount, entries: Mapping[str, Entry], context: Context) 
 
     match own:
         case "bind":
-            return replace(
+            bound = replace(
                 mount,
                 propagation=text("propagation", PROPAGATIONS),
                 selinux=text("selinux", SELINUX),
@@ -357,6 +357,8 @@ def _with_options(mount: Mount, entries: Mapping[str, Entry], context: Context) 
                 create_host_path=values.optional(found, "create_host_path", values.boolean)
                 is not False,
             )
+            _warn_of_lost_option(bound, found, context)
+            return bound
         case "volume":
             return replace(
                 mount,
@@ -369,3 +371,9 @@ def _with_options(mount: Mount, entries: Mapping[str, Entry], context: Context) 
                 size_bytes=values.optional(found, "size", values.size_bytes) or 0,
                 mode=values.optional(found, "mode", values.permissions) or 0,
             )
+
+
+def _warn_of_lost_option(bind: Mount, options: Mapping[str, Entry], context: Context) -> None:
+    if bind.selinux and bind.recursive:
+        message = "`recursive` has no effect beside `selinux`: the engine cannot combine them"
+        context.problems.warn(options["recursive"].key_place, message, "Keep one of them.")

@@ -286,3 +286,12 @@ def test_a_short_key_with_0_contradicts_nothing(tmp_path: Path, key: str) -> Non
     limits = "limits: {cpus: 1, memory: 1g, pids: 9}"
     deploy = f"deploy: {{resources: {{{limits}, reservations: {{memory: 1m}}}}}}"
     assert service_of(tmp_path, f"{key}: 0\n{deploy}") == service_of(tmp_path, deploy)
+
+
+@pytest.mark.parametrize(("bind", "is_lost"), [("selinux: z", True), ("propagation: slave", False)])
+def test_an_option_that_the_engine_cannot_combine_with_selinux_is_named(
+    tmp_path: Path, bind: str, *, is_lost: bool
+) -> None:
+    mount = f"type: bind, source: /srv, target: /d, bind: {{recursive: disabled, {bind}}}"
+    found = warnings_of(tmp_path, f"services: {{web: {{image: i, volumes: [{{{mount}}}]}}}}")
+    assert any("`recursive` has no effect beside `selinux`" in each for each in found) is is_lost

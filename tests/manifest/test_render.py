@@ -212,7 +212,8 @@ OPTIONS = {
         [
             {},
             {"propagation": "rshared", "create_host_path": True},
-            {"selinux": "Z", "recursive": "disabled"},
+            {"selinux": "Z"},
+            {"recursive": "disabled"},
         ]
     ),
 }
