@@ -12,7 +12,7 @@ from controlplane.state.cordons import cordoned_home
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName, ReplicaKey, TaskId
-from orb.lifecycle import NodeStatus
+from orb.lifecycle import Desired, NodeStatus
 
 Siblings = tuple[tuple[NodeName, ...], str]
 """The nodes of a replica's other wanted tasks, and why its new task must wait for them, if so."""
@@ -38,7 +38,8 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             if why := why_it_waits(state, task, home):
                 siblings = siblings[0], why
             left = returns and _has_left_room(state, task.replica)
-            claims = (returns, left, reserved_node and name, stays)
+            smaller = left and not siblings[0] and _may_return_smaller(state, task)
+            claims = (returns, left, smaller, reserved_node and name, stays)
             key = (spec, task.priority, home, task.avoid, siblings, claims)
             is_tied = affinity.is_tied(state, task)
             request = None if is_tied else found.get(key)
@@ -48,7 +49,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
                 request.home, request.avoid, request.reserved_node = home, task.avoid, reserved_node
                 request.current_nodes, request.blocked = siblings
                 request.cordoned_node, request.returns = stays, returns
-                request.has_left_room = left
+                request.has_left_room, request.may_return_smaller = left, smaller
                 if is_tied:
                     tied.append((task, request))
                 else:
@@ -112,6 +113,14 @@ def _has_left_room(state: State, key: ReplicaKey) -> bool:
     if last is None or last.makes_room_for or last.node not in state.nodes:
         return False
     return state.nodes[last.node].status is NodeStatus.READY
+
+
+def _may_return_smaller(state: State, task: Task) -> bool:
+    """Whether the replica has served with a task that failed, and that needed less than *task*."""
+    last = affinity.last_served(state, task.replica)
+    if last is None or last.desired is not Desired.RUN or last.revision >= task.revision:
+        return False
+    return not state.spec_of(task).reservations.fits(state.spec_of(last).reservations)
 
 
 def _siblings(state: State, task: Task) -> Siblings:

@@ -95,6 +95,9 @@ class PlacementRequest:
     """Whether its replicas have served: they come before those that never had room."""
     has_left_room: bool = False
     """Whether their last tasks have left room for these: not if preempted or their node is away."""
+    may_return_smaller: bool = False
+    """Whether they need more than the tasks that failed before them. Without room for these, the
+    old version returns; it does not for a replica that has stopped for its update."""
 
     @property
     def is_down(self) -> bool:
@@ -107,16 +110,17 @@ class PlacementRequest:
         return 2 * self.priority + self.is_down
 
     @property
-    def sort_key(self) -> tuple[int, bool, bool, bool, bool, bool, TaskId]:
+    def sort_key(self) -> tuple[int, bool, tuple[bool, ...], TaskId]:
         """The sort key for the order in a pass, lowest first; it advances with *settled*.
 
         A higher priority comes first, then a task for which others are stopping, then one whose
         replica had room until now, then one that has only one possible node, then one whose replica
-        is down, or has served, then the oldest.
+        is down, or has served, then one that cannot return smaller, then the oldest.
         """
         had_room = self.is_down and (self.has_left_room or self.home is not None)
-        later = (not had_room, self.home is None, not self.is_down, not self.returns)
-        return -self.priority, self.reserved_node is None, *later, self.tasks[self.settled]
+        is_free, can_wait = self.home is None, self.may_return_smaller
+        later = (not had_room, is_free, not self.is_down, not self.returns, can_wait)
+        return -self.priority, self.reserved_node is None, later, self.tasks[self.settled]
 
     @property
     def after_stops(self) -> "PlacementRequest":

@@ -11,6 +11,7 @@ LOST_THEIR_ROOM = (327, 330, 373, 760, 793, 914, 1069, 1453, 1553, 2037, 2299, 2
 """A replica crashes or loses its node while the release needs more."""
 NEVER_CAME_TO_REST = (2680, 2904)
 HAD_A_SIDECAR_DOWN = (4966,)
+STOPPED_FOR_AN_UPDATE = (3559,)
 
 
 @pytest.mark.parametrize("block", blocks(30, tested=1))
@@ -21,6 +22,11 @@ def test_what_has_served_still_serves(block: int) -> None:
 
 @pytest.mark.parametrize("seed", FAILED_ONCE + NEVER_CAME_TO_REST + HAD_A_SIDECAR_DOWN)
 def test_so_it_does_in_a_world_that_failed_once(seed: int) -> None:
+    assert left_down(seed) == ""
+
+
+@pytest.mark.parametrize("seed", STOPPED_FOR_AN_UPDATE)
+def test_a_replica_that_has_stopped_for_its_update_gets_the_room_it_counted_on(seed: int) -> None:
     assert left_down(seed) == ""
 
 
