@@ -13,12 +13,14 @@ from controlplane.scheduler.affinity import (
     data_node,
     has_done_its_work,
     has_served,
+    is_tied,
     last_served,
     request_of_next_task,
 )
-from controlplane.scheduler.filters import meets_placement
+from controlplane.scheduler.filters import admitted, meets_placement
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.room import Room
+from controlplane.scheduler.scores import best
 from controlplane.state import colocation, homes
 from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.indexes import spec_key
@@ -61,6 +63,8 @@ class Reservations:
             for name, request in nodes.items()
             if name in row_of and not _is_given_up(room, request, row_of[name])
         )
+        for replica in coming:
+            self.hold(_elsewhere(room, replica))
 
     def hold(self, several: Iterable[Reservation]) -> None:
         """Reserve room."""
@@ -115,6 +119,35 @@ def _is_given_up(room: Room, request: PlacementRequest, row: int) -> bool:
     the record of its data."""
     is_global = room.state.services[request.service].spec.is_global
     return is_global and not meets_placement(room, request, row)
+
+
+def _elsewhere(room: Room, key: ReplicaKey) -> list[Reservation]:
+    """Room on another node for a replica that has stopped for its update, if its own node does not
+    take the new version. It was stopped because there was such room. Replicas that are down may
+    use it: it may be theirs."""
+    state, service = room.state, room.state.services[key.owner]
+    if not service.stops_first or service.spec.is_global or homes.has_local_data(state, service):
+        return []
+    tasks = state.tasks_in(key)
+    if not tasks or any(task.wanted for task in tasks) or not _is_updated(service, tasks[-1]):
+        return []
+    name = tasks[-1].node
+    if name is None or name not in room.candidates.row_of or is_tied(state, tasks[-1]):
+        return []
+    request, own = request_of_next_task(state, room.demands, key), room.candidates.row_of[name]
+    fits = _may_fit(state, key, request.priority, service.spec.task, name)
+    if fits and meets_placement(room, request, own):
+        return []
+    others = admitted(room, request, room.all)
+    others[own] = False
+    row = best(room, request, others, room.all)
+    return [] if row is None else [Reservation(key, row, replace(request, returns=False))]
+
+
+def _is_updated(service: Service, last: Task) -> bool:
+    """Whether the last task of a replica has to stop before that of the newest revision starts."""
+    was_stopped = service.stops_first and last.desired is not RUN
+    return was_stopped and service.is_open and last.revision != service.revision
 
 
 def coming(state: State, demands: Demands) -> Coming:
@@ -201,8 +234,7 @@ def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
         return _node_of_old_global_task(state, service, last)
     if service.stops_first and not is_global and homes.has_local_data(state, service):
         return homes.data_home(state, key)
-    was_stopped = service.stops_first and tasks[-1].desired is not RUN
-    is_updated = was_stopped and service.is_open and tasks[-1].revision != service.revision
+    is_updated = _is_updated(service, tasks[-1])
     return tasks[-1].node if (has_failed or is_updated) and has_served(state, key) else None
 
 

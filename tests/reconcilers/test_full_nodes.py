@@ -11,7 +11,7 @@ LOST_THEIR_ROOM = (327, 330, 373, 760, 793, 914, 1069, 1453, 1553, 2037, 2299, 2
 """A replica crashes or loses its node while the release needs more."""
 NEVER_CAME_TO_REST = (2680, 2904)
 HAD_A_SIDECAR_DOWN = (4966,)
-STOPPED_FOR_AN_UPDATE = (3559,)
+STOPPED_FOR_AN_UPDATE = (3559, 3896)
 
 
 @pytest.mark.parametrize("block", blocks(30, tested=1))
