@@ -235,7 +235,7 @@ class Units:
         self, unit: PlacementRequest, head: ReplicaKey
     ) -> Iterator[PlacementRequest]:
         inside = {head, *(each.replica for each in unit.companions)}
-        behind = _all_followers(self.state, [head])
+        behind = all_followers(self.state, [head])
         for key in colocation.group(self.state, head):
             if key in inside or key.number > self.state.services[key.owner].spec.replicas:
                 continue
@@ -323,7 +323,7 @@ def one_by_one(state: State, unit: PlacementRequest) -> Iterator[PlacementReques
             yield replace(each, home=unit.home, home_reason=unit.home_reason)
 
 
-def _all_followers(state: State, heads: Iterable[ReplicaKey]) -> dict[ReplicaKey, None]:
+def all_followers(state: State, heads: Iterable[ReplicaKey]) -> dict[ReplicaKey, None]:
     """The replicas that follow these, directly or not."""
     found: dict[ReplicaKey, None] = {}
     waiting = list(heads)

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from controlplane.scheduler import affinity
+from controlplane.scheduler.absent_globals import AbsentGlobals
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.preempt import room_being_made
 from controlplane.scheduler.split_volumes import why_it_waits
@@ -25,6 +26,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
     tied: list[tuple[Task, PlacementRequest]] = []
     made = room_being_made(state) if state.unplaced else {}
     copies: dict[ReplicaKey, int] = {}
+    absent = AbsentGlobals(state)
     for name in sorted(state.unplaced):
         task = state.tasks[name]
         if task.wanted:
@@ -35,7 +37,8 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
                 siblings, returns = _siblings(state, task), affinity.has_served(state, task.replica)
                 copies[task.replica] = copies.get(task.replica, 0) + 1
             home, stays = _home(state, task), cordoned_home(state, task.replica)
-            if why := why_it_waits(state, task, home):
+            gives_way = absent.why_it_waits(task, home) if home else ""
+            if why := why_it_waits(state, task, home) or gives_way:
                 siblings = siblings[0], why
             left = returns and _has_left_room(state, task.replica)
             smaller = left and not siblings[0] and _may_return_smaller(state, task)
@@ -49,6 +52,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
                 request.home, request.avoid, request.reserved_node = home, task.avoid, reserved_node
                 request.current_nodes, request.blocked = siblings
                 request.cordoned_node, request.returns = stays, returns
+                request.gives_way = bool(gives_way)
                 request.has_left_room, request.may_return_smaller = left, smaller
                 if is_tied:
                     tied.append((task, request))

@@ -317,13 +317,16 @@ class Scheduler:
         done.run(waiting)
         return Decision(tuple(done.commands), done.pending, gains(done.room, now))
 
-    def begin(self, state: State, waiting: Iterable[PlacementRequest]) -> Pass:
+    def begin(self, state: State, waiting: Sequence[PlacementRequest]) -> Pass:
         """A new pass over *state* for the *waiting* tasks, without decisions yet."""
         self._candidates.refresh(state)
         claims = [request.after_stops for request in waiting if request.reserved_node is not None]
         room = Room(state, self._candidates, self._demands)
-        reservations = Reservations(room, coming(state, self._demands))
-        return Pass(state, room, claims, reservations)
+        expected = coming(state, self._demands)
+        last = [state.tasks[task].replica for one in waiting if one.gives_way for task in one.tasks]
+        for key in (*last, *affinity.all_followers(state, last)):
+            expected.pop(key, None)
+        return Pass(state, room, claims, Reservations(room, expected))
 
 
 def schedule(state: State, now: Millis) -> Decision:

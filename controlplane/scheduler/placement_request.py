@@ -71,6 +71,8 @@ class PlacementRequest:
     """The node where others are stopping to make room for its only task."""
     blocked: str = ""
     """Why it must wait; empty if it need not."""
+    gives_way: bool = False
+    """Whether it waits so that others get the room: none is reserved for it then."""
     replica: ReplicaKey | None = None
     """The replica, if it must be together with others."""
     home_reason: str = ""

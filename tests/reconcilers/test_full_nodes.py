@@ -12,6 +12,7 @@ LOST_THEIR_ROOM = (327, 330, 373, 760, 793, 914, 1069, 1453, 1553, 2037, 2299, 2
 NEVER_CAME_TO_REST = (2680, 2904)
 HAD_A_SIDECAR_DOWN = (4966,)
 STOPPED_FOR_AN_UPDATE = (3559, 3896)
+NEW_ON_A_DRAINED_NODE = (4907,)
 
 
 @pytest.mark.parametrize("block", blocks(30, tested=1))
@@ -20,7 +21,9 @@ def test_what_has_served_still_serves(block: int) -> None:
     assert [found for found in map(left_down, seeds) if found] == []
 
 
-@pytest.mark.parametrize("seed", FAILED_ONCE + NEVER_CAME_TO_REST + HAD_A_SIDECAR_DOWN)
+@pytest.mark.parametrize(
+    "seed", FAILED_ONCE + NEVER_CAME_TO_REST + HAD_A_SIDECAR_DOWN + NEW_ON_A_DRAINED_NODE
+)
 def test_so_it_does_in_a_world_that_failed_once(seed: int) -> None:
     assert left_down(seed) == ""
 
