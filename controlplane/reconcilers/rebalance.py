@@ -89,7 +89,7 @@ def _is_uneasy(survey: Survey, task: Task) -> bool:
 def _is_reliable(survey: Survey, service: Service, gain: Gain) -> bool:
     """Whether the node has answered for long enough; recent losses extend this time."""
     node = survey.state.nodes.get(gain.node)
-    if node is None or not node.schedulable:
+    if node is None or not node.schedulable or node.facts.disk_full:
         return False
     times = {
         task.since: None

@@ -91,9 +91,11 @@ class Preemption:
             if not candidates.open[row]:
                 continue
             victims = self._victims[row] = []
+            # With a full disk, the new task would not start, and the victims could not return.
+            spared_from = 0 if candidates.nodes[row].facts.disk_full else top
             for task in map(state.tasks.__getitem__, there):
                 is_going = task.desired is Desired.STOP
-                if not is_going and task.priority >= top:
+                if not is_going and task.priority >= spared_from:
                     continue
                 # Equals the key of its spec, but is faster to build for each task.
                 key = (task.replica[:3], task.revision)

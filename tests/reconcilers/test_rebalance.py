@@ -105,6 +105,11 @@ def test_a_node_must_have_answered_for_a_while() -> None:
     assert moved(changed(a_node("n3", availability=Availability.CORDONED))) == []
 
 
+def test_nothing_moves_to_a_node_whose_disk_is_full() -> None:
+    node = a_node("n3")
+    assert moved(changed(replace(node, facts=replace(node.facts, disk_full=True)))) == []
+
+
 def test_a_node_that_is_lost_again_and_again_must_answer_for_longer_each_time() -> None:
     now = Millis(NOW + 20 * 60_000)
     lost = [

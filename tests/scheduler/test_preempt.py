@@ -300,3 +300,19 @@ def test_a_group_that_waits_does_so_task_by_task_among_others() -> None:
 
     waits = "waits for room on n1, where a task is stopping"
     assert (first.pending[TaskId(3)], second.pending[TaskId(3)]) == (waits, waits)
+
+
+def test_nobody_makes_room_on_a_node_whose_disk_is_full() -> None:
+    node = a_node("n2", cpus=1)
+    state = a_state_with(
+        a_node("n1", cpus=1),
+        replace(node, facts=replace(node.facts, disk_full=True)),
+        a_kind("low", 1, LOW),
+        a_kind("normal", 1, NORMAL),
+        a_kind("high", 1, HIGH),
+        a_task(1, "normal/1", node="n1", priority=NORMAL),
+        a_task(2, "low/1", node="n2", priority=LOW),
+        a_task(3, "high/1", priority=HIGH),
+    )
+
+    assert decide_and_apply(state) == ([], [1])
