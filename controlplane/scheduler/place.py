@@ -252,7 +252,7 @@ class Pass:
 
     def _wait(self, request: PlacementRequest, task: Task) -> str | None:
         """The reason why the task waits for room; None if neither waiting nor preemption helps."""
-        if is_moving(task):
+        if is_moving(task) and request.current_nodes:
             return "the node with more room was taken meanwhile: no task stops for it"
         at = reachable(self.room, request)
         if self._preemption is None:

@@ -8,7 +8,7 @@ from controlplane.state.apply import apply
 from controlplane.state.commands import AssignTasks, Batch, Entry, ReportTasks, StopTasks
 from controlplane.state.tables import Service, State, Task
 from orb.ids import NodeName, TaskId
-from orb.lifecycle import Availability, Desired, TaskState
+from orb.lifecycle import Availability, Desired, NodeStatus, TaskState
 from orb.resources import Resources
 from orb.spec import Mode, Placement, Port, Priority, PublishMode
 from tests.factories import (
@@ -313,6 +313,20 @@ def test_nobody_makes_room_on_a_node_whose_disk_is_full() -> None:
         a_task(1, "normal/1", node="n1", priority=NORMAL),
         a_task(2, "low/1", node="n2", priority=LOW),
         a_task(3, "high/1", priority=HIGH),
+    )
+
+    assert decide_and_apply(state) == ([], [1])
+
+
+def test_a_task_that_was_to_stand_better_gets_room_once_its_replica_has_no_other() -> None:
+    state = a_state_with(
+        a_node("n1", cpus=1),
+        a_node("n2", status=NodeStatus.DOWN),
+        a_kind("low", 1, LOW),
+        a_kind("high", 1, HIGH),
+        a_task(1, "low/1", node="n1", priority=LOW),
+        a_task(2, "high/1", node="n2", priority=HIGH, state=TaskState.LOST),
+        a_task(3, "high/1", priority=HIGH, reason="rebalance: it is crowded"),
     )
 
     assert decide_and_apply(state) == ([], [1])
