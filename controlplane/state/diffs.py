@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 
 from controlplane.state import wording
 from orb import equivalent_specs
+from orb.container import NetworkSpec
 from orb.contents import Grant
 from orb.images import short
 from orb.spec import AppSpec, ContainerSpec, ServiceSpec, VolumeSpec
@@ -14,7 +15,10 @@ CHANGES_PER_RELEASE_MAX: Final = 100
 """Lines stored for a release; the last one counts the rest."""
 CHANGE_CHARACTERS_MAX: Final = 200
 """The longest line; a longer one is cut."""
+NETWORKS_RULES: Final = 3
+"""Since these rules, a release names the changed settings of a network."""
 
+_DEFAULT: Final = "default"
 _FILES: Final = "files"
 _PIN: Final = "image_digest"
 _HIDDEN: Final = ("environment.", "logging.options.")
@@ -46,14 +50,14 @@ class _Leaf(NamedTuple):
 
 def changes(old: AppSpec | None, new: AppSpec) -> tuple[str, ...]:
     """The changes from *old* (None if there was nothing) to *new*, in the order of names."""
-    return _lines(tuple(_differences(old, new)))
+    return _lines(tuple(_differences(old, new, NETWORKS_RULES)))
 
 
 def of_release(
-    old: AppSpec | None, new: AppSpec, restarts: Iterable[str]
+    old: AppSpec | None, new: AppSpec, restarts: Iterable[str], rules: int
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """The changes of a release that also restarts services, and the names of the changed parts."""
-    found = tuple(_differences(old, new))
+    found = tuple(_differences(old, new, rules))
     restarted = [Difference(name, "restarted") for name in restarts]
     parts = dict.fromkeys(each.part for each in (*found, *restarted))
     return (*_lines(found), *(each.line for each in restarted)), tuple(parts)
@@ -100,11 +104,11 @@ def _others(spec: AppSpec) -> dict[str, object]:
     }
 
 
-def _differences(old: AppSpec | None, new: AppSpec) -> Iterator[Difference]:
+def _differences(old: AppSpec | None, new: AppSpec, rules: int) -> Iterator[Difference]:
     before = by_name(old) if old is not None else {}
     after = by_name(new)
     for name in sorted({**before, **after}):
-        for text in _of_service(before.get(name), after.get(name)):
+        for text in _of_service(before.get(name), after.get(name), rules):
             yield Difference(name, text)
     others_before = _others(old) if old is not None else {}
     others_after = _others(new)
@@ -115,7 +119,7 @@ def _differences(old: AppSpec | None, new: AppSpec) -> Iterator[Difference]:
             yield Difference(name, f"{_verb(was, now_is)}{_DATA_STAYS if had_data else ''}")
 
 
-def _of_service(old: ServiceSpec | None, new: ServiceSpec | None) -> Iterator[str]:
+def _of_service(old: ServiceSpec | None, new: ServiceSpec | None, rules: int) -> Iterator[str]:
     if new is None:
         yield "removed"
     elif old is None:
@@ -132,6 +136,8 @@ def _of_service(old: ServiceSpec | None, new: ServiceSpec | None) -> Iterator[st
                 continue
             if leaf.path == _PIN:
                 yield from _of_pin(old.task.container, new.task.container)
+            elif rules >= NETWORKS_RULES and _is_of_definitions(leaf):
+                yield from _of_networks(old.task.container, new.task.container)
             else:
                 yield _told(leaf)
 
@@ -158,6 +164,23 @@ def _of_pin(old: ContainerSpec, new: ContainerSpec) -> Iterator[str]:
         before = short(old.image_digest) if old.image_digest else "(not pinned)"
         after = short(new.image_digest) if new.image_digest else "(not pinned)"
         yield f"image {new.image} {before} -> {after}"
+
+
+def _is_of_definitions(leaf: _Leaf) -> bool:
+    """Whether the definitions of networks differ: they have the same path as their names."""
+    either = leaf.old or leaf.new
+    return isinstance(either, tuple) and isinstance(either[0], NetworkSpec)
+
+
+def _of_networks(old: ContainerSpec, new: ContainerSpec) -> Iterator[str]:
+    """The changed settings of networks; for one that is joined or left, that line is enough."""
+    before = {one.name: one for one in old.networking.networks}
+    after = {one.name: one for one in new.networking.networks}
+    joined_or_left = set(old.networks or (_DEFAULT,)) ^ set(new.networks or (_DEFAULT,))
+    for name in sorted({*before, *after} - joined_or_left):
+        plain = NetworkSpec(name=name)
+        was, now_is = before.get(name, plain), after.get(name, plain)
+        yield from map(_told, _leaves(f"networks.{name}", "", was, now_is))
 
 
 def _leaves(path: str, field: str, old: object, new: object) -> Iterator[_Leaf]:

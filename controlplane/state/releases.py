@@ -107,7 +107,7 @@ def release(
     if origin.is_side_effect:
         restarts = release_tasks.without_finished(state, key, restarts)
     origin = replace(origin, restarts=restarts)
-    lines, parts = diffs.of_release(earlier, spec, restarts)
+    lines, parts = diffs.of_release(earlier, spec, restarts, state.rules)
     is_cure = _may_cure(state, origin, spec, before)
     paused = None if is_cure else _paused_as_before(before, spec, origin)
     if before is not None and before.status in OPEN:

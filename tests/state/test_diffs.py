@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from controlplane.state.diffs import CHANGES_PER_RELEASE_MAX, changes
+from controlplane.state.diffs import CHANGES_PER_RELEASE_MAX, changes, of_release
 from controlplane.state.wording import TEXT_CHARACTERS_MAX
-from orb.container import Device, Hook, Kernel, Logging, Security, Ulimit
+from orb.container import Device, Hook, Kernel, Logging, Networking, NetworkSpec, Security, Ulimit
 from orb.ids import Millis
 from orb.resources import Resources
 from orb.spec import (
@@ -159,3 +159,27 @@ def test_other_bits_under_the_same_name_are_a_change() -> None:
 def test_how_many_replicas_a_global_service_does_not_have_is_not_told() -> None:
     old, new = a_service_spec(replicas=2), a_service_spec(replicas=1, mode=Mode.GLOBAL)
     assert changes(an_app_spec(old), an_app_spec(new)) == ("web: mode replicated -> global",)
+
+
+def on_networks(*names: str, internal: str = "") -> AppSpec:
+    task = a_task_spec()
+    defined = (NetworkSpec(name=internal, internal=True),) if internal else ()
+    container = replace(task.container, networks=names, networking=Networking(networks=defined))
+    return an_app_spec(a_service_spec(task=replace(task, container=container)))
+
+
+def test_a_changed_network_is_not_told_as_one_that_the_service_leaves() -> None:
+    old = on_networks("back", "cache", internal="back")
+    assert changes(old, on_networks("back", "cache", internal="cache")) == (
+        "web: networks.back.internal true -> false",
+        "web: networks.cache.internal false -> true",
+    )
+    assert changes(old, on_networks("cache")) == ("web: networks back, cache -> cache",)
+    assert changes(on_networks(), on_networks(internal="default")) == (
+        "web: networks.default.internal false -> true",
+    )
+
+
+def test_a_changed_network_is_stored_as_before_beside_older_servers() -> None:
+    old, new = on_networks("back", internal="back"), on_networks("back")
+    assert of_release(old, new, (), rules=2) == (("web: networks back -> (none)",), ("web",))
