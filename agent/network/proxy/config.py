@@ -8,7 +8,7 @@ from agent.network.layout import IN_END, Backend, Frontend, Kind, Layout, Place
 from agent.network.parts import NOBODY
 from agent.network.proxy import entrance as entering
 from agent.network.proxy import forwarded_headers as forwarded
-from agent.network.proxy import half_closed
+from agent.network.proxy import half_closed, late_requests
 from agent.network.proxy import held_requests as hold
 from agent.network.proxy import protocol_detection as sniffing
 from agent.network.proxy import sticky_sessions as sticky
@@ -86,14 +86,16 @@ def config_text(layout: Layout, setting: Setting) -> str:
     """The complete configuration file."""
     held = list(layout.backends.values()) if setting.can_hold else []
     lines = [*_global(setting, layout.pool), *(hold.loaded(setting.limits) if held else ())]
-    lines += [*_defaults(setting, layout.network), *(hold.NAMED if held else ()), *_IDLE]
+    lines += [*_defaults(setting, layout.network), *hold.NAMED, *_IDLE]
     for frontend in layout.frontends:
         lines += _frontend(frontend, layout, setting)
     listed = certificates(layout, setting.certificates).name
     for entrance in layout.entrances:
         tls = f" ssl crt-list {listed} alpn h2,http/1.1" if entrance.is_tls else ""
         lines += ["", f"frontend {entrance.name}", "    mode http", *_binds(entrance.binds, tls)]
+        lines += late_requests.entrance_rules(entrance.name, setting.user)
         lines += [*_who_asks(setting), *entering.rules(entrance, setting.balancers.by_header)]
+    lines += late_requests.sections(layout, setting.user)
     if held:
         lines += hold.entrances(held, setting.user)
         lines += half_closed.frontends(hold.keys(held).name, setting.user)
@@ -112,7 +114,7 @@ def lists_of(layout: Layout, setting: Setting) -> Iterator[Listed]:
     yield certificates(layout, setting.certificates)
     yield networks(setting.balancers.by_protocol)
     yield networks(setting.balancers.by_header)
-    yield sticky.LEAVING
+    yield from (sticky.LEAVING, late_requests.places(layout))
     held = layout.backends.values() if setting.can_hold else ()
     yield from (hold.program(setting.limits), hold.keys(held))
     for entrance in layout.entrances:
@@ -216,6 +218,7 @@ def _frontend(frontend: Frontend, layout: Layout, setting: Setting) -> Iterator[
             yield f"    default_backend {frontend.tcp}"
         case Kind.CALLS:
             yield "    mode http"
+            yield from late_requests.port_rules()
             yield f"    default_backend {frontend.http}"
         case Kind.SNIFFED | Kind.HTTP:
             on_demand = layout.backends[frontend.http].on_demand
@@ -227,7 +230,7 @@ def _binds(places: Iterable[Place], more: str) -> Iterator[str]:
         # Without this option a reload may bind such a socket anew instead of taking it over, and
         # then other sockets that both workers share accept no more connections.
         only = " v6only" if ":" in place.address else ""
-        yield f"    bind {place.joined}{only}{more}"
+        yield f"    bind {place.joined}{only}{more} name {place.joined}"
 
 
 def _who_asks(setting: Setting) -> Iterator[str]:

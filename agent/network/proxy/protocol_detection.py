@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from agent.network.parts import Frontend, Kind
-from agent.network.proxy import half_closed
+from agent.network.proxy import half_closed, late_requests
 
 SNIFF_MS: Final = 250
 """A connection that stays silent for this long counts as one where the server speaks first."""
@@ -57,6 +57,7 @@ def rules(frontend: Frontend, *, can_hold: bool, on_demand: bool) -> Iterator[st
         yield f"    tcp-request content reject if {late}"
     if can_hold:
         yield half_closed.BACKEND_RULE
+    yield from late_requests.port_rules()
     yield f"    use_backend {frontend.http} if HTTP"
     yield f"    default_backend {frontend.tcp}"
 

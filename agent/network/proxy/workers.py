@@ -1,6 +1,7 @@
 """Keeps the servers of all HAProxy workers current over its master socket.
 
-A former worker, which still serves old connections, is told about every server too.
+A former worker, which still serves old connections, is told about every server too. It may refuse:
+see `agent.network.proxy.late_requests`.
 """
 
 from collections.abc import Collection, Mapping
