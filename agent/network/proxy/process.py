@@ -181,6 +181,8 @@ class HaproxyProcess:
             async with asyncio.timeout(START_SECONDS):
                 while True:
                     await asyncio.sleep(LOOK_SECONDS)
+                    if state_of(before.master) in {"", "Z", "X"}:
+                        raise ProxyFailure("HAProxy has ended during a reload")
                     with contextlib.suppress(ProxyFailure):
                         now = await self.socket.processes()
                         if now.failed_reloads:

@@ -19,7 +19,14 @@ from agent.network.parts import CHECK_EVERY_MS_MIN
 from agent.network.proxy.config import RETRIES_MAX, Balancers
 from agent.network.proxy.haproxy import Haproxy
 from agent.network.proxy.held_requests import keys
-from agent.network.proxy.process import CANDIDATE_FILE, FILE, GOOD_FILE, PID_FILE, HaproxyProcess
+from agent.network.proxy.process import (
+    CANDIDATE_FILE,
+    FILE,
+    GOOD_FILE,
+    PID_FILE,
+    SOCKET,
+    HaproxyProcess,
+)
 from agent.network.proxy.socket import MasterSocket
 from orb.clock import SystemClock
 from orb.routes import Listen, Target
@@ -246,6 +253,26 @@ def test_an_agent_that_is_told_to_stop_during_a_reload_stops(tmp_path: Path) -> 
         putting.cancel()
         with pytest.raises(asyncio.CancelledError):
             await putting
+
+    with_bench(tmp_path, story)
+
+
+def test_a_reload_does_not_wait_for_a_process_that_was_killed(tmp_path: Path) -> None:
+    """It is not started again while the reload lasts."""
+
+    class Killing(MasterSocket):
+        async def reload(self) -> None:
+            master = self.owner()
+            await super().reload()
+            os.killpg(master, signal.SIGKILL)
+
+    async def story(bench: Bench) -> None:
+        await bench.proxy.put(bench.layout(1))
+        process = bench.process
+        process.socket = Killing(tmp_path / SOCKET)
+        with pytest.raises(ProxyFailure, match="HAProxy has ended during a reload"):
+            await process.reload()
+        await patiently(bench.answers)
 
     with_bench(tmp_path, story)
 
