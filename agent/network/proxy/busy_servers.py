@@ -17,6 +17,7 @@ from agent.network.base import ProxyFailure
 from agent.network.layout import Place
 from agent.network.parts import NOBODY
 from agent.network.proxy.changes import Order, Worker
+from agent.network.proxy.connection_limit import Limit
 from agent.network.proxy.socket import MasterSocket
 
 CONNECTIONS: Final = tuple(Path("/proc/self/net") / name for name in ("tcp", "tcp6"))
@@ -25,6 +26,9 @@ ROWS_PER_SECOND: Final = 1_000
 LOOKS: Final = 5
 """Checks without a sign of life after which a protected server gets health checks again."""
 _ESTABLISHED: Final = "01"
+_SYN_SENT: Final = "02"
+_ACK_DELAY: Final = 13
+"""The column of /proc/net/tcp with the delay of acknowledgements, which is 0 until data arrives."""
 _TIMED_OUT: Final = "L4TOUT"
 
 Key = tuple[str, str]
@@ -40,6 +44,8 @@ class Row(NamedTuple):
     """Retried connections since the start."""
     check: str
     """The result of the last health check."""
+    limit: int = 0
+    """The most connections that it gets; 0: any number."""
 
 
 class BusyServers:
@@ -52,6 +58,7 @@ class BusyServers:
         self._spared: dict[Key, int] = {}
         """The remaining checks of each protected server until its health checks resume, unless it
         shows activity."""
+        self._limits: dict[Key, Limit] = {}
         self._due, self._count = 0.0, 0
 
     async def spare(self, master: MasterSocket, workers: Mapping[int, Worker], now: float) -> None:
@@ -71,9 +78,14 @@ class BusyServers:
             self._worker = pid
             self._retries.clear()
             self._spared.clear()
+            self._limits.clear()
         (answer,) = await master.ask([f"@!{pid} show stat -1 4 -1"])
         rows = read_rows(answer)
-        suspects = [k for k, row in rows.items() if k in self._spared or self._is_full(k, row)]
+        for key, row in rows.items():
+            if row.limit and key not in self._spared:  # an earlier agent has set it
+                self._spared[key], self._limits[key] = LOOKS, Limit(row.limit, row.limit)
+        failing = {key for key, row in rows.items() if self._is_full(key, row)}
+        suspects = [key for key in rows if key in self._spared or key in failing]
         self._retries = {key: row.retries for key, row in rows.items()}
         if not suspects:
             return
@@ -83,15 +95,15 @@ class BusyServers:
             for key, there in worker.servers.items()
             if key in rows and (rows[key].sessions or rows[key].waiting)
         }
-        alive = acknowledged(await asyncio.to_thread(self._read)) & at_work
-        alone = _alone(worker)
-        orders = [
-            order
-            for key, place in places.items()
-            for order in self._orders(
-                key, rows[key], is_alive=place in alive, is_alone=key in alone
-            )
-        ]
+        connections = await asyncio.to_thread(self._read)
+        alive, awaited = acknowledged(connections) & at_work, _connecting(connections)
+        alone, answered = _alone(worker), answered_in(connections)
+        orders: list[Order] = []
+        for key, place in places.items():
+            orders += self._orders(key, rows[key], is_alive=place in alive, is_alone=key in alone)
+            # A retry alone shows no full backlog: the server may have closed without an answer.
+            is_full = _TIMED_OUT in rows[key].check or (key in failing and place in awaited)
+            orders += self._limited(key, rows[key], answered[place], is_full=is_full)
         if orders:
             await master.order(pid, orders)
 
@@ -106,8 +118,6 @@ class BusyServers:
         if looks is None and (is_alive or is_alone):
             self._spared[key] = LOOKS
             yield Order(f"disable health {name}")
-            if row.sessions > 1:
-                yield Order(f"set maxconn server {name} {row.sessions // 2}")
         elif looks is not None and not is_alive:
             self._spared[key] = looks - 1
             if not is_alone or looks == 1:
@@ -116,6 +126,17 @@ class BusyServers:
                 yield Order(f"enable health {name}")
                 if row.sessions and not is_alone:
                     yield Order(f"shutdown sessions server {name}")
+
+    def _limited(self, key: Key, row: Row, answered: int, *, is_full: bool) -> Iterator[Order]:
+        """The command that changes the limit of a protected server."""
+        if key not in self._spared:
+            self._limits.pop(key, None)
+            return
+        limit = self._limits.setdefault(key, Limit())
+        before = limit.value
+        limit.looked(row.sessions, answered, is_full=is_full)
+        if limit.value != before:
+            yield Order(f"set maxconn server {'/'.join(key)} {limit.value}")
 
 
 def _alone(worker: Worker) -> frozenset[Key]:
@@ -138,6 +159,7 @@ def read_rows(answer: str) -> Mapping[Key, Row]:
                 sessions=int(row["scur"] or 0),
                 retries=int(row["wretr"] or 0),
                 check=row["check_status"],
+                limit=int(row.get("slim") or 0),
             )
     return found
 
@@ -153,6 +175,20 @@ def acknowledged(connections: str) -> frozenset[Place]:
             if not retransmitted and not unanswered:
                 found[_place_of(words[2])] = None
     return frozenset(found)
+
+
+def answered_in(connections: str) -> Counter[Place]:
+    """The number of connections that have received data from each place, from the text of
+    /proc/net/tcp."""
+    rows = (line.split() for line in connections.splitlines())
+    established = (row for row in rows if len(row) > _ACK_DELAY and row[3] == _ESTABLISHED)
+    return Counter(_place_of(row[2]) for row in established if int(row[_ACK_DELAY]))
+
+
+def _connecting(connections: str) -> frozenset[Place]:
+    """The places that have not answered an attempt to connect, from the text of /proc/net/tcp."""
+    rows = (line.split() for line in connections.splitlines())
+    return frozenset(_place_of(row[2]) for row in rows if row[3:4] == [_SYN_SENT])
 
 
 def _place_of(text: str) -> Place:

@@ -1,10 +1,19 @@
 """Servers that are at work and take no connection meanwhile are neither asked nor cut off."""
 
 import asyncio
+import socket
 from collections.abc import Sequence
 
+import pytest
+
 from agent.network.layout import Place
-from agent.network.proxy.busy_servers import LOOKS, BusyServers, acknowledged
+from agent.network.proxy.busy_servers import (
+    CONNECTIONS,
+    LOOKS,
+    BusyServers,
+    acknowledged,
+    answered_in,
+)
 from agent.network.proxy.changes import Known, Order, Worker
 
 PLACE = Place("10.0.0.1", 32_001)
@@ -23,15 +32,16 @@ class FakeMaster:
 
     def __init__(self) -> None:
         self.sessions, self.check = 0, "L4OK"
+        self.retries, self.limit = 0, 0
         self.told: list[str] = []
 
     async def ask(self, commands: Sequence[str]) -> list[str]:
         assert commands == ["@!7 show stat -1 4 -1"]
         rows = [
-            f"{backend},{server},0,{self.sessions if backend == KEY[0] else 0},0,{self.check}"
-            for backend, server in (KEY, TCP)
+            f"{','.join(KEY)},0,{self.sessions},{self.retries},{self.check},{self.limit or ''}",
+            f"{','.join(TCP)},0,0,0,{self.check},",
         ]
-        return ["\n".join(("# pxname,svname,qcur,scur,wretr,check_status", *rows))]
+        return ["\n".join(("# pxname,svname,qcur,scur,wretr,check_status,slim", *rows))]
 
     async def order(self, worker: int, orders: Sequence[Order]) -> list[str]:
         assert worker == 7
@@ -68,6 +78,59 @@ def test_a_server_at_work_is_not_asked_and_gets_less_until_it_has_finished() -> 
         f"enable health {HTTP_NAME}",
         f"set maxconn server {TCP_NAME} 0",
         f"enable health {TCP_NAME}",
+    ]
+
+
+def limits(busy: BusyServers, master: FakeMaster, looks: int = 1) -> list[int | None]:
+    """The limit that each look sets."""
+    start = f"set maxconn server {HTTP_NAME} "
+    told = ([one for one in look(busy, master) if one.startswith(start)] for _ in range(looks))
+    return [int(one[0].removeprefix(start)) if one else None for one in told]
+
+
+@pytest.mark.parametrize(
+    ("waiting", "limit"), [("", None), (connection("02"), 4)], ids=["no", "yes"]
+)
+def test_a_retry_limits_a_server_only_if_connections_wait_for_it(
+    waiting: str, limit: int | None
+) -> None:
+    master, busy = FakeMaster(), BusyServers(lambda: connection() + waiting)
+    master.sessions = 8
+    assert limits(busy, master) == [None]
+    master.retries = 5
+    assert limits(busy, master) == [limit]
+
+
+def test_lasting_connections_do_not_shut_out_others_after_a_full_backlog() -> None:
+    answered = connection().replace("4711 2", "4711 2 0000 20 4 30 10 -1")
+    master = FakeMaster()
+    busy = BusyServers(lambda: answered * min(master.sessions, 101))
+    master.sessions, master.check = 109, "L4TOUT"
+    assert limits(busy, master) == [105]
+    master.sessions, master.check = 105, ""
+    assert limits(busy, master, 9) == [None] * 9, "others wait for room"
+    master.sessions = 100
+    assert limits(busy, master, 6) == [104, None, None, None, 0, None]
+
+
+def test_the_kernel_shows_on_which_connections_a_server_has_answered() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        address = server.getsockname()
+        with socket.create_connection(address) as first, socket.create_connection(address) as later:
+            first.sendall(b"hello")
+            later.sendall(b"hello")
+            with server.accept()[0] as accepted:
+                accepted.sendall(b"hi")
+                first.recv(2)
+                assert answered_in(CONNECTIONS[0].read_text())[Place(*address)] == 1
+
+
+def test_a_limit_of_an_earlier_agent_ends_too() -> None:
+    master, busy = FakeMaster(), BusyServers(connection)
+    master.limit = 4
+    assert look(busy, master, TWO) == [
+        f"set maxconn server {HTTP_NAME} 0",
+        f"enable health {HTTP_NAME}",
     ]
 
 
