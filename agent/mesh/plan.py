@@ -136,8 +136,11 @@ class Plan:
     joined: tuple[tuple[IPv4Address, ...], ...] = ()
     """The addresses of each container, on any node, that is on several networks."""
     mixed: Mapping[IPv4Address, tuple[str, ...]] = field(default_factory=dict)
-    """The names of all networks of each container on this machine that is also on a network outside
-    of `ranges`, by each of its addresses. These names need not be in `zones`."""
+    """The names of all networks of each task on this machine that is on a network outside of
+    `ranges`, by each of its addresses. These names need not be in `zones`."""
+    free: frozenset[IPv4Address] | None = None
+    """The addresses outside of `ranges` of the tasks on this machine that reach all services. Other
+    containers there reach only what `mixed` gives them. None: all containers there reach all."""
     listed: frozenset[IPv4Address] | None = None
     """The addresses of the containers on this machine whose networks the plan has. Other callers
     have just started: they wait instead of being refused. None: nobody waits."""

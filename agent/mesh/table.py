@@ -30,6 +30,9 @@ VERDICTS: Final = "type ipv4_addr : verdict"
 VERDICTS_OF_NETWORKS: Final = "type ipv4_addr : verdict; flags interval"
 TASKS: Final = "typeof ip daddr . numgen random mod 2 : ip daddr"
 
+ENGINE_CARDS: Final = ("orb-*", "br-*", "docker0")
+"""The bridges of Orb's networks, of networks that users create, and of the engine."""
+
 SLOTS_MAX: Final = 1_000
 """Slots of one service, unless it has more tasks: weights are rounded to fit."""
 
@@ -135,6 +138,7 @@ def _fixed_sets(plan: Plan) -> dict[str, Holder]:
         "known": _set(NETWORKS, [*machines, *subnets]),
         "internal": _set(NETWORKS, internal),
         "guests": _set(ADDRESSES, guests),
+        "free": _set(ADDRESSES, sorted(plan.free or ())),
         "listed": _set(ADDRESSES, sorted(plan.listed or ())),
         "hold": _set(ADDRESSES, held),
     }
@@ -182,6 +186,7 @@ def _fixed_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
             f"ip daddr @inside ct status dnat ct original ip daddr != {services} accept",
             "ip saddr @inside ip daddr @inside goto among",
             "ip saddr @internal goto refuse",
+            f"ct original ip daddr {services} goto outer",
             # Published ports are open to everybody.
             "ip daddr @inside ct status dnat accept",
             # The default route of these containers is a network outside of the cluster's ranges.
@@ -192,10 +197,11 @@ def _fixed_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
             "type filter hook input priority -10; policy accept;",
             "ct state established,related accept",
             f"{to_proxy} ip saddr @inside goto among",
-            f"{to_proxy} accept",
+            f"{to_proxy} goto outer",
             "ip daddr @hold drop",
             "ip daddr @direct goto refuse",
             f"ip saddr @inside ip daddr {services} goto among",
+            f"ip daddr {services} goto outer",
         ),
     }
 
@@ -231,7 +237,21 @@ def _judging_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
             *([] if plan.listed is None else ["ip saddr != @listed drop"]),
             "goto refuse",
         ),
+        "outer": ("accept",) if plan.free is None else _outer(services.network_address + 1),
     }
+
+
+def _outer(resolver: IPv4Address) -> tuple[str, ...]:
+    """The rules for callers of services from outside of the cluster's ranges. Programs of this
+    machine pass. Packets are dropped instead of refused: the caller may be a task that has just
+    started, perhaps with the address of another one."""
+    return (
+        f"ip daddr {resolver} accept",
+        "ip saddr @free accept",
+        "ip saddr vmap @several",
+        "ip saddr @guests drop",
+        *(f'iifname "{card}" drop' for card in ENGINE_CARDS),
+    )
 
 
 def _balance(count: int) -> str:

@@ -12,7 +12,7 @@ from typing import Final
 from agent.mesh.plan import Peer, Plan, Way
 from agent.mesh.plan import Zone as PlannedZone
 from agent.network.kernel_services import NOTHING_LED, Leading, Reached, services_of
-from agent.network.mixed_callers import mixed_callers
+from agent.network.mixed_callers import mixed_callers, outer_callers
 from agent.network.route_table import Table
 from agent.runtime.zones import OnZone, Zone
 from orb.address_blocks import blocks_with, effective_way
@@ -41,6 +41,8 @@ class Ground:
     way: Way
     blocks: Sequence[str]
     zones: Sequence[Zone]
+    tasks: Sequence[OnZone] | None = None
+    """The node's containers on networks of any kind; None: they are not yet known."""
     leading: Leading = NOTHING_LED
     is_alone: bool = False
     """This machine has no tunnel to others."""
@@ -197,6 +199,8 @@ def plan_of(ground: Ground, table: MeshTable, routes: Table | None) -> Plan:
     ranges = _ranges(table.ranges, [*blocks, *(block for one in peers for block in one.blocks)])
     callers = tuple(_callers(ground, beside))
     mixed = mixed_callers(callers, routes, ranges) if routes else {}
+    outer = _outer(ground, beside, routes, ranges)
+    mixed = {at: names for at, names in (outer or {}).items() if names} | mixed
     names = dict.fromkeys(chain((zone.name for zone in zones), *mixed.values()))
     return Plan(
         cluster=ground.cluster,
@@ -211,9 +215,22 @@ def plan_of(ground: Ground, table: MeshTable, routes: Table | None) -> Plan:
         services=tuple(services_of(routes, names, reached)) if routes else (),
         joined=tuple(_joined(ground, table)),
         mixed=mixed,
+        free=None if outer is None else frozenset(at for at in outer if not outer[at]),
         listed=frozenset(IPv4Address(one.address) for _, one in callers),
         containers=_some_tasks(routes, peers) if routes else {},
     )
+
+
+def _outer(
+    ground: Ground, beside: Collection[str], routes: Table | None, ranges: Sequence[IPv4Network]
+) -> Mapping[IPv4Address, tuple[str, ...]] | None:
+    """The networks of the tasks outside of *ranges*, if the firewall can stay up to date with them.
+    This node hears late of the tasks of other nodes on its machine. And when the container network
+    is turned off, only a node whose kernel balances is sure to apply another plan."""
+    is_shared = any(name != ground.name for name in beside)
+    if routes is None or ground.tasks is None or is_shared or not ground.leading.is_on:
+        return None
+    return outer_callers(ground.tasks, routes, ranges)
 
 
 def _callers(ground: Ground, beside: Mapping[str, pb.MeshNode]) -> Iterator[tuple[str, OnZone]]:

@@ -325,11 +325,10 @@ class NodeMeshing:
             way=way,
             blocks=blocks,
             zones=zones,
+            tasks=self._parts.blocks.zones.tasks,
             is_alone=self._is_alone,
             leading=self._parts.kernel.leading(
-                routes if self._table.way else None,
-                self.direct,
-                self._table.running(zones),
+                routes if self._table.way else None, self.direct, self._table.running(zones)
             ),
         )
         return plan_of(ground, self._table, routes)

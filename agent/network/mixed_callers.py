@@ -1,4 +1,4 @@
-"""Finds the containers of this machine that are also on networks outside of the container network:
+"""Finds the containers of this machine that are on networks outside of the container network:
 external ones, and those with their own `ipam` or `driver`. Pure.
 
 Such a container sends everything that is not for one of its own subnets through its default route.
@@ -27,6 +27,19 @@ def mixed_callers(
         if len(names) > len(on) and not all(name.startswith(ALONE) for name in on):
             found |= dict.fromkeys(_addresses(on.values(), ranges), tuple(sorted(names)))
     return found
+
+
+def outer_callers(
+    tasks: Iterable[OnZone], routes: Table, ranges: Sequence[IPv4Network]
+) -> dict[IPv4Address, tuple[str, ...]]:
+    """The networks on which each task finds services by name, by its addresses outside of *ranges*.
+    A task without any, as with a `network_mode`, finds all."""
+    return {
+        at: tuple(sorted(_networks(one.replica.owner, routes)))
+        for one in tasks
+        for at in (IPv4Address(one.address),)
+        if not any(at in each for each in ranges)
+    }
 
 
 def _networks(service: ServiceKey, routes: Table) -> Iterator[str]:

@@ -93,6 +93,8 @@ class Zones:
         self._networks: dict[str, Zone] = {}
         """The networks by the engine's ID."""
         self._containers: dict[str, tuple[OnZone, ...]] = {}
+        self.tasks: tuple[OnZone, ...] | None = None
+        """The containers on networks of any kind, once for each; None: not yet listed."""
 
     @property
     def here(self) -> tuple[Zone, ...]:
@@ -165,8 +167,9 @@ class Zones:
             identity: tuple(sorted(each, key=lambda one: (one.replica, one.address)))
             for identity, each in found.items()
         }
-        if now != self._containers:
+        if now != self._containers or self.tasks is None:
             self._containers = now
+            self.tasks = tuple(one for each in now.values() for one in each)
             self.changed()
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.mesh.plan import Way
+from agent.mesh.plan import Service, Way
 from tests.agent.mesh.builders import (
     NEWS,
     SHOP,
@@ -145,6 +145,40 @@ def test_a_container_with_an_external_network_reaches_what_is_on_its_networks(
         "inner1": ["shop2 10.234.1.40", "ECONNREFUSED", "news2 10.234.1.40"],
         "outer1": ["shop2 10.234.1.1", "TIMEOUT", "news2 10.234.1.1"],
         "shop1": ["shop2 10.234.1.34", "ECONNREFUSED", "ECONNREFUSED"],
+    }
+
+
+def test_a_container_outside_of_the_ranges_reaches_only_services_on_its_networks(
+    tmp_path: Path,
+) -> None:
+    """Through the kernel or a proxy. A task with a `network_mode` and the machine reach all, and a
+    container that is no task only the resolver."""
+    task, free = IPv4Address("172.18.0.2"), IPv4Address("172.18.0.3")
+    resolver, open_proxy, closed_proxy = SHOP - 1, NEWS + 1, NEWS + 2
+    services = (
+        a_service(SHOP, "/edge", shop_task(1)),
+        a_service(NEWS, "news", news_task(1)),
+        Service(address=open_proxy, zones=("/edge",)),
+        Service(address=closed_proxy, zones=("news",), by_kernel=True, proxied=(80,)),
+    )
+    known = {"mixed": {task: ("/edge",)}, "free": frozenset([free]), "services": services}
+    with a_cluster(1, tmp_path, **known) as cluster:
+        machine = cluster.machines[1]
+        machine.serve("machine")
+        machine.add_network("br-edge", "172.18.0.1/24")
+        for name, at in (("task1", task), ("free1", free), ("stranger1", free + 1)):
+            machine.add_container(name, ("br-edge", f"{at}/24"))
+        asked = (SHOP, NEWS, open_proxy, closed_proxy, resolver)
+        found = {
+            caller: [cluster.ask(caller, at)[0].split()[0] for at in asked]
+            for caller in ("task1", "free1", "stranger1", "1")
+        }
+
+    assert found == {
+        "task1": ["shop1", "TIMEOUT", "machine", "TIMEOUT", "machine"],
+        "free1": ["shop1", "news1", "machine", "machine", "machine"],
+        "stranger1": [*["TIMEOUT"] * 4, "machine"],
+        "1": ["shop1", "news1", "machine", "machine", "machine"],
     }
 
 

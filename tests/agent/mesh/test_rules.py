@@ -54,6 +54,7 @@ def any_plan(rng: Random) -> Plan:
         zones=tuple(zones),
         services=tuple(services),
         joined=tuple(joined),
+        free=rng.choice([None, frozenset(), frozenset([IPv4Address("172.17.0.2")])]),
         mixed={
             at: ("/edge", *names[:1])
             for at in (*tasks[:1], IPv4Address("172.18.0.2"))

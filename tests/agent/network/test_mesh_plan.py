@@ -5,6 +5,7 @@ from ipaddress import IPv4Address, IPv4Network, ip_address
 
 from agent.mesh.plan import Peer, Plan, Service, Way
 from agent.mesh.plan import Zone as PlannedZone
+from agent.network.kernel_services import Leading
 from agent.network.mesh_plan import Ground, MeshTable, plan_of
 from agent.network.names import Names
 from agent.runtime.zones import OnZone, Zone, Zones
@@ -234,3 +235,37 @@ def test_a_container_keeps_its_networks_outside_of_the_container_network() -> No
         (HERE.name, "/edge"),
         (HERE.name, "default/shop/fixed"),
     ]
+
+
+def with_outer_tasks() -> Ground:
+    """`web` is only on an external network, and `db` on the bridge of the engine."""
+    zones = Zones()
+    zones.take_containers(
+        (
+            ReplicaKey(*service, 1),
+            TaskId(1),
+            {"NetworkSettings": {"Networks": {name: {"NetworkID": name, "IPAddress": address}}}},
+        )
+        for service, name, address in ((WEB, "edge", "172.18.0.2"), (DB, "bridge", "172.17.0.2"))
+    )
+    return replace(ground(), zones=(OTHER,), tasks=zones.tasks, leading=Leading(is_on=True))
+
+
+def test_tasks_outside_of_the_container_network_reach_the_services_that_they_find() -> None:
+    routes = a_table(a_route("web", networks=["/edge"]), a_route("db", place=3, networks=[]))
+
+    plan = plan_of(with_outer_tasks(), a_mesh(), routes)
+    assert plan.mixed == {IPv4Address("172.18.0.2"): ("/edge",)}
+    assert plan.free == {IPv4Address("172.17.0.2")}
+    assert [one.zones for one in plan.services] == [("/edge",), (OTHER.name, "/edge")]
+
+
+def test_no_container_is_shut_out_by_a_node_that_may_not_know_it() -> None:
+    known = with_outer_tasks()
+    plans = (
+        plan_of(replace(known, tasks=Zones().tasks), a_mesh(), ROUTES),
+        plan_of(replace(known, leading=Leading()), a_mesh(), ROUTES),
+        plan_of(known, a_mesh(a_node("n1", "10.9.4.0/26", "here")), ROUTES),
+        plan_of(known, a_mesh(), None),
+    )
+    assert [plan.free for plan in plans] == [None] * 4
