@@ -103,7 +103,7 @@ class Mesh:
         """
         async with self._changing:
             before, self._plan = self._plan, plan
-            only_rules = self._is_whole(before) and _without_rules(before) == _without_rules(plan)
+            only_rules = self._is_whole(before) and plan.differs_only_in_rules(before)
             await self._have(plan, self._watch.forget(), only_rules=only_rules)
             await self._end_old_connections()
             self._watch.forget_own()
@@ -261,11 +261,6 @@ class Mesh:
         with contextlib.suppress(MeshFailure):
             return wireguard.read(await self._commands.run("wg", "show", card, "dump")).peers
         return {}
-
-
-def _without_rules(plan: Plan | None) -> Plan | None:
-    """Everything to set up besides the firewall table."""
-    return plan and replace(plan, version=0, zones=(), services=(), joined=(), containers={})
 
 
 def _peer_state(peer: Peer, way: Way, known: wireguard.Known | None, now: int) -> PeerState:

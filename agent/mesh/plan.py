@@ -8,7 +8,7 @@ import binascii
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from ipaddress import IPv4Address, IPv4Network, IPv6Address
 from itertools import pairwise
@@ -152,11 +152,20 @@ class Plan:
         """Whether packets leave this machine through a network interface of the cluster."""
         return self.way is not Way.ROUTES and bool(self.peers)
 
+    def differs_only_in_rules(self, other: "Plan | None") -> bool:
+        """Whether everything to set up besides the firewall table is the same in both plans."""
+        return other is not None and _without_rules(self) == _without_rules(other)
+
     def __post_init__(self) -> None:
         if not _CLUSTER.fullmatch(self.cluster):
             raise ValueError(f"{self.cluster[:64]!r} is no fingerprint of a cluster")
         if fault := next(_faults(self), ""):
             raise ValueError(fault)
+
+
+def _without_rules(plan: Plan) -> Plan:
+    bare = replace(plan, version=0, zones=(), services=(), containers={})
+    return replace(bare, joined=(), mixed={}, free=None, listed=None)
 
 
 def _is_key(text: str) -> bool:

@@ -6,6 +6,7 @@ from ipaddress import IPv4Address, IPv4Network
 import pytest
 
 from agent.mesh.plan import Peer, Plan, Service, Zone
+from tests.agent.mesh.builders import a_plan
 
 KEY = "q0Yl3j1b6Yk1m5c2m8m1QvJmJm0m1m2m3m4m5m6m7m8="
 PLAN = Plan(
@@ -77,3 +78,12 @@ def test_a_public_key_is_32_bytes() -> None:
         replace(PEER, key="a2V5")
 
     assert str(refused.value) == "the public key of 'n2' is not 32 bytes in Base64"
+
+
+def test_a_container_that_starts_changes_only_rules() -> None:
+    """Otherwise tunnel and routes are set up again for each one."""
+    inner, outer = IPv4Address("10.234.1.40"), IPv4Address("172.18.0.2")
+    plan = a_plan(1, listed=frozenset([inner]), mixed={inner: ("/edge",)}, free=frozenset([outer]))
+
+    others = (a_plan(1), a_plan(1, mtu=1300), None)
+    assert [plan.differs_only_in_rules(other) for other in others] == [True, False, False]
