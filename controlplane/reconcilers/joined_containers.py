@@ -12,12 +12,11 @@ from controlplane.reconcilers.replica_tasks import (
     creation,
     next_try_at,
     place_of,
-    repeats_work,
-    stops_first,
 )
 from controlplane.reconcilers.replicas import FINDS_ROOM_MS
 from controlplane.reconcilers.surplus_tasks import follows, surplus_tasks
 from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.unready_leaders import must_stop, waiting_for
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import is_outgoing
@@ -47,20 +46,21 @@ def joiners(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
         if (stop := _making_room(survey, place, leaders[0], living)) is not None:
             yield stop
             continue
-        if not living or any(_needs_no_change(survey, task) for task in living):
+        found = _as_it_is(survey, place)
+        waiting = _not_joined_yet(survey, found, living)
+        if not waiting and (not living or any(_needs_no_change(survey, t) for t in living)):
             continue
         if starts_no_tasks(survey, place.service):  # it gives up its data: what it joins may go
             reason = f"makes way for {', '.join(each.name for each in leaders)}"
             yield StopTasks(tasks=tuple(task.id for task in living), reason=reason)
             continue
         successors = [_successor(survey, leader) for leader in leaders]
-        beside = tuple(task.id for task in successors if task is not None)
+        beside = waiting or tuple(task.id for task in successors if task is not None)
         if len(beside) < len(leaders) or survey.now < next_try_at(place):
             continue
-        found = _as_it_is(survey, place)
-        must_stop = stops_first(survey.state, found) or repeats_work(place.service)
-        if not must_stop or _takes_its_turn(survey, place.service, room):
-            yield _replaced(found, leaders, beside, must_stop=must_stop)
+        stops = must_stop(survey, found)
+        if not stops or _takes_its_turn(survey, place.service, room):
+            yield _replaced(found, leaders, beside, stops=stops)
     yield from _regroup(survey)
 
 
@@ -148,6 +148,16 @@ def _needs_no_change(survey: Survey, task: Task) -> bool:
     return task.state is TaskState.NEW or (has_joined and follows(survey, task))
 
 
+def _not_joined_yet(survey: Survey, place: Place, living: Sequence[Task]) -> tuple[TaskId, ...]:
+    """The tasks that may need one of this replica to become ready, and have none."""
+    if not living or any(task.state is TaskState.NEW for task in living):
+        return ()
+    if any(colocation.joins_as_before(survey.state, task) for task in living):
+        return ()
+    waiting = waiting_for(survey, place)
+    return () if any(task.beside == waiting for task in living) else waiting
+
+
 def _successor(survey: Survey, leader: ReplicaKey) -> Task | None:
     """The running task of a leader that will stay, on a node where others may join it."""
     service = survey.state.services.get(leader.owner)
@@ -189,11 +199,11 @@ def _as_it_is(survey: Survey, place: Place) -> Place:
 
 
 def _replaced(
-    place: Place, leaders: Sequence[ReplicaKey], beside: tuple[TaskId, ...], *, must_stop: bool
+    place: Place, leaders: Sequence[ReplicaKey], beside: tuple[TaskId, ...], *, stops: bool
 ) -> CreateTasks | StopTasks:
     """A new task that joins the successors of the containers that the old one joined."""
     reason = f"follows {', '.join(each.name for each in leaders)}"
-    if must_stop:
+    if stops:
         return StopTasks(tasks=tuple(task.id for task in place.wanted), reason=reason)
     return creation(place, Cause.FOLLOW, reason, beside=beside)
 

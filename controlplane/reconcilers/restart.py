@@ -17,6 +17,7 @@ from controlplane.reconcilers.replica_tasks import (
 )
 from controlplane.reconcilers.returning import has_ended_for_good
 from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.unready_leaders import directed
 from controlplane.state import bound_paths, colocation
 from controlplane.state.bound_paths import NODES_TRIED_MAX
 from controlplane.state.commands import CreateTasks, StopTasks
@@ -38,7 +39,7 @@ assert FAILURES_BEFORE_MOVE <= FAILURES_PER_REPLICA_MAX  # noqa: S101 - what is 
 
 def restart(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     """Replace ended tasks, each replica after its back-off."""
-    yield from merged(_restarts(survey))
+    yield from directed(survey, merged(_restarts(survey)))
     stuck = tuple(task.id for task in _stuck(survey))
     if stuck:
         yield StopTasks(

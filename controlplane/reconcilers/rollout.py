@@ -26,6 +26,7 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.steps import size, wanted_new
 from controlplane.reconcilers.surplus_tasks import is_joined, may_replace
 from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.unready_leaders import directed
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import PROVEN_FIRST_RULES, has_been_good, is_outgoing
 from controlplane.state.records import Cause
@@ -42,12 +43,13 @@ def rollout(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     if never_ready:
         yield StopTasks(tasks=never_ready, reason="it never became ready: the old version returns")
     yield from _left_by_completed(survey)
-    yield from replacements(
+    updates = replacements(
         survey.state,
         Cause.UPDATE,
         ((place, f"update to release {place.service.revision}") for place in _chosen(survey)),
         names_successor=survey.state.rules >= PROVEN_FIRST_RULES,
     )
+    yield from directed(survey, updates)
 
 
 def _chosen(survey: Survey) -> Iterator[Place]:

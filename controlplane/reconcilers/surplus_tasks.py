@@ -19,6 +19,7 @@ from controlplane.state.commands import StopTasks
 from controlplane.state.former_revisions import PROVEN_FIRST_RULES
 from controlplane.state.records import Cause
 from controlplane.state.tables import Task
+from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, NodeStatus, ReleaseStatus, TaskState
 
@@ -35,7 +36,7 @@ PLACED_MS: Final = Millis(5_000)
 """How long a rebalanced task may wait for a node; there was room when it was created."""
 
 Rank = tuple[bool, bool, bool, bool]
-"""The preference for a task; see `_rank`."""
+"""The preference for a task; see `rank_of`."""
 
 
 def handover(survey: Survey) -> Iterator[StopTasks]:
@@ -91,20 +92,45 @@ def _too_early(survey: Survey, place: Place) -> Sequence[Task]:
 
 
 def _worse_than_best(survey: Survey, place: Place) -> Iterator[tuple[Task, str]]:
+    """The worse tasks, except the last one beside each container that stays: it may be what makes
+    that container serve."""
     if len(place.wanted) < 2:
         return  # the most frequent case during a rollout in steps
+    worse = list(_worse(survey, place))
+    going = {task.id for task, _ in worse}
+    for task, why in worse:
+        apart = [_are_apart(survey, task, one) for one in place.wanted if one.id not in going]
+        if apart and all(apart) and follows(survey, task):
+            going.discard(task.id)
+        else:
+            yield task, why
+
+
+def _are_apart(survey: Survey, task: Task, other: Task) -> bool:
+    """Whether they join different tasks of one replica, for more than its mounts."""
+    tasks = survey.state.tasks
+    theirs = {tasks[each].replica: each for each in other.beside if each in tasks}
+    return any(
+        theirs.get(leader.replica, leader.id) != leader.id
+        and joined_by(survey.state.spec_of(task).container).get(leader.replica.service)
+        not in {None, VOLUMES_FROM}
+        for leader in (tasks[each] for each in task.beside if each in tasks)
+    )
+
+
+def _worse(survey: Survey, place: Place) -> Iterator[tuple[Task, str]]:
     keeper = _keeper(survey, place)
     if keeper is None:
         yield from _surplus_of_unready(survey, place)
         return
-    best = _rank(survey, place, keeper)
+    best = rank_of(survey, place, keeper)
     for task in place.wanted:
-        rank = _rank(survey, place, task)
+        rank = rank_of(survey, place, task)
         settled = _is_settled(survey, keeper) and _is_settled(survey, task)
         equal = rank == best and settled and not _is_awaited(survey, keeper, task)
         if task is not keeper and (rank < best or equal):
             yield task, _why(survey, task, keeper)
-    better = [task for task in place.wanted if _rank(survey, place, task) > best]
+    better = [task for task in place.wanted if rank_of(survey, place, task) > best]
     yield from _copies_of_unready(survey, place, better)
 
 
@@ -135,7 +161,7 @@ def _copies_of_unready(
     tried = [task for task in tasks if _has_had_its_time(survey, task)]
     for revision in dict.fromkeys(task.revision for task in tried):
         equals = [task for task in tried if task.revision == revision]
-        best = max(equals, key=lambda t: (survey.is_proven(t), _rank(survey, place, t), -t.id))
+        best = max(equals, key=lambda t: (survey.is_proven(t), rank_of(survey, place, t), -t.id))
         yield from (
             (each, "another copy of the replica is no worse") for each in equals if each != best
         )
@@ -164,8 +190,8 @@ def _keeper(survey: Survey, place: Place) -> Task | None:
     serving = [task for task in place.wanted if may_replace(survey, task)]
     if not serving:
         return None
-    best = max(_rank(survey, place, task) for task in serving)
-    equals = [task for task in serving if _rank(survey, place, task) == best]
+    best = max(rank_of(survey, place, task) for task in serving)
+    equals = [task for task in serving if rank_of(survey, place, task) == best]
     if len(equals) == 1:
         return equals[0]
     return min(equals, key=lambda each: (survey.crowd(each), each.ready_since or 0, each.id))
@@ -188,7 +214,7 @@ def may_replace(survey: Survey, task: Task) -> bool:
     return survey.lasted[key]
 
 
-def _rank(survey: Survey, place: Place, task: Task) -> Rank:
+def rank_of(survey: Survey, place: Place, task: Task) -> Rank:
     """Prefers the newest revision (unless its release has failed), then the node with the data of
     the replica or of those that join it, then tasks whose joined containers stay, then those that
     may stay on their node."""

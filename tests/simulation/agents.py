@@ -333,7 +333,9 @@ class Agent:
         self._advance(container)
 
     def _ready(self, container: Container) -> None:
-        if not container.assignment.spec.container.image.startswith("unready"):
+        if container.lacks_sidecar(self.containers.values()):
+            self._advance(container)  # it is probed again
+        elif not container.assignment.spec.container.image.startswith("unready"):
             container.ready = True
             self._say(container, _S.RUNNING)
 
@@ -347,8 +349,7 @@ class Agent:
 
     def _conclude(self, container: Container) -> None:
         container.ready = False
-        code = container.exit_code
-        if code == 0:
+        if (code := container.exit_code) == 0:
             self._say(container, _S.STOPPED)
         else:
             self._say(container, _S.FAILED, f"exited with {code}")

@@ -42,6 +42,8 @@ WORKING: Final = "app"
 """The behaviours of images that run until they are told to stop."""
 ENDING: Final = ("job", "work")
 """The behaviours of images that exit with 0: at once, or after some seconds."""
+HOLLOW: Final = "hollow"
+"""The behaviour of images that become ready only when another container has joined theirs."""
 BAKE_MS: Final = Millis(4_000)
 HOSTS: Final = ("www", "shop", "blog", "api")
 VOLUMES_OF_ALL: Final = {"pg": "pgdata", "database": "pgdata", "files": "uploads"}

@@ -1,5 +1,6 @@
 """A simulated machine: its containers, its engine, and the duration of their work."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -7,7 +8,7 @@ from orb.ids import Millis
 from orb.lifecycle import Desired, TaskState
 from orb.work import Assignment, BoundPort, Report
 from tests.simulation.clockwork import Deed
-from tests.simulation.features import unnamed_volumes
+from tests.simulation.features import HOLLOW, unnamed_volumes
 
 HOST_PORTS: Final = range(32_768, 60_000)
 """The range of the containers' published ports."""
@@ -56,6 +57,13 @@ class Container:
     def end(self, code: int, now: Millis) -> None:
         """End its process with an exit code."""
         self.running, self.exit_code, self.finished_at = False, code, now
+
+    def lacks_sidecar(self, others: Iterable["Container"]) -> bool:
+        """Whether only a container that joins it can serve its port, and none runs."""
+        return self.assignment.spec.container.image.startswith(HOLLOW) and not any(
+            other.running and self.assignment.task in other.assignment.beside.values()
+            for other in others
+        )
 
     @property
     def report(self) -> Report:

@@ -17,7 +17,8 @@ from tests.simulation.inherited import Inherited
 from tests.simulation.life import QUIET_TICK_MS, ROOMY, Outcome, live_through, outcome_of
 from tests.simulation.outages import NODES_MIN, Outages
 from tests.simulation.promises import DataUsers, Finished, LostWork, MadeAgain, secrets_are_current
-from tests.simulation.situations import meet
+from tests.simulation.sidecars import a_sidecar_serves_the_port
+from tests.simulation.situations import Scene, meet
 from tests.simulation.wishes import is_excused, look_at, unfulfilled, untrue
 from tests.simulation.world import World
 
@@ -28,6 +29,8 @@ MORE_VOLUMES_FROM: Final = 100_000
 """From this seed on, services may have several volumes; the recorded seeds stay as they are."""
 PARTS_FROM: Final = 150_000
 """From this seed on, users also undo the changes of single services."""
+SIDECARS_FROM: Final = 200_000
+"""From this seed on, users also have a service whose port a sidecar serves."""
 ACTS_EVERY_MS: Final = (300, 4_000)
 """The time between two user actions: most defects need several in a row."""
 CALM_ACTS: Final = 8
@@ -83,6 +86,8 @@ def simulate_mixed(seed: int, nodes: int = 0, seconds: int = 40) -> Outcome:
     def live() -> None:
         _live(world, faults, seconds)
         meet(world, people, SITUATIONS)
+        if seed >= SIDECARS_FROM:
+            a_sidecar_serves_the_port(Scene(world, people, world.chance("sidecars")))
         _come_to_rest(world)
         go_through(world, people)
         one, other = (b"".join(machine.snapshot()) for machine in world.control.machines)

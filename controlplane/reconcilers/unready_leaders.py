@@ -1,0 +1,147 @@
+"""Finds tasks that may become ready only when others have joined their containers.
+
+Those that join a container usually move when its successor is ready. But a sidecar may serve the
+port of that container, or answer its health check: then each would wait for the other.
+"""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from typing import Final
+
+from controlplane.reconcilers.deadlines import allowed_ms
+from controlplane.reconcilers.replica_tasks import Place, place_of, repeats_work, stops_first
+from controlplane.reconcilers.surplus_tasks import Rank, rank_of, surplus_tasks
+from controlplane.reconcilers.survey import Survey
+from controlplane.state import colocation
+from controlplane.state.commands import CreateTasks, StopTasks
+from controlplane.state.tables import Service, Task
+from orb.colocation import VOLUMES_FROM, joined_by
+from orb.ids import Millis, ReplicaKey, TaskId
+from orb.lifecycle import TaskState
+from orb.spec import Condition
+
+COPY_AFTER_MS: Final = Millis(2_000)
+"""How long a task may try to become ready alone, before copies of those that join it start."""
+MOVE_AFTER_MS: Final = Millis(30_000)
+"""The same for those that must stop first, if no health check is declared: the old task loses
+them."""
+
+
+def must_stop(survey: Survey, place: Place) -> bool:
+    """Whether the replica cannot run beside two containers at once."""
+    return stops_first(survey.state, place) or repeats_work(place.service)
+
+
+def waiting_for(survey: Survey, place: Place, *, at_once: bool = False) -> tuple[TaskId, ...]:
+    """The tasks that the replica should join although they are not ready; empty if none. With
+    *at_once*, they need not have tried alone."""
+    leaders = colocation.leaders(survey.state, place.replica.key)
+    found = {key: task for key in leaders if (task := _waiting(survey, key)) is not None}
+    due = [
+        task
+        for task in found.values()
+        if _may_need(survey, place, task) and (at_once or _has_tried(survey, place, task))
+    ]
+    if not due:
+        return ()
+    chosen = (found.get(key) or _on_its_node(survey, key, due[0]) for key in leaders)
+    beside = tuple(task.id for task in chosen if task is not None and task.node == due[0].node)
+    return beside if len(beside) == len(leaders) else ()
+
+
+def directed(
+    survey: Survey, commands: Iterable[CreateTasks | StopTasks]
+) -> Iterator[CreateTasks | StopTasks]:
+    """The commands, whose new tasks join those that wait for them instead of the ready ones. A
+    replica that can run twice first returns to the container that serves."""
+    for command in commands:
+        if isinstance(command, StopTasks) or command.service.owner not in survey.state.ties:
+            yield command
+            continue
+        numbers: dict[tuple[TaskId, ...], list[int]] = {}
+        for number in command.numbers:
+            place = _place(survey, ReplicaKey(*command.service, number))
+            beside = () if place is None else _for_next_task(survey, place, command.revision)
+            numbers.setdefault(beside, []).append(number)
+        for beside, some in numbers.items():
+            yield replace(command, numbers=tuple(some), beside=beside)
+
+
+def _for_next_task(survey: Survey, place: Place, revision: int) -> tuple[TaskId, ...]:
+    place = place if revision == place.revision else replace(place, stays_at=revision)
+    if must_stop(survey, place):
+        return waiting_for(survey, place)
+    return waiting_for(survey, place, at_once=True) if place.wanted else ()
+
+
+def _place(survey: Survey, key: ReplicaKey) -> Place | None:
+    service = survey.state.services.get(key.owner)
+    return None if service is None else place_of(survey.state, service, key)
+
+
+def _staying(survey: Survey, place: Place) -> list[Task]:
+    """Its tasks that run on nodes that answer, and are not surplus."""
+    going = {task.id for task, _ in surplus_tasks(survey, place)}
+    running = (task for task in place.wanted if task.state is TaskState.RUNNING)
+    return [task for task in running if task.id not in going and task.node not in survey.silent]
+
+
+def _waiting(survey: Survey, key: ReplicaKey) -> Task | None:
+    """Of several tasks of a replica the one that should serve, while readiness does not decide
+    between them; or the one that has joined such a task."""
+    place = _place(survey, key)
+    tasks = _staying(survey, place) if place is not None and len(place.wanted) > 1 else []
+    if place is None or len(tasks) < 2:
+        return None
+    for leader in colocation.leaders(survey.state, key):
+        above = _waiting(survey, leader)
+        beside = [task for task in tasks if above is not None and above.id in task.beside]
+        if beside:
+            return beside[-1]
+    *_, second, best = sorted(tasks, key=lambda task: _preference(survey, place, task))
+    if _preference(survey, place, best) == _preference(survey, place, second):
+        return None
+    is_back = survey.is_held(place.service) and not second.ready
+    return best if (is_back or not best.ready) and not survey.is_leaving(best) else None
+
+
+def _preference(survey: Survey, place: Place, task: Task) -> tuple[bool, int, Rank]:
+    """Its rank; after a failed release, first whether it is ready, then the oldest revision."""
+    is_held = survey.is_held(place.service)
+    return is_held and task.ready, -task.revision if is_held else 0, rank_of(survey, place, task)
+
+
+def _on_its_node(survey: Survey, key: ReplicaKey, other: Task) -> Task | None:
+    place = _place(survey, key)
+    tasks = [] if place is None else _staying(survey, place)
+    return next((task for task in reversed(tasks) if task.node == other.node), None)
+
+
+def _may_need(survey: Survey, place: Place, leader: Task) -> bool:
+    """Whether the readiness of *leader* may depend on the replica. Not on one that only has its
+    mounts or starts when it is healthy; and one replica of a service is enough."""
+    name, spec = leader.replica.service, place.service.spec
+    task = survey.state.specs.get((place.service.key, place.revision), spec.task)
+    if spec.is_job or joined_by(task.container).get(name, VOLUMES_FROM) == VOLUMES_FROM:
+        return False
+    if any(one.service == name and one.condition is Condition.HEALTHY for one in spec.depends_on):
+        return False
+    return spec.is_global or place.number == leader.replica.number
+
+
+def _has_tried(survey: Survey, place: Place, leader: Task) -> bool:
+    """Whether *leader* has run alone for long enough. In steps the old task keeps getting requests,
+    so nothing is taken from it."""
+    service, age = survey.state.services[leader.replica.owner], survey.now - leader.since
+    if not must_stop(survey, place):
+        return age >= min(COPY_AFTER_MS, _patience_ms(survey, service, leader))
+    is_shared = survey.has_both(service) and not survey.is_held(service)
+    return not is_shared and age >= _patience_ms(survey, service, leader)
+
+
+def _patience_ms(survey: Survey, service: Service, leader: Task) -> int:
+    """At most half of the time after which the task or its release is given up."""
+    check = survey.state.spec_of(leader).healthcheck
+    if check is None or check.test[:1] == ("NONE",):
+        return min(MOVE_AFTER_MS, allowed_ms(service) // 2)
+    return min(check.start_period_ms + check.retries * check.interval_ms, allowed_ms(service)) // 2

@@ -1,0 +1,187 @@
+"""A service that is ready only while another one runs in its network, as a VPN with its client."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.tables import State, Task
+from orb.ids import Millis
+from orb.lifecycle import Availability, ReleaseStatus, TaskState
+from orb.spec import (
+    Condition,
+    ContainerSpec,
+    Dependency,
+    FailureAction,
+    Healthcheck,
+    ServiceSpec,
+    UpdateConfig,
+    UpdateOrder,
+)
+from orb.traffic import RolloutSpec
+from orb.work import Report
+from tests.factories import a_service_spec, joining
+from tests.reconcilers.test_joiners import Real, newest, with_data
+
+STARTS_MS = 5_000
+"""From the start of a sidecar until it listens."""
+SIDE = replace(joining("side", "vpn", replicas=1), depends_on=(Dependency(service="vpn"),))
+STOPS_FIRST = replace(SIDE, update=UpdateConfig(order=UpdateOrder.STOP_FIRST))
+WITH_DATA = replace(SIDE, task=with_data(SIDE.task))
+KINDS = pytest.mark.parametrize(
+    "side", [SIDE, STOPS_FIRST, WITH_DATA], ids=["plain", "stops first", "with data"]
+)
+
+
+def vpn(image: str = "vpn:v1", action: FailureAction = FailureAction.ROLLBACK) -> ServiceSpec:
+    update = UpdateConfig(failure_action=action)
+    return a_service_spec("vpn", replicas=1, image=image, update=update)
+
+
+def changed(spec: ServiceSpec) -> ServiceSpec:
+    container = replace(spec.task.container, image="side:v2")
+    return replace(spec, task=replace(spec.task, container=container))
+
+
+def inside(state: State, task: Task) -> list[Task]:
+    """The running tasks in its network."""
+    joined = [one for one in state.tasks.values() if task.id in one.beside and one.wanted]
+    running = [one for one in joined if one.state is TaskState.RUNNING]
+    return running + [each for one in running for each in inside(state, one)]
+
+
+def listens(cluster: Real, task: Task) -> bool:
+    sides = [one for one in inside(cluster.state, task) if one.replica.service == "side"]
+    is_broken = cluster.state.spec_of(task).container.image == "vpn:bad"
+    return not is_broken and any(cluster.now - one.since >= STARTS_MS for one in sides)
+
+
+def a_cluster(*services: ServiceSpec) -> Real:
+    cluster = Real()
+
+    def behaviour(task: Task) -> Report | None:
+        if task.replica.service != "vpn":
+            return None
+        ready = listens(cluster, task)
+        return Report(task=task.id, state=TaskState.RUNNING, ready=ready, container_id="c")
+
+    cluster.behaviour = behaviour
+    cluster.apply_app(*services)
+    cluster.run(30)
+    assert cluster.release()[:2] == (1, ReleaseStatus.DONE)
+    return cluster
+
+
+def serves(cluster: Real) -> bool:
+    tasks = [t for t in cluster.state.tasks.values() if t.wanted and t.replica.service == "vpn"]
+    return any(listens(cluster, task) for task in tasks)
+
+
+def gap(cluster: Real, seconds: int) -> int:
+    """Let time pass; the seconds in which nothing answered."""
+    missed = 0
+    for _ in range(seconds):
+        cluster.run(1, step_ms=1_000)
+        missed += not serves(cluster)
+    return missed
+
+
+def revisions(cluster: Real) -> list[str]:
+    """The revisions of a cluster that serves and is at rest."""
+    cluster.log.clear()
+    assert (gap(cluster, 70), cluster.log) == (0, [])
+    return sorted(
+        f"{t.replica.name} r{t.revision}" for t in cluster.state.tasks.values() if t.wanted
+    )
+
+
+@KINDS
+@pytest.mark.parametrize("revision", [1, 2])
+def test_a_release_completes_though_a_sidecar_serves_the_port(
+    side: ServiceSpec, revision: int
+) -> None:
+    cluster = a_cluster(vpn(), side)
+    cluster.apply_app(vpn("vpn:v2"), side if revision == 1 else changed(side))
+    assert gap(cluster, 90) <= (0 if side is SIDE else 5 * revision)
+    assert cluster.release()[:2] == (2, ReleaseStatus.DONE)
+    assert revisions(cluster) == [f"side/1 r{revision}", "vpn/1 r2"]
+
+
+def test_a_new_sidecar_does_not_start_where_the_old_one_has_the_port() -> None:
+    cluster = a_cluster(vpn(), SIDE)
+    cluster.apply_app(vpn("vpn:v2"), changed(SIDE))
+    cluster.run(1)
+    assert newest(cluster, "side/1").beside == (newest(cluster, "vpn/1").id,)
+
+
+@KINDS
+def test_several_sidecars_follow_also_through_another_one(side: ServiceSpec) -> None:
+    last = replace(side, task=replace(side.task, container=joins(side, "mid")), depends_on=())
+    others = (joining("mid", "vpn", replicas=1), joining("more", "vpn", replicas=2), last)
+    cluster = a_cluster(vpn(), *others)
+    cluster.apply_app(vpn("vpn:v2"), *others)
+    assert gap(cluster, 90) <= (0 if side is SIDE else 5)
+    assert revisions(cluster) == ["mid/1 r1", "more/1 r1", "more/2 r1", "side/1 r1", "vpn/1 r2"]
+
+
+def joins(spec: ServiceSpec, leader: str) -> ContainerSpec:
+    networking = replace(spec.task.container.networking, mode=f"service:{leader}")
+    return replace(spec.task.container, networking=networking)
+
+
+@KINDS
+@pytest.mark.parametrize("action", list(FailureAction))
+def test_the_old_version_serves_again_if_the_new_one_never_becomes_ready(
+    side: ServiceSpec, action: FailureAction
+) -> None:
+    cluster = a_cluster(vpn(action=action), side)
+    deadline = RolloutSpec(deadline_ms=Millis(100_000))
+    cluster.apply_app(replace(vpn("vpn:bad", action), rollout=deadline), side)
+    assert gap(cluster, 150) <= (0 if side is SIDE else 80)
+    left = revisions(cluster)
+    if action is not FailureAction.PAUSE:
+        assert left == ["side/1 r1", "vpn/1 r1"]
+
+
+@pytest.mark.parametrize("side", [SIDE, STOPS_FIRST])
+def test_a_drain_moves_both(side: ServiceSpec) -> None:
+    cluster = a_cluster(vpn(), side)
+    cluster.set_availability("n1", Availability.DRAINING)
+    assert gap(cluster, 60) <= (0 if side is SIDE else 5)
+    assert cluster.living() == ["side/1@n2 r1 RUNNING", "vpn/1@n2 r1 RUNNING"]
+
+
+@pytest.mark.parametrize("side", [SIDE, STOPS_FIRST])
+@pytest.mark.parametrize("seconds", [5, 12, 40])
+def test_one_pair_remains_after_a_node_was_silent(side: ServiceSpec, seconds: int) -> None:
+    cluster = a_cluster(vpn(), side)
+    cluster.silent = ["n1"]
+    cluster.run(seconds)
+    cluster.silent = []
+    cluster.run(30)
+    assert revisions(cluster) == ["side/1 r1", "vpn/1 r1"]
+
+
+def test_a_sidecar_moves_before_a_health_check_gives_up() -> None:
+    check = Healthcheck(test=("CMD", "true"), interval_ms=Millis(5_000), retries=4)
+    new = vpn("vpn:v2")
+    cluster = a_cluster(vpn(), WITH_DATA)
+    cluster.apply_app(replace(new, task=replace(new.task, healthcheck=check)), WITH_DATA)
+    cluster.run(19)
+    assert newest(cluster, "vpn/1").ready
+
+
+def test_a_sidecar_that_needs_a_healthy_container_does_not_join_another() -> None:
+    cluster = a_cluster(vpn(), SIDE)
+    careful = replace(SIDE, depends_on=(Dependency(service="vpn", condition=Condition.HEALTHY),))
+    old = newest(cluster, "side/1")
+    cluster.apply_app(vpn("vpn:bad"), careful)
+    cluster.run(60)
+    assert newest(cluster, "side/1") == old
+
+
+def test_each_version_has_its_sidecar_during_steps() -> None:
+    steps = RolloutSpec(steps=(50, 100), bake_ms=Millis(10_000))
+    cluster = a_cluster(vpn(), SIDE)
+    cluster.apply_app(replace(vpn("vpn:v2"), rollout=steps), SIDE)
+    assert gap(cluster, 120) == 0
+    assert revisions(cluster) == ["side/1 r1", "vpn/1 r2"]
