@@ -18,7 +18,7 @@ from controlplane.state.tables import Service, Task
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import Millis, ReplicaKey, TaskId
 from orb.lifecycle import TaskState
-from orb.spec import Condition
+from orb.spec import Condition, Healthcheck
 
 COPY_AFTER_MS: Final = Millis(2_000)
 """How long a task may try to become ready alone, before copies of those that join it start."""
@@ -136,12 +136,26 @@ def _has_tried(survey: Survey, place: Place, leader: Task) -> bool:
     if not must_stop(survey, place):
         return age >= min(COPY_AFTER_MS, _patience_ms(survey, service, leader))
     is_shared = survey.has_both(service) and not survey.is_held(service)
-    return not is_shared and age >= _patience_ms(survey, service, leader)
+    is_due = age >= _patience_ms(survey, service, leader)
+    return is_due and not is_shared and not _is_probably_broken(survey, leader)
+
+
+def _is_probably_broken(survey: Survey, leader: Task) -> bool:
+    """Whether it fails a declared health check while another task of its replica serves. Such a
+    check usually tests the container itself, and the move would stop what still works."""
+    others = (task for task in survey.state.tasks_in(leader.replica) if task.id != leader.id)
+    is_failing = _declared_check(survey, leader) is not None and not leader.ready
+    return is_failing and any(task.wanted and task.ready for task in others)
+
+
+def _declared_check(survey: Survey, task: Task) -> Healthcheck | None:
+    check = survey.state.spec_of(task).healthcheck
+    return None if check is None or check.test[:1] == ("NONE",) else check
 
 
 def _patience_ms(survey: Survey, service: Service, leader: Task) -> int:
     """At most half of the time after which the task or its release is given up."""
-    check = survey.state.spec_of(leader).healthcheck
-    if check is None or check.test[:1] == ("NONE",):
+    check = _declared_check(survey, leader)
+    if check is None:
         return min(MOVE_AFTER_MS, allowed_ms(service) // 2)
     return min(check.start_period_ms + check.retries * check.interval_ms, allowed_ms(service)) // 2

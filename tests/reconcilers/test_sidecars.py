@@ -161,13 +161,12 @@ def test_one_pair_remains_after_a_node_was_silent(side: ServiceSpec, seconds: in
     assert revisions(cluster) == ["side/1 r1", "vpn/1 r1"]
 
 
-def test_a_sidecar_moves_before_a_health_check_gives_up() -> None:
+def test_a_sidecar_that_stops_first_does_not_leave_for_one_that_fails_its_health_check() -> None:
     check = Healthcheck(test=("CMD", "true"), interval_ms=Millis(5_000), retries=4)
-    new = vpn("vpn:v2")
+    new = vpn("vpn:bad")
     cluster = a_cluster(vpn(), WITH_DATA)
     cluster.apply_app(replace(new, task=replace(new.task, healthcheck=check)), WITH_DATA)
-    cluster.run(19)
-    assert newest(cluster, "vpn/1").ready
+    assert gap(cluster, 60) == 0
 
 
 def test_a_sidecar_that_needs_a_healthy_container_does_not_join_another() -> None:
