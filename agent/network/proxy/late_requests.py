@@ -9,6 +9,7 @@ routed like one that has just arrived at the same place.
 from collections.abc import Iterator
 from typing import Final
 
+from agent.network.layout import TCP_END
 from agent.network.parts import NOBODY, Layout
 from agent.network.proxy.lists import Listed, listed
 
@@ -42,7 +43,10 @@ def entrance_rules(name: str, user: str) -> Iterator[str]:
 def sections(layout: Layout, user: str) -> Iterator[str]:
     """The frontend for ports, and the backends that lead to the sockets."""
     yield from ("", f"frontend {PORTS}", _bind(PORTS, user))
-    yield f"    use_backend %[fc_pp_unique_id,map_str({places(layout).name})]"
+    backend = f"fc_pp_unique_id,map_str({places(layout).name})"
+    # Without this rule HAProxy would refuse flawed requests, such as a path in raw UTF-8.
+    yield f"    tcp-request content switch-mode http unless {{ {backend} -m end {TCP_END} }}"
+    yield f"    use_backend %[{backend}]"
     for name in (PORTS, *(entrance.name for entrance in layout.entrances)):
         for version, protocol in (("h1", ""), ("h2", " proto h2")):
             yield from ("", f"backend {name}-{version}", "    mode http", "    http-reuse never")

@@ -61,6 +61,20 @@ async def test_a_request_at_a_port_reaches_the_new_task(
         assert application or new.headers()["x-forwarded-for"] == HERE
 
 
+async def test_a_path_in_raw_utf_8_is_accepted_as_before_the_reload(tmp_path: Path) -> None:
+    machine = Machine(addresses=(HERE,))
+    async with a_bench(tmp_path, NO_BALANCERS) as bench, a_web() as web:
+        listens = [Listen(target=80, published=bench.port)]
+        route = a_route("web", a_target(1, web.port, address=HERE), listens=listens)
+        await bench.proxy.put(layout_of(a_table(route), machine))
+        kept = await asyncio.open_connection(HERE, bench.port)
+        before = await answer(kept, a_request("/bücher"))
+        await bench.proxy.put(with_another(route, machine))
+        after = await answer(kept, a_request("/bücher"))
+        kept[1].close()
+        assert [before, after] == [(200, str(web.port))] * 2
+
+
 @needs_root
 @pytest.mark.parametrize("port", [80, 443])
 @pytest.mark.parametrize("balancers", [NO_BALANCERS, Balancers(by_header=("127.0.0.0/8",))])
