@@ -25,6 +25,9 @@ ROWS_PER_SECOND: Final = 1_000
 """Rows of statistics per second; with more servers, the interval grows beyond one second."""
 LOOKS: Final = 5
 """Checks without a sign of life after which a protected server gets health checks again."""
+NO_LIMIT: Final = 1_000_000
+"""Ends a limit. After a limit of 0, HAProxy would leave waiting requests in its queue, and put all
+further ones behind them."""
 _ESTABLISHED: Final = "01"
 _SYN_SENT: Final = "02"
 _ACK_DELAY: Final = 13
@@ -45,7 +48,7 @@ class Row(NamedTuple):
     check: str
     """The result of the last health check."""
     limit: int = 0
-    """The most connections that it gets; 0: any number."""
+    """The most connections that it gets; 0 or NO_LIMIT: any number."""
 
 
 class BusyServers:
@@ -82,7 +85,7 @@ class BusyServers:
         (answer,) = await master.ask([f"@!{pid} show stat -1 4 -1"])
         rows = read_rows(answer)
         for key, row in rows.items():
-            if row.limit and key not in self._spared:  # an earlier agent has set it
+            if 0 < row.limit < NO_LIMIT and key not in self._spared:  # an earlier agent has set it
                 self._spared[key], self._limits[key] = LOOKS, Limit(row.limit, row.limit)
         failing = {key for key, row in rows.items() if self._is_full(key, row)}
         suspects = [key for key in rows if key in self._spared or key in failing]
@@ -122,21 +125,21 @@ class BusyServers:
             self._spared[key] = looks - 1
             if not is_alone or looks == 1:
                 del self._spared[key]
-                yield Order(f"set maxconn server {name} 0")
                 yield Order(f"enable health {name}")
                 if row.sessions and not is_alone:
                     yield Order(f"shutdown sessions server {name}")
 
     def _limited(self, key: Key, row: Row, answered: int, *, is_full: bool) -> Iterator[Order]:
         """The command that changes the limit of a protected server."""
-        if key not in self._spared:
-            self._limits.pop(key, None)
-            return
         limit = self._limits.setdefault(key, Limit())
         before = limit.value
-        limit.looked(row.sessions, answered, is_full=is_full)
+        if key in self._spared:
+            limit.looked(row.sessions, answered, is_full=is_full)
+        else:
+            limit = Limit()
+            del self._limits[key]
         if limit.value != before:
-            yield Order(f"set maxconn server {'/'.join(key)} {limit.value}")
+            yield Order(f"set maxconn server {'/'.join(key)} {limit.value or NO_LIMIT}")
 
 
 def _alone(worker: Worker) -> frozenset[Key]:

@@ -10,6 +10,7 @@ from agent.network.layout import Place
 from agent.network.proxy.busy_servers import (
     CONNECTIONS,
     LOOKS,
+    NO_LIMIT,
     BusyServers,
     acknowledged,
     answered_in,
@@ -74,9 +75,8 @@ def test_a_server_at_work_is_not_asked_and_gets_less_until_it_has_finished() -> 
     assert look(busy, master, TWO) == []
     master.sessions, master.check = 0, "L4OK"
     assert look(busy, master, TWO) == [
-        f"set maxconn server {HTTP_NAME} 0",
         f"enable health {HTTP_NAME}",
-        f"set maxconn server {TCP_NAME} 0",
+        f"set maxconn server {HTTP_NAME} {NO_LIMIT}",
         f"enable health {TCP_NAME}",
     ]
 
@@ -110,7 +110,7 @@ def test_lasting_connections_do_not_shut_out_others_after_a_full_backlog() -> No
     master.sessions, master.check = 105, ""
     assert limits(busy, master, 9) == [None] * 9, "others wait for room"
     master.sessions = 100
-    assert limits(busy, master, 6) == [104, None, None, None, 0, None]
+    assert limits(busy, master, 6) == [104, None, None, None, NO_LIMIT, None]
 
 
 def test_the_kernel_shows_on_which_connections_a_server_has_answered() -> None:
@@ -129,9 +129,11 @@ def test_a_limit_of_an_earlier_agent_ends_too() -> None:
     master, busy = FakeMaster(), BusyServers(connection)
     master.limit = 4
     assert look(busy, master, TWO) == [
-        f"set maxconn server {HTTP_NAME} 0",
         f"enable health {HTTP_NAME}",
+        f"set maxconn server {HTTP_NAME} {NO_LIMIT}",
     ]
+    master.limit = NO_LIMIT
+    assert look(busy, master, TWO) == []
 
 
 def test_what_a_dead_machine_had_under_way_is_ended_where_another_one_can_answer() -> None:

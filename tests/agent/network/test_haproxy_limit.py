@@ -1,0 +1,69 @@
+"""The limit of a busy server ends in a real HAProxy."""
+
+import asyncio
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+
+from agent.network.layout import Machine, layout_of
+from agent.network.proxy.busy_servers import BusyServers
+from agent.network.proxy.changes import Order, of_file
+from agent.network.proxy.connection_limit import CALM_LOOKS
+from agent.network.proxy.haproxy import Haproxy
+from agent.network.proxy.process import SOCKET
+from agent.network.proxy.socket import MasterSocket
+from orb.clock import SystemClock
+from orb.routes import Listen
+from tests.agent.network.builders import a_route, a_table, a_target
+from tests.agent.network.proxy_bench import HERE, Bench, needs_haproxy, start_server
+from tests.cluster.harness import free_port, patiently
+
+pytestmark = [pytest.mark.slow, needs_haproxy]
+BACKEND = "default.shop.web.80"
+
+
+@pytest.mark.parametrize("burst", [3, 250], ids=["few", "more than HAProxy moves at once"])
+async def test_requests_that_arrive_while_the_limit_ends_are_answered(
+    tmp_path: Path, burst: int
+) -> None:
+    begun, may_answer = asyncio.Event(), asyncio.Event()
+    asked: list[asyncio.Future[str]] = []
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if await reader.read(10_000):
+            begun.set()
+            await may_answer.wait()
+            writer.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n")
+
+    class Late(MasterSocket):
+        async def order(self, worker: int, orders: Sequence[Order]) -> list[str]:
+            async def are_queued() -> bool:
+                (said,) = await self.ask([f"@!{worker} show stat {BACKEND} 2 -1"])
+                return said.splitlines()[1].split(",")[2] == str(burst - 1)
+
+            asked.extend(asyncio.ensure_future(bench.get()) for _ in range(burst))
+            await patiently(are_queued)
+            return await super().order(worker, orders)
+
+    server = await start_server(serve, HERE, 0, backlog=1_000)
+    target = server.sockets[0].getsockname()[1]
+    bench = Bench(tmp_path, Haproxy(tmp_path, SystemClock()), free_port(), target)
+    listens = [Listen(target=80, published=bench.port)]
+    route = a_route("web", a_target(1, target, address=HERE), listens=listens)
+    layout = layout_of(a_table(route), Machine(addresses=(HERE,)))
+    try:
+        await bench.proxy.put(layout)
+        master, busy, (pid,) = Late(tmp_path / SOCKET), BusyServers(), await bench.workers()
+        await master.ask([f"@!{pid} set maxconn server {BACKEND}/t1 2"])
+        asked.append(asyncio.ensure_future(bench.get()))
+        await begun.wait()
+        for _ in range(CALM_LOOKS):
+            await busy.look(master, pid, of_file(layout))
+        may_answer.set()
+        asked.append(asyncio.ensure_future(bench.get()))
+        answered, _ = await asyncio.wait(asked, timeout=15)
+        assert [one.result() for one in answered] == ["HTTP/1.1 200 OK"] * (burst + 2)
+    finally:
+        await bench.proxy.end()
+        server.close()
