@@ -17,7 +17,7 @@ from agent.mesh.commands import Commands, MeshFailure, SystemCommands
 from agent.mesh.connections import end_connections, forget, lost, stale
 from agent.mesh.delivery import Delivery
 from agent.mesh.firewall import Firewall, Forwarding
-from agent.mesh.ownership import Sole, remember
+from agent.mesh.ownership import Sole, recall, remember
 from agent.mesh.plan import Peer, Plan, Way
 from agent.mesh.port import Port
 from agent.mesh.reach import Reach
@@ -95,6 +95,14 @@ class Mesh:
         MeshFailure."""
         self._key = self._key or await wireguard.own_key(self._folder, self._commands)
         return self._key
+
+    async def left_way(self) -> str:
+        """The way of the network that an earlier agent has left in force; empty: there is none."""
+        traces = recall(self._folder)
+        with contextlib.suppress(MeshFailure):
+            if traces and traces.way in set(Way):
+                return traces.way if await self._firewall.has(table_name(traces.cluster)) else ""
+        return ""
 
     async def put(self, plan: Plan) -> MeshState:
         """Apply *plan*. Failures are recorded in the state, and `run` retries them.

@@ -30,6 +30,8 @@ class Traces:
     ranges: tuple[IPv4Network, ...]
     service_range: IPv4Network
     address: IPv4Address
+    way: str = ""
+    """How packets travel between nodes; empty: an older agent has not saved it."""
 
 
 def remember(folder: Path, plan: Plan) -> None:
@@ -39,6 +41,7 @@ def remember(folder: Path, plan: Plan) -> None:
         "ranges": [str(network) for network in plan.ranges],
         "service_range": str(plan.service_range),
         "address": str(plan.address),
+        "way": plan.way.value,
     }
     path, text = folder / FILE, json.dumps(said)
     try:
@@ -60,6 +63,7 @@ def recall(folder: Path) -> Traces | None:
             ranges=tuple(map(IPv4Network, said["ranges"])),
             service_range=IPv4Network(said["service_range"]),
             address=IPv4Address(said["address"]),
+            way=said.get("way", ""),
         )
     return None
 

@@ -225,8 +225,8 @@ def _outer(
     ground: Ground, beside: Collection[str], routes: Table | None, ranges: Sequence[IPv4Network]
 ) -> Mapping[IPv4Address, tuple[str, ...]] | None:
     """The networks of the tasks outside of *ranges*, if the firewall can stay up to date with them.
-    This node hears late of the tasks of other nodes on its machine. And when the container network
-    is turned off, only a node whose kernel balances is sure to apply another plan."""
+    This node hears late of the tasks of other nodes on its machine. Nothing is limited where the
+    kernel does not balance, as when the container network is turned off."""
     is_shared = any(name != ground.name for name in beside)
     if routes is None or ground.tasks is None or is_shared or not ground.leading.is_on:
         return None

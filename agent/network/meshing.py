@@ -18,7 +18,6 @@ from agent.network.route_table import Table
 from agent.network.store import MeshStore
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.blocks import Blocks
-from agent.runtime.zones import ALONE
 from orb.clock import Clock
 from orb.concurrency import run_until_set
 from orb.errors import NotFound
@@ -232,14 +231,13 @@ class NodeMeshing:
         self._recall()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep(), name="mesh-kept")
-            zones = self._parts.blocks.zones
+            zones, left = self._parts.blocks.zones, await self._parts.mesh.left_way()
             while True:
                 await run_until_set(self._changed, self._parts.clock.sleep(LOOK_SECONDS))
                 self._changed.clear()
-                self._way = self._table.way or self._way
-                is_used = any(not one.name.startswith(ALONE) for one in zones.here)
-                is_kept = self._way and (is_used or self._parts.kernel.leads)
-                if self._parts.blocks.wanted and (self._table.way or is_kept):
+                # When the network is turned off, its firewall stays and must know all containers.
+                self._way = self._table.way or self._way or (left if self._is_told else "")
+                if self._parts.blocks.wanted and self._way:
                     await self._put(Way(self._way))
                     if self._reached or self._trouble:
                         self._tried.set()

@@ -43,6 +43,7 @@ class OnPaper(Mesh):
         self.state = MeshState()
         self.missing = ""
         self.lacks_tunnel = ""
+        self.left = ""
         self.kernel = KernelWays(LoopClock(), Programs())
         self.plans: list[Plan] = []
 
@@ -51,6 +52,9 @@ class OnPaper(Mesh):
 
     async def key(self) -> str:
         return KEY
+
+    async def left_way(self) -> str:
+        return self.left
 
     async def put(self, plan: Plan) -> MeshState:
         self.plans.append(plan)
@@ -73,10 +77,14 @@ async def own_endpoint() -> str:
 
 
 def play(
-    story: Story, store: MeshStore | None = None, known: Sequence[str] = ("198.18.0.0/26",)
+    story: Story,
+    store: MeshStore | None = None,
+    known: Sequence[str] = ("198.18.0.0/26",),
+    left: str = "",
 ) -> None:
     async def work() -> None:
         blocks, mesh, clock = Blocks(reaches=lambda: ()), OnPaper(), LoopClock()
+        mesh.left = left
         parts = MeshingParts(
             name="n1",
             cluster="0123456789ab",
@@ -281,6 +289,36 @@ def test_what_is_connected_stays_so_when_the_servers_want_no_more_of_it() -> Non
         assert not blocks.zones.is_on
 
     play(story)
+
+
+async def zones_after_a_new_network(blocks: Blocks, mesh: OnPaper) -> list[str]:
+    blocks.zones.take_network("a0", {}, ["198.18.0.32/27"])
+    await asyncio.sleep(1)
+    return [zone.name for plan in mesh.plans[-1:] for zone in plan.zones]
+
+
+def test_the_firewall_learns_of_new_networks_after_the_container_network_is_turned_off() -> None:
+    async def story(meshing: NodeMeshing, blocks: Blocks, mesh: OnPaper) -> None:
+        meshing.take(said())
+        await meshing.ready()
+        meshing.take(said(way=""))
+        await asyncio.sleep(1)
+        assert await zones_after_a_new_network(blocks, mesh) == ["~a0"]
+
+    play(story)
+
+
+@pytest.mark.parametrize(("left", "zones"), [("vxlan", ["~a0"]), ("", [])])
+def test_without_the_container_network_only_a_firewall_from_before_is_maintained(
+    left: str, zones: list[str]
+) -> None:
+    async def story(meshing: NodeMeshing, blocks: Blocks, mesh: OnPaper) -> None:
+        assert await zones_after_a_new_network(blocks, mesh) == []  # it may still be on
+        meshing.take(said(way=""))
+        assert await zones_after_a_new_network(blocks, mesh) == zones
+        assert not blocks.zones.is_on
+
+    play(story, left=left)
 
 
 def test_an_agent_goes_on_with_what_it_knew_before_its_restart(tmp_path: Path) -> None:
