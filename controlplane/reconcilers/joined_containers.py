@@ -16,7 +16,7 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.replicas import FINDS_ROOM_MS
 from controlplane.reconcilers.surplus_tasks import follows, surplus_tasks
 from controlplane.reconcilers.survey import Survey
-from controlplane.reconcilers.unready_leaders import must_stop, waiting_for
+from controlplane.reconcilers.unready_leaders import must_stop, serving_without, waiting_for
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import is_outgoing
@@ -149,13 +149,15 @@ def _needs_no_change(survey: Survey, task: Task) -> bool:
 
 
 def _not_joined_yet(survey: Survey, place: Place, living: Sequence[Task]) -> tuple[TaskId, ...]:
-    """The tasks that may need one of this replica to become ready, and have none."""
+    """The tasks that may need one of this replica to become ready or to serve, and have none."""
     if not living or any(task.state is TaskState.NEW for task in living):
         return ()
     if any(colocation.joins_as_before(survey.state, task) for task in living):
         return ()
     waiting = waiting_for(survey, place)
-    return () if any(task.beside == waiting for task in living) else waiting
+    if waiting and all(task.beside != waiting for task in living):
+        return waiting
+    return serving_without(survey, place)
 
 
 def _successor(survey: Survey, leader: ReplicaKey) -> Task | None:

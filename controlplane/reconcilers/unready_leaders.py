@@ -1,7 +1,8 @@
 """Finds tasks that may become ready only when others have joined their containers.
 
 Those that join a container usually move when its successor is ready. But a sidecar may serve the
-port of that container, or answer its health check: then each would wait for the other.
+port of that container, or answer its health check: then each would wait for the other. And
+during steps both containers get requests, so each needs its own.
 """
 
 from collections.abc import Iterable, Iterator
@@ -10,7 +11,7 @@ from typing import Final
 
 from controlplane.reconcilers.deadlines import allowed_ms
 from controlplane.reconcilers.replica_tasks import Place, place_of, repeats_work, stops_first
-from controlplane.reconcilers.surplus_tasks import Rank, rank_of, surplus_tasks
+from controlplane.reconcilers.surplus_tasks import Rank, may_replace, rank_of, surplus_tasks
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
@@ -47,6 +48,30 @@ def waiting_for(survey: Survey, place: Place, *, at_once: bool = False) -> tuple
     chosen = (found.get(key) or _on_its_node(survey, key, due[0]) for key in leaders)
     beside = tuple(task.id for task in chosen if task is not None and task.node == due[0].node)
     return beside if len(beside) == len(leaders) else ()
+
+
+def serving_without(survey: Survey, place: Place) -> tuple[TaskId, ...]:
+    """A task that has served and stays beside another of its replica, and that no task of *place*
+    has joined; empty if none, or if *place* cannot run twice."""
+    leaders = colocation.leaders(survey.state, place.replica.key)
+    found = _place(survey, leaders[0]) if len(leaders) == 1 else None
+    if found is None or len(found.wanted) < 2:
+        return ()
+    joined = {each for task in place.wanted for each in task.beside}
+    if any(t.ready and t.id in joined for t in found.wanted) and not _keeps_both(survey, found):
+        return ()  # one of them will stop soon
+    if must_stop(survey, place) or not _joins_more_than_mounts(survey, place, found.replica.key):
+        return ()
+    alone = [t for t in _staying(survey, found) if t.served_since and t.id not in joined]
+    if not place.count(place.service.revision):  # its update may be about to start there
+        alone = [task for task in alone if not task.ready or may_replace(survey, task)]
+    return tuple(task.id for task in alone if not survey.is_leaving(task))[-1:]
+
+
+def _keeps_both(survey: Survey, place: Place) -> bool:
+    """Whether old and new tasks stay next to each other, in the replica or one that it follows."""
+    above = (_place(survey, key) for key in colocation.leaders(survey.state, place.replica.key))
+    return survey.has_both(place.service) or any(_keeps_both(survey, one) for one in above if one)
 
 
 def directed(
@@ -121,12 +146,16 @@ def _may_need(survey: Survey, place: Place, leader: Task) -> bool:
     """Whether the readiness of *leader* may depend on the replica. Not on one that only has its
     mounts or starts when it is healthy; and one replica of a service is enough."""
     name, spec = leader.replica.service, place.service.spec
-    task = survey.state.specs.get((place.service.key, place.revision), spec.task)
-    if spec.is_job or joined_by(task.container).get(name, VOLUMES_FROM) == VOLUMES_FROM:
+    if spec.is_job or not _joins_more_than_mounts(survey, place, leader.replica):
         return False
     if any(one.service == name and one.condition is Condition.HEALTHY for one in spec.depends_on):
         return False
     return spec.is_global or place.number == leader.replica.number
+
+
+def _joins_more_than_mounts(survey: Survey, place: Place, leader: ReplicaKey) -> bool:
+    task = survey.state.specs.get((place.service.key, place.revision), place.service.spec.task)
+    return joined_by(task.container).get(leader.service, VOLUMES_FROM) != VOLUMES_FROM
 
 
 def _has_tried(survey: Survey, place: Place, leader: Task) -> bool:

@@ -20,7 +20,8 @@ from orb.spec import (
 from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.factories import a_service_spec, joining
-from tests.reconcilers.test_joiners import Real, newest, with_data
+from tests.reconcilers.test_joiners import Real, breaks, newest, with_data
+from tests.reconcilers.test_joiners import a_cluster as a_plain_cluster
 
 STARTS_MS = 5_000
 """From the start of a sidecar until it listens."""
@@ -184,3 +185,51 @@ def test_each_version_has_its_sidecar_during_steps() -> None:
     cluster.apply_app(replace(vpn("vpn:v2"), rollout=steps), SIDE)
     assert gap(cluster, 120) == 0
     assert revisions(cluster) == ["side/1 r1", "vpn/1 r2"]
+
+
+def in_steps(spec: ServiceSpec) -> ServiceSpec:
+    return replace(spec, rollout=RolloutSpec(steps=(50, 100), bake_ms=Millis(30_000)))
+
+
+def sidecars(cluster: Real) -> dict[int, list[str]]:
+    """What runs in the network of each revision."""
+    state = cluster.state
+    tasks = [t for t in state.tasks.values() if t.wanted and t.replica.service == "vpn"]
+    return {
+        task.revision: [f"{one.replica.service} r{one.revision}" for one in inside(state, task)]
+        for task in tasks
+    }
+
+
+@pytest.mark.parametrize("condition", [Condition.STARTED, Condition.HEALTHY])
+def test_a_version_that_is_ready_by_itself_gets_its_sidecars_during_steps(
+    condition: Condition,
+) -> None:
+    side = replace(SIDE, depends_on=(Dependency(service="vpn", condition=condition),))
+    others = (side, joining("last", "side", replicas=1))
+    cluster = a_plain_cluster(vpn(), *others)
+    cluster.apply_app(in_steps(vpn("vpn:v2")), *others)
+    cluster.run(2)
+    assert sidecars(cluster) == {1: ["side r1", "last r1"], 2: ["side r1", "last r1"]}
+    cluster.run(90)
+    assert revisions(cluster) == ["last/1 r1", "side/1 r1", "vpn/1 r2"]
+
+
+def test_an_old_sidecar_does_not_take_the_port_of_its_update_during_steps() -> None:
+    cluster = a_plain_cluster(vpn(), SIDE)
+    cluster.run(30)
+    cluster.apply_app(in_steps(vpn("vpn:v2")), changed(SIDE))
+    cluster.run(20)
+    assert sidecars(cluster) == {1: ["side r1"], 2: ["side r2"]}
+    assert sum(task.replica.service == "side" for task in cluster.state.tasks.values()) == 2
+
+
+@pytest.mark.parametrize("new", [vpn("vpn:bad"), in_steps(vpn("vpn:bad")), in_steps(vpn("vpn:v2"))])
+def test_a_sidecar_that_crashes_returns_though_its_copy_runs(new: ServiceSpec) -> None:
+    cluster = a_cluster(vpn(), SIDE)
+    crash, usual = breaks(newest(cluster, "side/1").id), cluster.behaviour
+    cluster.apply_app(new, SIDE)
+    cluster.run(15)
+    cluster.behaviour = lambda task: crash(task) or usual(task)
+    cluster.run(15)
+    assert sidecars(cluster) == {1: ["side r1"], 2: ["side r1"]}
