@@ -190,7 +190,10 @@ async def _without_finished_jobs(
     once = [name for name in names if name in ended and name not in named]
     if not once or len(once) == len(names):
         return ()
-    note(f"{', '.join(once)} runs once and is not started again; name it to run it again")
+    if len(once) == 1:
+        note(f"{once[0]} runs once and is not started again; name it to run it again")
+    else:
+        note(f"{', '.join(once)} run once and are not started again; name them to run them again")
     return tuple(name for name in names if name not in once)
 
 

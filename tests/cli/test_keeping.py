@@ -209,6 +209,22 @@ def test_a_restart_of_an_app_runs_no_task_again_that_runs_once(
     assert asked == [["web"], ["wipe"], []]
 
 
+def test_a_restart_of_an_app_names_all_tasks_that_it_leaves_out(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path
+) -> None:
+    text = """
+name: shop
+services:
+  fill: {image: w, restart: "no"}
+  web: {image: w}
+  wipe: {image: w, restart: "no"}
+"""
+    views = (ended("fill"), a_service_view(), ended("wipe"))
+    describe(cluster, loaded(home / "project", text).app, *views)
+    told = "fill, wipe run once and are not started again; name them to run them again\n"
+    assert told in orbctl("rollout", "restart", "shop", "-d").stderr
+
+
 @pytest.mark.parametrize("policy", ['"no"', "on-failure"])
 def test_a_restart_of_an_app_is_for_all_that_run_whatever_their_policy(
     orbctl: Orbctl, cluster: FakeCluster, home: Path, policy: str
