@@ -151,7 +151,7 @@ def _kept(look: Look, service: Service) -> Callable[[ReplicaKey], bool]:
 def why_not(service: Service, count: Count) -> str:
     """Why the service differs from its spec; empty if it does not."""
     if service.spec.is_job:
-        short = count.desired - count.completed
+        short = max(0, count.desired - count.completed)
         return f"{short} of {count.desired} not completed{_colon(count.why)}" if short else ""
     if not service.is_open and not count.ready:
         needs = service.spec.depends_on
