@@ -10,6 +10,7 @@ from controlplane.reconcilers.fitting import why_it_fits_nowhere
 from controlplane.reconcilers.replica_tasks import (
     Place,
     creation,
+    has_failed,
     next_try_at,
     place_of,
 )
@@ -111,9 +112,13 @@ def _only_wanted(state: State, key: ReplicaKey) -> Task | None:
 def _making_room(
     survey: Survey, place: Place, leader: ReplicaKey, living: Sequence[Task]
 ) -> StopTasks | None:
-    """Stops the old tasks if the new one has waited for room beside *leader* for a while."""
+    """Stops the old tasks if the new one has waited for room beside *leader* for a while, or is
+    about to be removed and has failed there."""
     reason = f"no room beside {leader.name}, and the release removes it"
     old = _without_room(survey, place, living)
+    if not old:
+        reason = f"fails beside the new {leader.name}, and the release removes it"
+        old = _unable_to_follow(survey, place, living)
     if not old:
         reason = f"its successor beside {leader.name} has no room"
         old = _in_the_way(survey, place, living)
@@ -128,6 +133,17 @@ def _without_room(survey: Survey, place: Place, living: Sequence[Task]) -> Seque
     new = [task for task in living if task.state is TaskState.NEW]
     is_late = any(survey.now - task.since > FINDS_ROOM_MS for task in new)
     return [task for task in living if task not in new] if is_late else ()
+
+
+def _unable_to_follow(survey: Survey, place: Place, living: Sequence[Task]) -> Sequence[Task]:
+    """The old tasks of a service that the release removes, if its new task has failed. They would
+    keep the containers that they have joined from stopping."""
+    last = place.last
+    if last is None or not is_outgoing(survey.state, place.service.key):
+        return ()
+    if not (last.beside and has_failed(place, last) and follows(survey, last)):
+        return ()
+    return [task for task in living if task.beside and not follows(survey, task)]
 
 
 def _in_the_way(survey: Survey, place: Place, living: Sequence[Task]) -> Sequence[Task]:

@@ -2,12 +2,15 @@
 
 from dataclasses import replace
 
+import pytest
+
 from controlplane.reconcilers.joined_containers import joiners
 from controlplane.state.commands import StopTasks
 from controlplane.state.tables import Task
-from orb.ids import TaskId
+from orb.ids import Millis, TaskId
 from orb.lifecycle import ReleaseStatus
 from orb.spec import Placement, ServiceSpec
+from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.factories import (
     a_node,
@@ -110,3 +113,20 @@ def test_a_removed_service_frees_a_volume_that_only_its_older_tasks_have() -> No
     toy.run(60)
     assert toy.living() == ["db/1@n1 r3 RUNNING"]
     assert toy.release()[1] is ReleaseStatus.DONE
+
+
+@pytest.mark.parametrize("steps", [(), (50, 100)], ids=["at once", "in steps"])
+def test_its_old_task_stops_if_it_fails_beside_the_new_version(steps: tuple[int, ...]) -> None:
+    """The new version listens on the port of the sidecar, for example."""
+    cluster = Real(nodes=1)
+    cluster.apply_app(WEB, joining("side", "web", replicas=1))
+    cluster.run(20)
+    old, side = newest(cluster, "web/1"), newest(cluster, "side/1")
+    cluster.behaviour = lambda task: failed(task) if task.beside not in {(), (old.id,)} else None
+    new = a_service_spec("web", replicas=1, image="app:v2")
+    cluster.apply_app(replace(new, rollout=RolloutSpec(steps=steps, bake_ms=Millis(30_000))))
+    cluster.run(20 if steps else 0)
+    assert cluster.state.tasks[side.id].wanted  # the old version still gets requests
+    cluster.run(90)
+    assert cluster.living() == ["web/1@n1 r2 RUNNING"]
+    assert cluster.release() == (2, ReleaseStatus.DONE, "")
