@@ -15,6 +15,7 @@ from controlplane.reconcilers.surplus_tasks import Rank, may_replace, rank_of, s
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
+from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.tables import Service, Task
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import Millis, ReplicaKey, TaskId
@@ -150,7 +151,22 @@ def _may_need(survey: Survey, place: Place, leader: Task) -> bool:
         return False
     if any(one.service == name and one.condition is Condition.HEALTHY for one in spec.depends_on):
         return False
+    if _must_do_without(survey, place, leader):
+        return False
     return spec.is_global or place.number == leader.replica.number
+
+
+def _must_do_without(survey: Survey, place: Place, leader: Task) -> bool:
+    """Whether *leader* is a new version, and the release removes the service of *place*. Its task
+    would take the port of that version, or answer for one that never listens. Not if a new service
+    joins *leader*: it may be the same under another name."""
+    state = survey.state
+    others = (task for task in state.tasks_in(leader.replica) if task.wanted)
+    is_newer = any(task.revision < leader.revision for task in others)
+    if not is_newer or not is_outgoing(state, place.service.key):
+        return False
+    joining = (state.services[key.owner] for key in colocation.followers(state, leader.replica))
+    return all(one.created_at < state.services[leader.replica.owner].since for one in joining)
 
 
 def _joins_more_than_mounts(survey: Survey, place: Place, leader: ReplicaKey) -> bool:

@@ -51,7 +51,7 @@ def inside(state: State, task: Task) -> list[Task]:
 
 
 def listens(cluster: Real, task: Task) -> bool:
-    sides = [one for one in inside(cluster.state, task) if one.replica.service == "side"]
+    sides = [one for one in inside(cluster.state, task) if one.replica.service in {"side", "two"}]
     is_broken = cluster.state.spec_of(task).container.image == "vpn:bad"
     return not is_broken and any(cluster.now - one.since >= STARTS_MS for one in sides)
 
@@ -233,3 +233,21 @@ def test_a_sidecar_that_crashes_returns_though_its_copy_runs(new: ServiceSpec) -
     cluster.behaviour = lambda task: crash(task) or usual(task)
     cluster.run(15)
     assert sidecars(cluster) == {1: ["side r1"], 2: ["side r1"]}
+
+
+@KINDS
+def test_a_release_fails_if_it_removes_a_sidecar_that_the_new_version_needs(
+    side: ServiceSpec,
+) -> None:
+    cluster = a_cluster(vpn(), side)
+    cluster.apply_app(replace(vpn("vpn:v2"), rollout=RolloutSpec(deadline_ms=Millis(90_000))))
+    assert gap(cluster, 120) == 0
+    assert revisions(cluster) == ["side/1 r1", "vpn/1 r1"]
+
+
+def test_a_renamed_sidecar_still_makes_each_new_replica_ready() -> None:
+    side = replace(SIDE, replicas=2)
+    cluster = a_cluster(replace(vpn(), replicas=2), side)
+    cluster.apply_app(replace(vpn("vpn:v2"), replicas=2), replace(side, name="two"))
+    cluster.run(90, step_ms=1_000)
+    assert revisions(cluster) == ["two/1 r2", "two/2 r2", "vpn/1 r2", "vpn/2 r2"]
