@@ -236,7 +236,9 @@ class NodeMeshing:
                 await run_until_set(self._changed, self._parts.clock.sleep(LOOK_SECONDS))
                 self._changed.clear()
                 # When the network is turned off, its firewall stays and must know all containers.
-                self._way = self._table.way or self._way or (left if self._is_told else "")
+                # The servers say so only once, so the saved state counts too.
+                is_known = self._is_told or self._table.version > 0
+                self._way = self._table.way or self._way or (left if is_known else "")
                 if self._parts.blocks.wanted and self._way:
                     await self._put(Way(self._way))
                     if self._reached or self._trouble:

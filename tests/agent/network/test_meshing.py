@@ -354,3 +354,20 @@ def test_a_port_with_a_new_number_is_reached_by_its_own_one() -> None:
     target = replace(a_target(1), ports=(port, replace(port, container=90)))
 
     assert bound_ports(target, "tcp") == {80: port, 90: port}
+
+
+def test_a_firewall_from_before_is_maintained_though_the_servers_say_no_more(
+    tmp_path: Path,
+) -> None:
+    """They tell a node only once that the container network is off."""
+
+    async def first(meshing: NodeMeshing, _: Blocks, __: OnPaper) -> None:
+        meshing.take(said(way=""))
+        await asyncio.sleep(1)
+
+    async def second(_: NodeMeshing, blocks: Blocks, mesh: OnPaper) -> None:
+        assert await zones_after_a_new_network(blocks, mesh) == ["~a0"]
+        assert not blocks.zones.is_on
+
+    play(first, MeshStore(tmp_path, "0123456789ab"))
+    play(second, MeshStore(tmp_path, "0123456789ab"), left="vxlan")
