@@ -34,6 +34,13 @@ def with_x_on_n2(first: Version) -> Disks:
     return disks
 
 
+def test_two_services_do_not_share_an_empty_volume_while_its_data_is_on_another_node() -> None:
+    disks = with_x_on_n2(Version("y"))
+    disks.release(3, db=Version("@x"))
+    disks.release(20, api=Version("y", 2), db=Version("y"))
+    assert (disks.cluster.where("db/1"), disks.empty_starts) == (["n2"], [])
+
+
 def test_a_service_returns_to_a_former_volume_that_another_begins_to_share() -> None:
     disks = with_x_on_n2(Version("y"))
     disks.release(3, db=Version("@x"))
@@ -63,11 +70,15 @@ def test_a_former_anonymous_volume_is_not_joined_with_a_named_one_of_another_nod
 
 
 def test_a_restored_service_does_not_share_its_volume_with_one_on_another_node() -> None:
-    disks = with_x_on_n2(Version("y"))
+    disks = with_x_on_n2(Version("@y"))
     disks.release(3, db=Version("z", is_broken=True))
     disks.release(3, db=Version("y"))
-    disks.release(20, api=API, db=Version("xy"))
-    assert disks.cluster.living() == ["api/1@n2 r2 RUNNING", "db/1@n1 r4 RUNNING"]
+    disks.release(20, api=API, db=Version("xy", 2))
+    assert disks.cluster.living() == [
+        "api/1@n2 r2 RUNNING",
+        "db/1@n1 r4 RUNNING",
+        "db/2@n2 r5 RUNNING",
+    ]
 
 
 def test_a_replica_that_skipped_a_version_follows_the_volume_of_another_service() -> None:
