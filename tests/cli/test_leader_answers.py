@@ -75,16 +75,8 @@ def test_a_change_whose_first_attempt_got_no_answer_may_have_been_made(
         name="c", servers=(server.address,), certificates=certificates["user"].ca.parent
     )
 
-    async def change() -> None:
-        client = Client(context)
-        client.channels = Channels(context, OverAfterOnePause())
-        try:
-            await client.scale("default", "shop", {"web": 2})
-        finally:
-            await client.close()
-
     with pytest.raises(Unavailable, match=r"^the servers have no leader") as raised:
-        asyncio.run(change())
+        asyncio.run(scale(Channels(context, OverAfterOnePause())))
     assert raised.value.message.endswith("the change may or may not have been made") is is_open
 
 
