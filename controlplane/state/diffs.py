@@ -169,7 +169,7 @@ def _of_pin(old: ContainerSpec, new: ContainerSpec) -> Iterator[str]:
 def _is_of_definitions(leaf: _Leaf) -> bool:
     """Whether the definitions of networks differ: they have the same path as their names."""
     either = leaf.old or leaf.new
-    return isinstance(either, tuple) and isinstance(either[0], NetworkSpec)
+    return isinstance(either, tuple) and any(isinstance(one, NetworkSpec) for one in either)
 
 
 def _of_networks(old: ContainerSpec, new: ContainerSpec) -> Iterator[str]:

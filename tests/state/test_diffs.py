@@ -183,3 +183,10 @@ def test_a_changed_network_is_not_told_as_one_that_the_service_leaves() -> None:
 def test_a_changed_network_is_stored_as_before_beside_older_servers() -> None:
     old, new = on_networks("back", internal="back"), on_networks("back")
     assert of_release(old, new, (), rules=2) == (("web: networks back -> (none)",), ("web",))
+
+
+def test_an_empty_entrypoint_can_replace_that_of_the_image() -> None:
+    task = a_task_spec()
+    emptied = replace(task, container=replace(task.container, entrypoint=()))
+    old, new = (an_app_spec(a_service_spec(task=one)) for one in (task, emptied))
+    assert changes(old, new) == ("web: entrypoint added",)
