@@ -127,7 +127,7 @@ class NodeMeshing:
         self._own = OwnPart(parts.clock)
         self._way = ""
         """The last way that was not empty."""
-        self._kept = 0
+        self._is_unsaved = False
         self._keep_at = 0.0
         self._key = ""
         self._lacks = ""
@@ -171,6 +171,7 @@ class NodeMeshing:
     def _take(self, message: pb.Mesh) -> bool:
         is_complete = self._table.take(message)
         if is_complete:
+            self._is_unsaved = True  # the version does not tell: servers can repeat one
             self.change()
         return is_complete
 
@@ -190,9 +191,9 @@ class NodeMeshing:
     def _keep_known(self) -> None:
         """Save the known state, at most every few seconds. It only speeds up the next start."""
         now, table = self._parts.clock.monotonic(), self._table
-        if self._parts.store is None or table.version == self._kept or now < self._keep_at:
+        if self._parts.store is None or not self._is_unsaved or now < self._keep_at:
             return
-        self._kept, self._keep_at = table.version, now + KEEP_SECONDS
+        self._is_unsaved, self._keep_at = False, now + KEEP_SECONDS
         own = pb.MeshNode(name=self._parts.name, blocks=self._parts.blocks.known)
         self._parts.store.keep(
             pb.Mesh(

@@ -371,3 +371,19 @@ def test_a_firewall_from_before_is_maintained_though_the_servers_say_no_more(
 
     play(first, MeshStore(tmp_path, "0123456789ab"))
     play(second, MeshStore(tmp_path, "0123456789ab"), left="vxlan")
+
+
+def test_a_new_state_is_saved_though_its_version_is_the_same(tmp_path: Path) -> None:
+    """Each server counts by itself, and from 0 after its start."""
+
+    async def story(meshing: NodeMeshing, _: Blocks, __: OnPaper) -> None:
+        for way in ("wireguard", "vxlan"):
+            meshing.begin()
+            meshing.take(said(way))
+            await asyncio.sleep(2 * KEEP_SECONDS)
+            saved = store.load()
+            assert saved is not None
+            assert saved.way == way
+
+    store = MeshStore(tmp_path, "0123456789ab")
+    play(story, store)
