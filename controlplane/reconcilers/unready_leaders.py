@@ -15,7 +15,7 @@ from controlplane.reconcilers.surplus_tasks import Rank, may_replace, rank_of, s
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
-from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.former_revisions import is_outgoing, last_done
 from controlplane.state.tables import Service, Task
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import Millis, ReplicaKey, TaskId
@@ -165,8 +165,10 @@ def _must_do_without(survey: Survey, place: Place, leader: Task) -> bool:
     is_newer = any(task.revision < leader.revision for task in others)
     if not is_newer or not is_outgoing(state, place.service.key):
         return False
-    joining = (state.services[key.owner] for key in colocation.followers(state, leader.replica))
-    return all(one.created_at < state.services[leader.replica.owner].since for one in joining)
+    app = state.apps[place.service.key.owner]
+    good = last_done(state, app.key, app.release)
+    known = {*app.outgoing, *(one.name for one in (good.spec.services if good else ()))}
+    return all(key.service in known for key in colocation.followers(state, leader.replica))
 
 
 def _joins_more_than_mounts(survey: Survey, place: Place, leader: ReplicaKey) -> bool:

@@ -251,3 +251,12 @@ def test_a_renamed_sidecar_still_makes_each_new_replica_ready() -> None:
     cluster.apply_app(replace(vpn("vpn:v2"), replicas=2), replace(side, name="two"))
     cluster.run(90, step_ms=1_000)
     assert revisions(cluster) == ["two/1 r2", "two/2 r2", "vpn/1 r2", "vpn/2 r2"]
+
+
+def test_a_renamed_sidecar_is_still_new_for_the_release_that_corrects_a_broken_one() -> None:
+    side = replace(SIDE, replicas=2)
+    cluster = a_cluster(replace(vpn(), replicas=2), side)
+    for image, seconds in (("vpn:bad", 10), ("vpn:v3", 90)):
+        cluster.apply_app(replace(vpn(image), replicas=2), replace(side, name="two"))
+        cluster.run(seconds, step_ms=1_000)
+    assert revisions(cluster) == ["two/1 r2", "two/2 r2", "vpn/1 r3", "vpn/2 r3"]
