@@ -8,8 +8,10 @@ from typing import Any, Final, TypeVar
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.hooks import CONFLICT
+from agent.runtime.containers.observed import was_paused
 from agent.runtime.containers.streams import Command
 from agent.runtime.probe_answers import cause_in
+from orb.clock import SystemClock
 from orb.concurrency import run_until_first_ends
 from orb.ids import Millis
 
@@ -18,6 +20,7 @@ ANSWER_BYTES_MAX: Final = 4_096
 QUICK_SECONDS: Final = 0.2
 """Most tests have ended by then, and the engine need not be asked whether they have begun."""
 SERVER_ERROR: Final = 500
+PAUSED: Final = "its container is paused"
 
 _T = TypeVar("_T")
 
@@ -25,7 +28,7 @@ _T = TypeVar("_T")
 def check_runs(found: Mapping[str, Any] | None) -> bool:
     """Whether a listed container runs. Raises RuntimeFailure if it is paused."""
     if found is not None and found["State"] == "paused":
-        raise RuntimeFailure("its container is paused", temporary=True)
+        raise RuntimeFailure(PAUSED, temporary=True)
     return found is not None and found["State"] == "running"
 
 
@@ -34,11 +37,15 @@ async def ask(
 ) -> tuple[bool, str]:
     """Run a test (`CMD` or `CMD-SHELL`): whether it succeeded, and its output.
 
-    Raises RuntimeFailure(temporary=True) if the engine is the reason for a missing answer.
+    Raises RuntimeFailure(temporary=True) if the engine or a pause may be the reason for a failure.
     """
     kind, *words = test
     command = ["/bin/sh", "-c", words[0]] if kind == "CMD-SHELL" else words
-    return await answer_of(await _started(engine, container, command), timeout_ms)
+    began = SystemClock().now()
+    well, answer = await answer_of(await _started(engine, container, command), timeout_ms)
+    if not well and await was_paused(engine, container, began):
+        raise RuntimeFailure(PAUSED, temporary=True)
+    return well, answer
 
 
 async def answer_of(running: Command, timeout_ms: Millis) -> tuple[bool, str]:

@@ -317,6 +317,27 @@ async def _events(engine: Engine, running: Running, since: int, ends_with: bytes
     return (await _read_events(engine, query, ends_with)).decode(errors="replace")
 
 
+async def was_paused(engine: Engine, container: str, since: Millis) -> bool:
+    """Whether a container is paused, or was at some time since then; False if the engine cannot
+    show it. Raises RuntimeFailure(temporary=True)."""
+    api = await engine.connect()
+    try:
+        if (await engine.read(api.inspect_container, container))["State"]["Paused"]:
+            return True
+        query = {
+            "since": f"{since / 1_000:.3f}",
+            "until": f"{SystemClock().now() / 1_000:.3f}",
+            "filters": json.dumps({"container": [container], "event": ["unpause"]}),
+        }
+        return bool(await _read_events(engine, query))
+    except (docker.errors.NotFound, TimeoutError):
+        return False
+    except RuntimeFailure as failure:
+        if failure.temporary:
+            raise
+        return False
+
+
 async def _read_events(engine: Engine, query: Mapping[str, str], ends_with: bytes = b"") -> bytes:
     told = b""
     async with asyncio.timeout(READ_S):
