@@ -23,6 +23,7 @@ from agent.runtime.containers.body import (
     Owner,
 )
 from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.frozen_starts import end_frozen_starts
 from agent.runtime.containers.hooks import DEFAULT_SIGNAL, KILL, send
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.observed import addresses_of
@@ -76,8 +77,10 @@ class TaskContainers:
         return (await self._sorted(await self._listed()))[0]
 
     async def all(self) -> Mapping[TaskId, Mapping[str, Any]]:
-        """The container of each task. Running second copies are ended. Raises RuntimeFailure."""
+        """The container of each task. Running second copies are ended, and so are commands whose
+        start a pause has frozen. Raises RuntimeFailure."""
         chosen, copies = await self._sorted(await self._listed())
+        await end_frozen_starts({one["Id"] for one in chosen.values() if one["State"] == "paused"})
         await self._end([copy for copy in copies if copy["State"] not in {*ENDED, "created"}])
         return chosen
 
