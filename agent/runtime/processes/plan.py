@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 from shlex import quote
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 import msgspec
 
@@ -35,8 +35,8 @@ FILES_REMARK: Final = (
 )
 """A remark on tasks with files, which cannot be mounted."""
 CLOSED: Final = (
-    "its user cannot enter the agent's folder, which contains HOME and volumes: keep its data in a "
-    "bind that this user owns"
+    "its user cannot reach HOME and volumes, because the agent may not mount them for it: give the "
+    "agent the capability SYS_ADMIN, or keep the data in a bind that this user owns"
 )
 MARK: Final = "ORB_TASK_FOLDER"
 """An environment variable of all processes of a task, by which leftover ones are found."""
@@ -53,6 +53,7 @@ class Task(TypedDict):
     directory: str
     user: User | None
     cgroups: list[str]
+    folders: NotRequired[list[str]]
 
 
 class Plan(msgspec.Struct):
@@ -70,6 +71,8 @@ class Plan(msgspec.Struct):
     """Folders with data in anonymous volumes; None: an older agent has planned the task."""
     stop_grace_ms: int = STOP_GRACE_MS
     stop_signal: str = "SIGTERM"
+    folders: list[str] = []
+    """Folders of the agent that belong to the task, and that its user must reach."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +87,8 @@ class Place:
     """The folders of configs and secrets; None: tasks that have any are rejected."""
     services: Callable[[AppKey], Mapping[str, str]] = no_variables
     """Returns the environment variables with the addresses of an app's services."""
+    can_mount: bool = False
+    """Whether the agent is known to be able to mount the folders of a task for its user."""
 
     def folder(self, task: int) -> Path:
         """The folder of one task."""
@@ -96,7 +101,7 @@ class Place:
 
     def is_closed_to(self, user: User | None) -> bool:
         """Whether the user cannot reach these folders by their paths."""
-        if user is None or user[0] == 0:
+        if user is None or user[0] == 0 or self.can_mount:
             return False
         found = (path.stat() for path in (self.data, *self.data.parents) if path.exists())
         return any(each.st_uid != user[0] and not each.st_mode & 0o011 for each in found)
@@ -156,6 +161,8 @@ def plan(
     work = folder / "work"
     user = user_of(container.user)
     _make_folder(work, user)
+    if place.is_closed_to(user):
+        folder.parent.chmod(0o700)  # relative paths would lead to other tasks and all volumes
     ports = list(_bind(assignment.spec.ports, place, set(given)))
     remarks = (
         CLOSED if place.is_closed_to(user) else "",
@@ -184,7 +191,18 @@ def plan(
         keeps=sorted(mount.target for mount in container.mounts if _is_kept(mount)),
         stop_grace_ms=container.stop_grace_period_ms,
         stop_signal=container.stop_signal,
+        folders=sorted({str(path) for path in (work, *_own_folders(assignment, place))}),
     )
+
+
+def _own_folders(assignment: Assignment, place: Place) -> Iterator[Path]:
+    """The folders of its volumes, configs and secrets. Bound paths are not the agent's to open."""
+    container = assignment.spec.container
+    for mount in container.mounts:
+        if mount.kind is not MountKind.BIND:
+            yield _mount_path(assignment, mount, place)
+    if place.files is not None:
+        yield from (path.parent for _, path in place.files.files(assignment.task, container.files))
 
 
 def signal_number(name: str) -> int:

@@ -23,8 +23,8 @@ from agent.runtime.connections import has_connections
 from agent.runtime.names import no_variables
 from agent.runtime.placeholders import with_placeholders
 from agent.runtime.probe_answers import cause_in
+from agent.runtime.processes import entering, supervisor
 from agent.runtime.processes import plan as process_plan
-from agent.runtime.processes import supervisor
 from agent.runtime.processes.folder import OUTPUT, Folder, folders, read_lines
 from agent.runtime.processes.plan import Place
 from agent.runtime.processes.terminal import run_in_terminal, run_piped
@@ -39,7 +39,8 @@ KILL_SECONDS: Final = 5.0
 """The time limit for the end of killed processes."""
 PROBE_ANSWER_BYTES_MAX: Final = 4_096
 """Of a longer output of a health test only the end is kept, which has the cause."""
-_SUPERVISOR: Final = (sys.executable, "-P", "-S", "-E", "-s", supervisor.__file__)
+_PYTHON: Final = (sys.executable, "-P", "-S", "-E", "-s")
+_SUPERVISOR: Final = (*_PYTHON, supervisor.__file__)
 
 
 class ProcessRuntime:
@@ -85,11 +86,14 @@ class ProcessRuntime:
 
     async def prepare(self, assignment: Assignment) -> None:
         """Check whether the task can run here. Raises RuntimeFailure."""
+        await self._try_mounts(assignment)
         process_plan.check(with_placeholders(assignment, self._node), self._place)
 
     async def start(self, assignment: Assignment) -> Running:
         """Start the task, or take over the existing one. Raises RuntimeFailure."""
         folder = self._folder(assignment.task)
+        if not folder.has_record:
+            await self._try_mounts(assignment)
         if not folder.has_record and folder.plan() is None:
             assignment = with_placeholders(assignment, self._node)
             cgroups = self._cgroups.make(str(assignment.task), assignment.spec)
@@ -241,6 +245,17 @@ class ProcessRuntime:
 
     def _folder(self, task: TaskId) -> Folder:
         return Folder(self._place.folder(task))
+
+    async def _try_mounts(self, assignment: Assignment) -> None:
+        """Find out whether this machine permits the mounts that the task's user needs. Raises
+        RuntimeFailure."""
+        if self._place.is_closed_to(process_plan.user_of(assignment.spec.container.user)):
+            trying = await run_piped((*_PYTHON, entering.__file__), stdin=False)
+            try:
+                if await trying.wait() == 0:
+                    self._place = replace(self._place, can_mount=True)
+            finally:
+                await trying.close()
 
     async def _launch(self, folder: Folder) -> None:
         """Start the task through a new supervisor. Raises RuntimeFailure and then leaves nothing

@@ -9,7 +9,6 @@ environment, working directory and limits.
 
 from __future__ import annotations
 
-import ctypes
 import errno
 import fcntl
 import json
@@ -28,6 +27,11 @@ if TYPE_CHECKING:
     from typing import NoReturn
 
     from agent.runtime.processes.plan import Task
+if TYPE_CHECKING or __package__:
+    from agent.runtime.processes.entering import EXIT_CANNOT_RUN, become, prctl
+else:  # as a program it does not find the package
+    sys.path.append(os.path.dirname(__file__))
+    from entering import EXIT_CANNOT_RUN, become, prctl
 
 STARTED = "started"
 ALREADY = "already"
@@ -41,7 +45,7 @@ OUTPUT_BYTES_MAX = 10 * 1024 * 1024
 """At this size output.log becomes output.log.1, which replaces the previous one."""
 DRAIN_SECONDS = 1.0
 """How long output is still read after the command has ended."""
-EXIT_CANNOT_RUN, EXIT_NOT_FOUND = 126, 127
+EXIT_NOT_FOUND = 127
 TERMINAL_OPTION, OTHERWISE = "--terminal", "ORB_ENTER"
 
 FORWARDED = (
@@ -49,7 +53,7 @@ FORWARDED = (
     - {signal.SIGKILL, signal.SIGSTOP, signal.SIGCHLD, signal.SIGPIPE, signal.SIGSEGV}
     - {signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGABRT, signal.SIGTRAP}
 )
-_PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36
+_PR_SET_CHILD_SUBREAPER = 36
 
 
 def main() -> int:
@@ -94,33 +98,6 @@ def enter(task: Task, words: list[str]) -> int:
     except OSError as error:
         sys.stderr.write(f"{words[0]}: {error.strerror}\n")
         return EXIT_NOT_FOUND if error.errno == errno.ENOENT else EXIT_CANNOT_RUN
-
-
-def become(task: Task, words: list[str], parent: int = 0) -> NoReturn:
-    """Apply the limits, user, folder and environment of a task, and execute *words*.
-
-    With a *parent*, the kernel kills the command when that one ends. Raises OSError.
-    """
-    for cgroup in task["cgroups"]:
-        with open(f"{cgroup}/cgroup.procs", "w", encoding="ascii") as file:
-            file.write("0")
-    with open("/proc/self/oom_score_adj", "r+", encoding="ascii") as file:
-        if int(file.read()) < 0:  # tasks do not share the agent's protection
-            file.write("0")
-    if task["user"] is not None:
-        user, group, groups = task["user"]
-        os.setgroups(groups)
-        os.setgid(group)
-        os.setuid(user)
-    if parent:
-        prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)  # only now: a change of user resets it
-        if os.getppid() != parent:
-            os._exit(EXIT_CANNOT_RUN)
-    os.chdir(task["directory"].removeprefix(f"{os.getcwd()}/"))  # the folders above are private
-    signal.pthread_sigmask(signal.SIG_SETMASK, ())
-    for number in (signal.SIGPIPE, signal.SIGXFSZ):
-        signal.signal(number, signal.SIG_DFL)
-    os.execvpe(words[0], words, task["environment"])  # noqa: S606 - no shell is wanted here
 
 
 class Supervisor:
@@ -389,11 +366,6 @@ def oom_kills(group: str) -> int:
 def now() -> int:
     """Milliseconds since the epoch."""
     return time.time_ns() // 1_000_000
-
-
-def prctl(option: int, value: int) -> None:
-    """A system call that Python has no function for."""
-    ctypes.CDLL(None, use_errno=True).prctl(option, value, 0, 0, 0)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,129 @@
+"""Processes of other users than root, whose folders are inside the agent's private one."""
+
+import os
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from agent.files import DiskFiles
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.processes import runtime as processes
+from agent.runtime.processes.plan import CLOSED
+from agent.runtime.processes.runtime import ProcessRuntime
+from agent.runtime.task_files import Places
+from orb.contents import FileKind, digest_of
+from orb.ids import Millis
+from orb.spec import Mount, MountKind
+from tests.agent.test_process_runtime import ROOT, TASK, ended, output, running, shell, with_runtime
+from tests.factories import a_grant
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not ROOT, reason="only root may run processes as somebody else"),
+]
+with_mounts = pytest.mark.skipif(
+    subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode
+    != 0,
+    reason="this machine permits no mounts",
+)
+
+NOBODY = "65534"
+LONG = Millis(20_000)
+DATA = Mount(kind=MountKind.VOLUME, source="data", target="/data")
+
+
+@pytest.fixture
+def data(tmp_path: Path) -> Path:
+    """The folder of the runtime, with files that must stay hidden."""
+    tmp_path.chmod(0o700)
+    for name in ("key.pem", "processes/volumes/other/rows", "processes/tasks/other/output.log"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text("hidden\n")
+    return tmp_path / "processes"
+
+
+@pytest.fixture
+def no_mounts(monkeypatch: pytest.MonkeyPatch) -> None:
+    python = ("setpriv", "--bounding-set=-sys_admin", sys.executable, "-P", "-S")
+    monkeypatch.setattr(processes, "_PYTHON", python)
+    monkeypatch.setattr(processes, "_SUPERVISOR", (*python, processes.supervisor.__file__))
+
+
+def reading_hidden_files(data: Path) -> str:
+    relative = ("../../../../key.pem", "../../../volumes/other/rows", "../../other/output.log")
+    absolute = (os.path.normpath(data / "tasks/1/work" / path) for path in relative)
+    return f"cat {' '.join((*relative, *absolute))} 2>/dev/null"
+
+
+@with_mounts
+def test_another_user_writes_to_its_home_and_its_volumes(data: Path) -> None:
+    mounts = (
+        DATA,
+        Mount(kind=MountKind.TMPFS, source="", target="/cache"),
+        Mount(kind=MountKind.ANONYMOUS, source="", target="/var/lib/db"),
+    )
+    folders = "$HOME $ORB_VOLUME_DATA $ORB_MOUNT_CACHE $ORB_MOUNT_VAR_LIB_DB"
+    task = shell(
+        f"for one in {folders}; do echo row | tee $one/rows; done", user=NOBODY, mounts=mounts
+    )
+    before = Path("/proc/self/mounts").read_text().count(" tmpfs ")
+
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.prepare(task)
+        assert (await runtime.start(task)).remark == ""
+        await ended(runtime)
+        assert await output(runtime) == ["row"] * 4
+
+    with_runtime(data, story)
+
+    assert (data / "volumes/default.shop.data/rows").read_text() == "row\n"
+    assert Path("/proc/self/mounts").read_text().count(" tmpfs ") == before
+
+
+@with_mounts
+def test_a_health_test_of_another_user_reaches_the_volume_and_the_secret(data: Path) -> None:
+    places = Places(data.parent / "configs", data.parent / "secrets")
+    grant = replace(a_grant(), kind=FileKind.SECRET, name="pass", digest=digest_of(b"word"))
+    task = running("sleep", "300", user=NOBODY, mounts=(DATA,), files=(grant,))
+    test = ("CMD-SHELL", "cp $ORB_SECRET_PASS $ORB_VOLUME_DATA/copy && cat $ORB_VOLUME_DATA/copy")
+
+    async def story(runtime: ProcessRuntime) -> None:
+        await DiskFiles(places).put(task, {grant.digest: b"word"})
+        await runtime.start(task)
+        assert await runtime.probe(TASK, test, LONG) == (True, "word")
+
+    with_runtime(data, story, places)
+
+
+@pytest.mark.parametrize("may_mount", [True, False])
+def test_another_user_reads_nothing_of_the_agent_and_of_other_tasks(
+    data: Path, request: pytest.FixtureRequest, *, may_mount: bool
+) -> None:
+    if not may_mount:
+        request.getfixturevalue("no_mounts")
+
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.start(shell(f"touch mine; ls; {reading_hidden_files(data)}", user=NOBODY))
+        await ended(runtime)
+        assert await output(runtime) == ["mine"]
+
+    with_runtime(data, story)
+
+
+@pytest.mark.usefixtures("no_mounts")
+def test_an_agent_that_may_not_mount_says_that_volumes_are_out_of_reach(data: Path) -> None:
+    """With a working directory such tasks have always started, and may not need the volume."""
+
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.prepare(running("true", user="0", mounts=(DATA,)))
+        with pytest.raises(RuntimeFailure) as caught:
+            await runtime.prepare(running("true", user=NOBODY, mounts=(DATA,)))
+        assert str(caught.value) == CLOSED
+        task = running("sleep", "300", user=NOBODY, mounts=(DATA,), working_dir="/")
+        await runtime.prepare(task)
+        assert (await runtime.start(task)).remark == CLOSED
+
+    with_runtime(data, story)
