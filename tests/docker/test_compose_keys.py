@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, cast
 
@@ -463,3 +464,34 @@ def test_an_image_that_must_not_be_pulled_is_not(cluster: str, tmp_path: Path) -
             await runtime.close()
 
     asyncio.run(steps())
+
+
+@pytest.mark.usefixtures("engine")
+@pytest.mark.parametrize("code", [0, 1])
+def test_a_stop_goes_on_when_post_start_ends_meanwhile(
+    cluster: str, tmp_path: Path, code: int
+) -> None:
+    """The runner asks for the stop again after the start; a failed start asks for one itself."""
+    body = f"""volumes: ['{tmp_path}:/out']
+entrypoint: []
+command: [sh, -c, "trap 'echo signal >> /out/log; exit' TERM; while :; do sleep 0.1; done"]
+post_start:
+- command: "sh -c 'touch /out/up; until [ -e /out/log ]; do sleep 0.1; done; exit {code}'"
+pre_stop: [{{command: "sh -c 'echo stops >> /out/log; sleep 4'"}}]
+"""
+    spec = service(tmp_path, body)
+
+    async def steps() -> None:
+        runtime = DockerRuntime(HOST, Owner(cluster, "n1"), "127.0.0.1")
+        stop = partial(runtime.stop, TaskId(1), "", spec.task.container.stop_grace_period_ms)
+        starting = asyncio.ensure_future(runtime.start(assignment(spec)))
+        while not (tmp_path / "up").exists() and not starting.done():
+            await asyncio.wait({starting}, timeout=0.05)
+        stopping = asyncio.ensure_future(stop())
+        await asyncio.gather(starting, return_exceptions=True)
+        stopping.cancel()
+        await stop()
+        await runtime.close()
+
+    asyncio.run(steps())
+    assert (tmp_path / "log").read_text() == "stops\nsignal\n"

@@ -19,7 +19,7 @@ from agent.runtime.containers.engine import Engine, closing
 from agent.runtime.containers.firewall_rules import Rules
 from agent.runtime.containers.health import ask, check_runs, of_engine
 from agent.runtime.containers.hidden_reach import HiddenReach
-from agent.runtime.containers.hooks import CONFLICT, after_start, own_signal, stop
+from agent.runtime.containers.hooks import CONFLICT, after_start
 from agent.runtime.containers.host_config import at_all_addresses, by_engine, known_ports
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.joined import destinations, joined_task, must_run, with_joined
@@ -164,10 +164,7 @@ class DockerRuntime:
 
     async def stop(self, task: TaskId, signal: str, grace_ms: Millis) -> None:
         """Send the signal, wait up to the grace period, then kill the container."""
-        found = await self._containers.find(task)
-        if found is not None and found["State"] not in {*ENDED, "created"}:
-            signal = signal or await own_signal(self._engine, self._images, found)
-            await stop(self._engine, found, signal, grace_ms)
+        await self._containers.stop(task, signal, grace_ms)
 
     async def remove(self, task: TaskId) -> None:
         """Remove the container, its anonymous volumes, and the app's network if it is unused
@@ -288,6 +285,7 @@ class DockerRuntime:
 
     async def close(self) -> None:
         """Disconnect from the engine; the containers keep running."""
+        await self._containers.close()
         await self._engine.close()
 
     async def _connected(self, assignment: Assignment) -> tuple[Assignment, bool]:

@@ -24,13 +24,13 @@ from agent.runtime.containers.body import (
 )
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.frozen_starts import end_frozen_starts
-from agent.runtime.containers.hooks import DEFAULT_SIGNAL, KILL, send
+from agent.runtime.containers.hooks import DEFAULT_SIGNAL, KILL, own_signal, send, stop
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.observed import addresses_of
 from agent.runtime.names import Caller, Resolver, search_domains
 from agent.runtime.zones import Zones
 from orb.container import Networking
-from orb.ids import AppKey, ReplicaKey, ServiceKey, TaskId
+from orb.ids import AppKey, Millis, ReplicaKey, ServiceKey, TaskId
 from orb.logs import Logger
 from orb.work import Assignment
 
@@ -58,6 +58,8 @@ class TaskContainers:
         self._ids: dict[TaskId, str] = {}
         self._told_to_end: dict[str, float] = {}
         """Second copies, and when they were told to end."""
+        self._stops: dict[TaskId, asyncio.Task[None]] = {}
+        """The stops that are under way."""
 
     def know(self, task: TaskId, identity: str) -> None:
         """Record the container of a task."""
@@ -83,6 +85,31 @@ class TaskContainers:
         await end_frozen_starts({one["Id"] for one in chosen.values() if one["State"] == "paused"})
         await self._end([copy for copy in copies if copy["State"] not in {*ENDED, "created"}])
         return chosen
+
+    async def stop(self, task: TaskId, signal: str, grace_ms: Millis) -> None:
+        """Stop the container, or wait for the stop that is under way. That goes on without its
+        caller, so `pre_stop` runs once and the program gets one signal. Raises RuntimeFailure."""
+        if task not in self._stops:
+            stopping = self._stop(task, signal, grace_ms)
+            self._stops[task] = asyncio.create_task(stopping)  # noqa: TID251 - `close` waits for it
+            self._stops[task].add_done_callback(lambda _: self._end_stop(task))
+        await asyncio.shield(self._stops[task])
+
+    async def close(self) -> None:
+        """Give up the stops that are under way; the next agent begins them anew."""
+        for stopping in self._stops.values():
+            stopping.cancel()
+        await asyncio.gather(*self._stops.values(), return_exceptions=True)
+
+    async def _stop(self, task: TaskId, signal: str, grace_ms: Millis) -> None:
+        found = await self.find(task)
+        if found is not None and found["State"] not in {*ENDED, "created"}:
+            signal = signal or await own_signal(self._engine, self._images, found)
+            await stop(self._engine, found, signal, grace_ms)
+
+    def _end_stop(self, task: TaskId) -> None:
+        if not (stopping := self._stops.pop(task)).cancelled():
+            stopping.exception()  # mark the error as handled: there may be no caller left
 
     async def _listed(self, *labels: str) -> Sequence[Mapping[str, Any]]:
         api = await self._engine.connect()
