@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, cast
@@ -495,3 +496,25 @@ pre_stop: [{{command: "sh -c 'echo stops >> /out/log; sleep 4'"}}]
 
     asyncio.run(steps())
     assert (tmp_path / "log").read_text() == "stops\nsignal\n"
+
+
+@pytest.mark.usefixtures("engine")
+def test_a_bound_path_may_contain_a_colon(
+    engine: docker.DockerClient, cluster: str, tmp_path: Path
+) -> None:
+    folder = tmp_path / "backup 12:30"
+    folder.mkdir()
+    body = f"""volumes:
+- {{type: bind, source: '{folder}', target: /in, bind: {{create_host_path: true}}}}
+"""
+    made = replace(assignment(service(tmp_path, body)), make_paths=True)
+
+    async def steps() -> str:
+        runtime = DockerRuntime(HOST, Owner(cluster, "n1"), "127.0.0.1")
+        try:
+            return (await runtime.start(made)).container_id
+        finally:
+            await runtime.close()
+
+    mounts = engine.api.inspect_container(asyncio.run(steps()))["Mounts"]
+    assert [(one["Source"], one["Destination"]) for one in mounts] == [(str(folder), "/in")]
