@@ -17,7 +17,16 @@ from agent.runtime.task_files import Places
 from orb.contents import FileKind, digest_of
 from orb.ids import Millis
 from orb.spec import Mount, MountKind
-from tests.agent.test_process_runtime import ROOT, TASK, ended, output, running, shell, with_runtime
+from tests.agent.test_process_runtime import (
+    ROOT,
+    TASK,
+    ended,
+    output,
+    running,
+    shell,
+    waits_for,
+    with_runtime,
+)
 from tests.factories import a_grant
 
 pytestmark = [
@@ -125,5 +134,22 @@ def test_an_agent_that_may_not_mount_says_that_volumes_are_out_of_reach(data: Pa
         task = running("sleep", "300", user=NOBODY, mounts=(DATA,), working_dir="/")
         await runtime.prepare(task)
         assert (await runtime.start(task)).remark == CLOSED
+
+    with_runtime(data, story)
+
+
+def test_another_user_writes_to_its_streams_by_their_paths(data: Path) -> None:
+    """Servers such as nginx are told to log to /dev/stdout."""
+    line = "echo out > /dev/stdout; echo error > /dev/stderr"
+
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.start(shell(f"{line}; echo done; exec sleep 300", user=NOBODY))
+        assert await runtime.probe(TASK, ("CMD-SHELL", "echo well > /dev/stdout"), LONG) == (
+            True,
+            "well",
+        )
+        await waits_for("done", runtime)
+        await runtime.stop(TASK, "", LONG)
+        assert sorted(await output(runtime)) == ["done", "error", "out"]
 
     with_runtime(data, story)

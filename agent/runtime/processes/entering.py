@@ -13,6 +13,7 @@ from __future__ import annotations
 import ctypes
 import os
 import signal
+import stat
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -44,6 +45,7 @@ def become(task: Task, words: list[str], parent: int = 0) -> NoReturn:
         if (folders := task.get("folders")) and _reveal(folders, task["user"]):
             directory = task["directory"]
         user, group, groups = task["user"]
+        _hand_over_streams(user)
         os.setgroups(groups)
         os.setgid(group)
         os.setuid(user)
@@ -61,6 +63,16 @@ def become(task: Task, words: list[str], parent: int = 0) -> NoReturn:
 def prctl(option: int, value: int) -> None:
     """A system call that Python has no function for."""
     ctypes.CDLL(None, use_errno=True).prctl(option, value, 0, 0, 0)
+
+
+def _hand_over_streams(user: int) -> None:
+    """Let the user open the pipes or the terminal of the command by paths such as /dev/stdout."""
+    for descriptor in (0, 1, 2):
+        try:
+            if os.isatty(descriptor) or stat.S_ISFIFO(os.fstat(descriptor).st_mode):
+                os.fchown(descriptor, user, -1)
+        except OSError:
+            pass  # most commands do not need it
 
 
 def _reveal(folders: list[str], user: User) -> bool:
