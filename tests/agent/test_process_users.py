@@ -153,3 +153,22 @@ def test_another_user_writes_to_its_streams_by_their_paths(data: Path) -> None:
         assert sorted(await output(runtime)) == ["done", "error", "out"]
 
     with_runtime(data, story)
+
+
+def test_another_user_starts_although_python_is_in_a_private_folder(
+    data: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As in the home of root, where uv and pyenv install it."""
+    library = Path(os.__file__).parent
+    home = data.parent / "python"
+    (home / library.parent.name).mkdir(parents=True)
+    (home / library.parent.name / library.name).symlink_to(library)
+    python = ("env", f"PYTHONHOME={home}", sys.executable, "-P", "-S")
+    monkeypatch.setattr(processes, "_SUPERVISOR", (*python, processes.supervisor.__file__))
+
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.start(running("id", "-u", user=NOBODY))
+        await ended(runtime)
+        assert await output(runtime) == [NOBODY]
+
+    with_runtime(data, story)

@@ -34,6 +34,7 @@ def become(task: Task, words: list[str], parent: int = 0) -> NoReturn:
 
     With a *parent*, the kernel kills the command when that one ends. Raises OSError.
     """
+    os.get_exec_path()  # it imports a module, which the user may not be allowed to read
     for cgroup in task["cgroups"]:
         with open(f"{cgroup}/cgroup.procs", "w", encoding="ascii") as file:
             file.write("0")
