@@ -6,7 +6,8 @@ from pathlib import Path
 from typing import Any
 
 from agent.runtime.containers.firewall_rules import APART, CHECK_SECONDS, REMEDY, Rules
-from agent.runtime.containers.networks import LABEL_WALL, Networks, wall
+from agent.runtime.containers.network_names import LABEL_WALL, wall
+from agent.runtime.containers.networks import Networks
 from agent.runtime.firewall import Firewall
 from agent.runtime.surroundings import Surroundings
 from tests.agent.test_docker_tasks import OWNER, Listing

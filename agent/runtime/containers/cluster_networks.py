@@ -16,10 +16,16 @@ class ClusterNetworks:
     def __init__(self, engine: Engine, cluster: str) -> None:
         self._engine = engine
         self._label = {"label": f"{LABEL_CLUSTER}={cluster}"}
+        self._used: set[tuple[str, str, str]] = set()
+        """Networks, and the environments and apps that were found on them."""
 
     async def all(self) -> Sequence[Network]:
         """All networks of the cluster."""
         return await self._listed(self._label)
+
+    async def with_ids(self, identities: Sequence[str]) -> Sequence[Network]:
+        """The networks with these IDs, of whomever."""
+        return await self._listed({"id": list(identities)})
 
     async def unused(self) -> frozenset[str]:
         """The IDs of those without a container."""
@@ -40,12 +46,17 @@ class ClusterNetworks:
         return len(await self._engine.read(api.containers, all=True, filters={"network": network}))
 
     async def is_used_by(self, network: str, environment: str, app: str) -> bool:
-        """Whether the app has a container on the network with that ID."""
+        """Whether the app has a container on the network with that ID, or had one when this was
+        asked before: it may be creating the next."""
+        if (network, environment, app) in self._used:
+            return True
         api = await self._engine.connect()
         filters = {**self._label, "network": network}
         there = await self._engine.read(api.containers, all=True, filters=filters)
         labels = [each["Labels"].get(LABEL_REPLICA, "") for each in there]
-        return any(label.startswith(f"{environment}/{app}/") for label in labels)
+        if is_used := any(label.startswith(f"{environment}/{app}/") for label in labels):
+            self._used.add((network, environment, app))
+        return is_used
 
     async def _listed(self, filters: Mapping[str, object]) -> Sequence[Network]:
         api = await self._engine.connect()

@@ -9,11 +9,13 @@ import msgspec
 from agent.runtime.zones import LABEL_NODE, LABEL_ZONE
 from orb.container import DEFAULT_NETWORK, NetworkSpec
 
+LABEL_WALL: Final = "orb.wall"
+"""On an internal network that the firewall closes: the interface to close."""
 LAST: Final = "zz-"
 """The prefix of internal networks in the container network. The engine does not know that they are
 internal, and routes a container's outgoing traffic through the network whose name sorts first."""
 FIRST: Final = "0-"
-"""The prefix of a part of a network in the container network that must have the default route."""
+"""The prefix of a network, or of a part of one, that must have the default route."""
 
 
 def network_name(default: str, spec: NetworkSpec, *, is_closed_by_firewall: bool) -> str:

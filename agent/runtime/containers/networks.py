@@ -25,6 +25,8 @@ from agent.runtime.containers.body import LABEL_CLUSTER, Owner, aliases, replica
 from agent.runtime.containers.cluster_networks import ClusterNetworks
 from agent.runtime.containers.engine import SEVERAL_NETWORKS, Engine, at_least
 from agent.runtime.containers.network_names import (
+    FIRST,
+    LABEL_WALL,
     before_closed,
     bridge,
     network_name,
@@ -33,10 +35,11 @@ from agent.runtime.containers.network_names import (
 )
 from agent.runtime.containers.segments import PARTS_MAX, drop_ways, is_full, may_grow, open_ways
 from agent.runtime.containers.subnets import Subnets, ipam_body, room_of
+from agent.runtime.containers.way_out import way_out, with_ipv6
 from agent.runtime.firewall import FORWARDING, Firewall, precedes_engine
 from agent.runtime.names import Resolving, no_resolver
 from agent.runtime.zones import BRIDGE_NAME, LABEL_ZONE, Zones, in_zone, options_in_zone
-from orb.container import Ipam, NetworkSpec
+from orb.container import Endpoint, Ipam, NetworkSpec
 from orb.ids import TaskId
 from orb.logs import Logger
 from orb.routes import CONTAINER_RANGES
@@ -45,8 +48,6 @@ from orb.work import Assignment
 
 log = Logger("networks")
 
-LABEL_WALL: Final = "orb.wall"
-"""On an internal network that the firewall closes: the interface to close."""
 LOOK_SECONDS: Final = 0.1
 LOOKS_MAX: Final = 100
 """A busy engine takes a while to list a network that it refuses to create again."""
@@ -86,9 +87,6 @@ class Networks:
         self._swept_at = -SWEEP_SECONDS
         self._unused: frozenset[str] = frozenset()
         """Networks without a container at the last clean-up."""
-        self._older_names_in_use: set[tuple[str, str, str]] = set()
-        """Networks with names of older agents, and the environments and apps that still use
-        them."""
         self._prepared_for: dict[TaskId, list[str]] = {}
         """Networks prepared for a task, some of which may never get a container."""
 
@@ -139,9 +137,7 @@ class Networks:
             name = await self._name_on_engine(*app, spec)
             if any(map(self._is_closed_by_firewall, specs)):
                 name = before_closed(name, spec, specs)
-            identity = await self._with_room(name, spec, assignment.reserved)
-            if LABEL_ZONE in spec.labels:
-                await self._wait_for_firewall(identity)
+            identity = await self._prepared(name, spec, assignment.reserved)
             identities.append(identity)
             if not found and not endpoint.mac_address:
                 endpoint = replace(endpoint, mac_address=container.networking.mac_address)  # noqa: PLW2901 - the same endpoint
@@ -150,14 +146,23 @@ class Networks:
             if (by_node or (is_led and self._resolving())) and self._is_routed(spec):
                 both = (replica_alias(assignment),)
             found.append(Attachment(identity, name, endpoint, both))
+        may_add = self._firewall and len(said) > 1 and not any(one.gw_priority for _, one in said)
+        if may_add and (way := way_out(replica.service, await self._known.with_ids(identities))):
+            spec = in_zone(self.zones, *app, way)
+            name = f"{FIRST}{await self._name_on_engine(*app, spec)}"
+            identities.append(await self._prepared(name, spec, ()))
+            found.append(Attachment(identities[-1], name, Endpoint(network=spec.name), ()))
         return tuple(found)
 
-    async def _wait_for_firewall(self, identity: str) -> None:
-        """Wait until the firewall knows the network: the engine itself lets everyone reach it."""
-        if not self.zones.knows(identity):
-            await self.tell_zones()
-        if why := await self.zones.guard():
-            raise RuntimeFailure(f"its network is not connected yet: {why}", temporary=True)
+    async def _prepared(self, name: str, spec: NetworkSpec, reserved: Sequence[str]) -> str:
+        """The ID of the network, once the firewall knows it: the engine lets everyone reach it."""
+        identity = await self._with_room(name, spec, reserved)
+        if LABEL_ZONE in spec.labels:
+            if not self.zones.knows(identity):
+                await self.tell_zones()
+            if why := await self.zones.guard():
+                raise RuntimeFailure(f"its network is not connected yet: {why}", temporary=True)
+        return identity
 
     async def _look(self) -> None:
         """Read what the container network must know of this engine. Raises RuntimeFailure."""
@@ -352,15 +357,7 @@ class Networks:
         usual = named(self._owner.network(environment, app), spec)
         older = named(self._owner.older_network(environment, app), spec)
         found = await self._find(older, ours=True) if older != usual else None
-        return older if found and await self._is_used(found, environment, app) else usual
-
-    async def _is_used(self, network: str, environment: str, app: str) -> bool:
-        """Whether the app has a container on that network, or is creating one."""
-        if (network, environment, app) not in self._older_names_in_use:
-            if not await self._known.is_used_by(network, environment, app):
-                return False
-            self._older_names_in_use.add((network, environment, app))
-        return True
+        return older if found and await self._known.is_used_by(found, environment, app) else usual
 
     async def _create(
         self, name: str, spec: NetworkSpec, prefix: int, reserved: Sequence[str]
@@ -381,7 +378,7 @@ class Networks:
                 name,
                 driver=driver,
                 options=options,
-                ipam=ipam,
+                ipam=with_ipv6(ipam, name, spec),
                 internal=spec.internal
                 and not self._is_closed_by_firewall(spec)
                 and LABEL_ZONE not in spec.labels,
