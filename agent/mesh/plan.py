@@ -137,7 +137,7 @@ class Plan:
     """The addresses of each container, on any node, that is on several networks."""
     mixed: Mapping[IPv4Address, tuple[str, ...]] = field(default_factory=dict)
     """The names of all networks of each task on this machine that is on a network outside of
-    `ranges`, by each of its addresses. These names need not be in `zones`."""
+    `ranges` or on a shared one, by each of its addresses. These names need not be in `zones`."""
     free: frozenset[IPv4Address] | None = None
     """The addresses outside of `ranges` of the tasks on this machine that reach all services. Other
     containers there reach only what `mixed` gives them. None: all containers there reach all."""

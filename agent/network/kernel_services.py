@@ -82,7 +82,8 @@ def _service(
         backends = [Backend(address=IPv4Address(at)) for at in running if reached.has(at)]
         if not route.targets:
             own = f"{key.environment}/{key.app}/"
-            zones = tuple(name for name in zones if name.startswith(own))
+            shared = (f"{own}{name}" for name in route.networks if name.startswith("/"))
+            zones = (*(name for name in zones if name.startswith(own)), *shared)
     ports = sorted(Ports(route).of_requests)
     return Service(
         address=address,

@@ -148,13 +148,13 @@ class MeshTable:
         return {}
 
     def running(self, here: Iterable[Zone]) -> Mapping[ServiceKey, Sequence[OnZone]]:
-        """The containers of each service, on the first of its app's networks that they share with
-        this node."""
+        """The containers of each service, on the first network that they share with this node.
+        Those of its app come before those that several apps may share."""
         everywhere = self._everywhere(here)
         found: dict[ServiceKey, Sequence[OnZone]] = {}
-        for name in sorted(everywhere):
+        for name in sorted(everywhere, key=lambda name: (name.startswith("/"), name)):
             for key, numbered in everywhere[name].items():
-                if name.startswith(f"{key.environment}/{key.app}/"):
+                if name.startswith((f"{key.environment}/{key.app}/", "/")):
                     found.setdefault(key, tuple(numbered.values()))
         return found
 

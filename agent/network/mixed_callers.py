@@ -3,6 +3,9 @@ external ones, and those with their own `ipam` or `driver`. Pure.
 
 Such a container sends everything that is not for one of its own subnets through its default route.
 So the firewall sees one of its addresses for all its networks, and must know the others.
+
+The firewall must also know the containers on a network with a `name`: the subnet does not tell
+their app.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -43,10 +46,13 @@ def outer_callers(
 
 
 def _networks(service: ServiceKey, routes: Table) -> Iterator[str]:
-    """The cluster-wide names of the networks of a service."""
+    """The cluster-wide names of the networks of a service. A network that several apps may share
+    also has a name within the app, for what only the app's own containers reach."""
     route = routes.routes.get(service)
     for name in route.networks if route else ():
-        yield name if name.startswith("/") else f"{service.environment}/{service.app}/{name}"
+        if name.startswith("/"):
+            yield name
+        yield f"{service.environment}/{service.app}/{name}"
 
 
 def _addresses(on: Iterable[OnZone], ranges: Sequence[IPv4Network]) -> Iterator[IPv4Address]:

@@ -227,8 +227,8 @@ def test_a_container_keeps_its_networks_outside_of_the_container_network() -> No
 
     plan = plan_of(replace(ground(), zones=zones.here), table, routes)
     assert {str(at): names for at, names in plan.mixed.items()} == {
-        "10.9.0.34": ("/edge", HERE.name),
-        "172.18.0.2": ("/edge", HERE.name),
+        "10.9.0.34": ("/edge", "default/shop//edge", HERE.name),
+        "172.18.0.2": ("/edge", "default/shop//edge", HERE.name),
         "10.9.4.34": (HERE.name, "default/shop/fixed"),
     }
     assert [one.zones for one in plan.services] == [
@@ -255,9 +255,12 @@ def test_tasks_outside_of_the_container_network_reach_the_services_that_they_fin
     routes = a_table(a_route("web", networks=["/edge"]), a_route("db", place=3, networks=[]))
 
     plan = plan_of(with_outer_tasks(), a_mesh(), routes)
-    assert plan.mixed == {IPv4Address("172.18.0.2"): ("/edge",)}
+    assert plan.mixed == {IPv4Address("172.18.0.2"): ("/edge", "default/shop//edge")}
     assert plan.free == {IPv4Address("172.17.0.2")}
-    assert [one.zones for one in plan.services] == [("/edge",), (OTHER.name, "/edge")]
+    assert [one.zones for one in plan.services] == [
+        ("/edge",),
+        (OTHER.name, "/edge", "default/shop//edge"),
+    ]
 
 
 def test_no_container_is_shut_out_by_a_node_that_may_not_know_it() -> None:
@@ -269,3 +272,20 @@ def test_no_container_is_shut_out_by_a_node_that_may_not_know_it() -> None:
         plan_of(known, a_mesh(), None),
     )
     assert [plan.free for plan in plans] == [None] * 4
+
+
+def test_on_a_shared_network_only_the_own_app_reaches_tasks_that_are_not_ready() -> None:
+    blog = ServiceKey("default", "blog", "web")
+    stranger = OnZone(ReplicaKey(*blog, 1), "10.9.0.36", TaskId(3))
+    zones = (replace(HERE, name="/edge", containers=(*HERE.containers, stranger)),)
+    web = a_route("web", networks=["/edge"])
+    db = a_route("db", place=3, networks=["/edge"])
+    routes = a_table(db, replace(web, place=0), replace(web, service=blog, place=0))
+    running = {key: [one.address for one in on] for key, on in a_mesh().running(zones).items()}
+    leading = Leading(is_on=True, running=running)
+
+    plan = plan_of(replace(ground(), zones=zones, leading=leading), a_mesh(), routes)
+    (service,) = plan.services
+    callers = [str(at) for at, names in plan.mixed.items() if {*names} & {*service.zones}]
+    assert [str(one.address) for one in service.backends] == ["10.9.0.35"]
+    assert callers == ["10.9.0.34", "10.9.0.35"]
