@@ -103,6 +103,14 @@ class MeshTable:
                         found.setdefault(one.name, Zone(one.name, (), one.internal))
         return tuple(found.values())
 
+    def hand_over(self, machine: str) -> tuple[str, ...]:
+        """Return the blocks of the nodes on a machine, and forget their subnets: other networks may
+        get them."""
+        there = [node for node in self.nodes.values() if machine and node.part.machine == machine]
+        for network in (network for node in there for network in node.part.networks):
+            network.ClearField("subnets")
+        return tuple(block for node in there for block in node.blocks)
+
     def beside(self, peers: Collection[str]) -> Iterator[str]:
         """All nodes on these machines; each machine is given by one of its nodes."""
         nodes = self.nodes

@@ -283,6 +283,8 @@ class NodeMeshing:
         """The plan from everything known now; None: this node has no block yet. Raises MeshFailure
         if this machine cannot take part, or if the check for that fails."""
         mesh, zones = self._parts.mesh, self._parts.blocks.zones
+        # Once the network is off, nodes report nothing. The engine knows those of this machine.
+        self._parts.blocks.beside = () if self._table.way else self._table.hand_over(machine())
         await zones.look()
         if why := zones.obstacle or await mesh.obstacle(Way.ROUTES):
             zones.is_on = False
@@ -346,16 +348,13 @@ class NodeMeshing:
             return why
         try:
             async with asyncio.timeout(OTHERS_SECONDS):
-                while self._is_told and self._table.settled is not None and not self._is_settled():
+                while self._is_told and self._table.settled not in {None, self._part().number}:
                     self._parts.wake()
                     self._heard.clear()
                     await self._heard.wait()
         except TimeoutError:
             log.warning("a container starts before all other nodes know its subnet")
         return await self._in_force()  # the containers of these networks were reported before
-
-    def _is_settled(self) -> bool:
-        return self._table.settled == self._part().number
 
     async def _in_force(self) -> str:
         """Wait until all changes before this call are applied. Returns why they are not."""

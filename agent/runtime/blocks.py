@@ -62,6 +62,8 @@ class Blocks:
         self._changed = asyncio.Event()
         self.known: tuple[str, ...] = ()
         """The assigned blocks."""
+        self.beside: tuple[str, ...] = ()
+        """Blocks of other nodes on this machine whose networks this node must tell the firewall."""
         self.wanted = 0
         """How many blocks it needs; 0: none."""
         self.routed: tuple[str, ...] = ()
@@ -95,6 +97,10 @@ class Blocks:
     def has(self, subnet: IPv4Network) -> bool:
         """Whether a network is in a block of this node."""
         return any(subnet.subnet_of(IPv4Network(block)) for block in self.known)
+
+    def is_guarded(self, subnet: IPv4Network) -> bool:
+        """Whether the firewall must learn of a network from this node."""
+        return any(subnet.subnet_of(IPv4Network(block)) for block in (*self.known, *self.beside))
 
     def _is_own(self, route: IPv4Network) -> bool:
         return self.is_way_here(route) or self.has(route)

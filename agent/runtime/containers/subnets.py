@@ -66,7 +66,7 @@ class Subnets:
 
     def in_blocks(self, network: Mapping[str, Any]) -> list[str]:
         """The subnets of a listed network that are in blocks."""
-        return [str(one) for one in subnets_of(network) if self._blocks.has(one)]
+        return [str(one) for one in subnets_of(network) if self._blocks.is_guarded(one)]
 
     async def is_late(self, network: Mapping[str, Any]) -> bool:
         """Whether a listed network would get a subnet of a block now, but has another one: its

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from ipaddress import IPv4Network
 from pathlib import Path
 
 import pytest
@@ -387,3 +388,25 @@ def test_a_new_state_is_saved_though_its_version_is_the_same(tmp_path: Path) -> 
 
     store = MeshStore(tmp_path, "0123456789ab")
     play(story, store)
+
+
+def test_without_the_container_network_the_engine_tells_of_other_nodes_on_this_machine() -> None:
+    """A new network of such a node may have the subnet of one that it has reported before."""
+    subnet = IPv4Network("198.18.0.96/27")
+
+    async def story(meshing: NodeMeshing, blocks: Blocks, mesh: OnPaper) -> None:
+        async def look() -> None:
+            if blocks.is_guarded(subnet):
+                blocks.zones.take_network("b0", {}, [str(subnet)])
+
+        blocks.zones.look, found = look, []
+        for way in ("vxlan", ""):
+            networks = [pb.MeshNetwork(name="default/blog/back", subnets=[str(subnet)])]
+            part = pb.MeshPart(machine=machine(), networks=networks)
+            node = pb.MeshNode(name="n2", blocks=["198.18.0.64/26"], part=part)
+            meshing.take(pb.Mesh(version=3, full=True, way=way, set=[node]))
+            await asyncio.sleep(1)
+            found.append([one.name for one in mesh.plans[-1].zones if subnet in one.subnets])
+        assert found == [["default/blog/back"], ["~b0"]]
+
+    play(story)
