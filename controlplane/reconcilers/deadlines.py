@@ -10,6 +10,7 @@ from controlplane.reconcilers.replica_tasks import Place, has_succeeded, runs_on
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.shares import is_in_steps
+from controlplane.state.sidecars import missing_sidecar
 from controlplane.state.tables import Release, Service, Task
 from orb.ids import Millis, ReplicaKey, ServiceKey
 from orb.lifecycle import NodeStatus, TaskState
@@ -132,6 +133,9 @@ def stuck_at(survey: Survey, service: Service, places: Sequence[Place]) -> Failu
         if not any(survey.is_proven(task) for task in new):
             stays = why_it_stays(survey, place)
             return Failure(stays) if stays else _of_place(survey, place, new)
+        if is_in_steps(service) and (sidecar := missing_sidecar(survey.state, new[-1])):
+            name = place.replica.key.name
+            return Failure(f"{sidecar.name} is not ready beside the new {name}", name)
     numbers = survey.untried.get(service.key, ())
     for number in numbers:
         return Failure(f"{ReplicaKey(*service.key, number).name} was never made")

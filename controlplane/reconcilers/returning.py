@@ -11,6 +11,7 @@ from controlplane.reconcilers.replica_tasks import (
     has_succeeded,
     is_over,
 )
+from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.state.former_revisions import PROVEN_FIRST_RULES, earlier_spec
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Service, State, Task
@@ -42,11 +43,12 @@ def returns_to(
     last = gone[-1] if gone else None
     is_paused = status is ReleaseStatus.PAUSED
     may_return = is_paused and not place.wanted and _has_just_failed(place)
+    is_beside = _is_beside(state, place, revision, now)
     if last is not None and _was_not_replaced(state, last):
         if last.state is TaskState.LOST or last.node is None or last.served_since is not None:
-            return _is_beside(place) or not place.wanted
+            return is_beside or not place.wanted
         return may_return and place.ended[-1] is not last  # they take turns until one can start
-    return _is_beside(place) or may_return
+    return is_beside or may_return
 
 
 def has_finished_with(state: State, place: Place, revision: int, now: Millis) -> bool:
@@ -130,5 +132,8 @@ def _has_just_failed(place: Place) -> bool:
     return is_new and last.desired is Desired.STOP and last.served_since is None
 
 
-def _is_beside(place: Place) -> bool:
-    return is_in_steps(place.service) and not place.service.stops_first
+def _is_beside(state: State, place: Place, revision: int, now: Millis) -> bool:
+    """Whether steps keep a task of the older *revision* next to that of the newest one."""
+    if not is_in_steps(place.service) or place.service.stops_first:
+        return False
+    return single_sidecar(state, place.replica.key, now) is None or not place.has_left(revision)

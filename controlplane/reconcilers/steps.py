@@ -6,10 +6,12 @@ from typing import Final
 from controlplane.reconcilers.failing import has_failed_with_newest
 from controlplane.reconcilers.gate import judge
 from controlplane.reconcilers.replica_tasks import Place, has_completed
+from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import AdvanceRollout
 from controlplane.state.former_revisions import good_revisions
-from controlplane.state.shares import is_in_steps, steps_of
+from controlplane.state.shares import is_at_last_step, is_in_steps, steps_of
+from controlplane.state.sidecars import missing_sidecar
 from controlplane.state.tables import Service, State
 from orb.ids import Millis
 from orb.lifecycle import ReleaseStatus
@@ -69,16 +71,23 @@ def _why_over(survey: Survey, service: Service) -> str:
         return "by a person"
     if not size(survey, service):
         return "it has no replicas"
-    is_alone, is_last = not _has_old(survey, service), rollout.step + 1 >= len(steps_of(service))
+    is_alone, is_last = not _has_old(survey, service), is_at_last_step(service)
     if is_alone and (rollout.approved if spec.approve else not is_last):
         return "nothing of an older version runs"
     if spec.approve:
         return ""
-    if survey.now < _watched_until(survey, spec, rollout.reached_at):
+    return _why_observed(survey, service, spec, rollout.reached_at)
+
+
+def _why_observed(survey: Survey, service: Service, spec: RolloutSpec, reached_at: Millis) -> str:
+    """Why a step that needs no approval is complete; empty if it is not."""
+    if not wanted_new(survey, service):
+        return "it was left out: the only replica has a sidecar that cannot run twice"
+    if survey.now < _watched_until(survey, spec, reached_at):
         return ""
     verdict = judge(service, survey.view.traffic, good_revisions(survey.state, service))
     has_doubts = verdict.is_doubtful or not _has_been_seen(survey, service)
-    if has_doubts and survey.now < rollout.reached_at + BAKES_MAX * spec.bake_ms:
+    if has_doubts and survey.now < reached_at + BAKES_MAX * spec.bake_ms:
         return ""
     return verdict.basis
 
@@ -117,11 +126,17 @@ def newest_ready(state: State, service: Service) -> Millis:
 
 
 def wanted_new(survey: Survey, service: Service) -> int:
-    """How many replicas have the new revision in this step; rounded up, so at least one."""
+    """How many replicas have the new revision in this step; rounded up. If each of them gives up
+    its old task for the new one, all of them only in the last step."""
     steps, whole = steps_of(service), size(survey, service)
     if service.rollout.step >= len(steps):
         return whole
-    return -(-steps[service.rollout.step] * whole // WHOLE)
+    wanted = -(-steps[service.rollout.step] * whole // WHOLE)
+    if wanted < whole or is_at_last_step(service) or service.stops_first:
+        return wanted
+    keys = [place.replica.key for place in survey.kept.get(service.key, ())]
+    keeps_old = not keys or not all(single_sidecar(survey.state, key, survey.now) for key in keys)
+    return wanted if keeps_old else max(0, wanted - 1)
 
 
 def size(survey: Survey, service: Service) -> int:
@@ -143,14 +158,15 @@ def at_rest(survey: Survey, service: Service) -> int:
 
 
 def proven(survey: Survey, service: Service) -> int:
-    """How many replicas have a ready task of the newest revision, or have completed with it."""
+    """How many replicas have a ready task of the newest revision with its sidecars, or have
+    completed with that revision."""
     places = survey.kept.get(service.key, ())
     return at_rest(survey, service) + sum(_is_proven(survey, place) for place in places)
 
 
 def _is_proven(survey: Survey, place: Place) -> bool:
-    revision = place.service.revision
-    serves = any(task.revision == revision and survey.is_proven(task) for task in place.wanted)
+    new = (task for task in place.wanted if task.revision == place.service.revision)
+    serves = any(survey.is_proven(t) and not missing_sidecar(survey.state, t) for t in new)
     return serves or has_completed(place, survey.now)
 
 

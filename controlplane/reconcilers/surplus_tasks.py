@@ -12,12 +12,14 @@ from controlplane.reconcilers.replica_tasks import (
     stopped,
     stops_first,
 )
+from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.state import colocation
 from controlplane.state.commands import StopTasks
 from controlplane.state.former_revisions import PROVEN_FIRST_RULES
 from controlplane.state.records import Cause
+from controlplane.state.shares import is_at_last_step
 from controlplane.state.tables import Task
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
@@ -55,16 +57,28 @@ def _successor(survey: Survey, place: Place, task: Task) -> int:
     service = place.service
     if survey.state.rules < PROVEN_FIRST_RULES or task.revision == service.revision:
         return 0
-    if survey.has_both(service) or survey.is_held(service):
+    if keeps_both(survey, place) or survey.is_held(service):
         return 0
     newest = [other for other in place.wanted if other.revision == service.revision]
     is_replaced = bool(newest) and task.node is None
     return service.revision if is_replaced or any(map(survey.is_proven, newest)) else 0
 
 
+def keeps_both(survey: Survey, place: Place) -> bool:
+    """Whether an old task of the replica stays next to a new one that is ready."""
+    service, key = place.service, place.replica.key
+    if not survey.has_both(service):
+        return False
+    if survey.is_held(service) or single_sidecar(survey.state, key, survey.now) is None:
+        return True
+    others = (each for each in survey.kept.get(service.key, ()) if each.replica.key != key)
+    is_last = all(task.revision == service.revision for each in others for task in each.wanted)
+    return is_last and not is_at_last_step(service)
+
+
 def surplus_tasks(survey: Survey, place: Place) -> Iterator[tuple[Task, str]]:
     """The tasks that should stop, with the reasons, even if others have joined their containers."""
-    if not survey.has_both(place.service):
+    if not keeps_both(survey, place):
         early = _too_early(survey, place)
         yield from ((task, "the old task must stop first") for task in early)
         yield from () if early else _worse_than_best(survey, place)

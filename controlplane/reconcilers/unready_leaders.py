@@ -11,7 +11,13 @@ from typing import Final
 
 from controlplane.reconcilers.deadlines import allowed_ms
 from controlplane.reconcilers.replica_tasks import Place, place_of, repeats_work, stops_first
-from controlplane.reconcilers.surplus_tasks import Rank, may_replace, rank_of, surplus_tasks
+from controlplane.reconcilers.surplus_tasks import (
+    Rank,
+    keeps_both,
+    may_replace,
+    rank_of,
+    surplus_tasks,
+)
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
@@ -72,7 +78,7 @@ def serving_without(survey: Survey, place: Place) -> tuple[TaskId, ...]:
 def _keeps_both(survey: Survey, place: Place) -> bool:
     """Whether old and new tasks stay next to each other, in the replica or one that it follows."""
     above = (_place(survey, key) for key in colocation.leaders(survey.state, place.replica.key))
-    return survey.has_both(place.service) or any(_keeps_both(survey, one) for one in above if one)
+    return keeps_both(survey, place) or any(_keeps_both(survey, one) for one in above if one)
 
 
 def directed(
@@ -177,12 +183,13 @@ def _joins_more_than_mounts(survey: Survey, place: Place, leader: ReplicaKey) ->
 
 
 def _has_tried(survey: Survey, place: Place, leader: Task) -> bool:
-    """Whether *leader* has run alone for long enough. In steps the old task keeps getting requests,
-    so nothing is taken from it."""
+    """Whether *leader* has run alone for long enough. In steps the old task may keep getting
+    requests, and then nothing is taken from it."""
     service, age = survey.state.services[leader.replica.owner], survey.now - leader.since
     if not must_stop(survey, place):
         return age >= min(COPY_AFTER_MS, _patience_ms(survey, service, leader))
-    is_shared = survey.has_both(service) and not survey.is_held(service)
+    found = _place(survey, leader.replica)
+    is_shared = found is not None and keeps_both(survey, found) and not survey.is_held(service)
     is_due = age >= _patience_ms(survey, service, leader)
     return is_due and not is_shared and not _is_probably_broken(survey, leader)
 

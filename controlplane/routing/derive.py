@@ -19,7 +19,8 @@ from controlplane.routing.renumbered import Numbered, numbered_anew, renumbered,
 from controlplane.state import certificates, claims
 from controlplane.state.former_revisions import app_spec_of
 from controlplane.state.indexes import may_serve
-from controlplane.state.shares import weights
+from controlplane.state.shares import is_in_steps, weights
+from controlplane.state.sidecars import missing_sidecar
 from controlplane.state.tables import Service, State, Task
 from orb.colocation import service_in
 from orb.container import DEFAULT_NETWORK
@@ -145,10 +146,26 @@ def serving(state: State, service: Service) -> list[Task]:
     perhaps only the agents have stopped, as during an upgrade."""
     tasks = list(_tasks(state, service))
     found = [task for task in tasks if is_served(state, task)]
+    found = _with_sidecars(state, service, found)
     if not found:
         found = [task for task in tasks if may_serve(task)]
         found = [task for task in found if is_reached(state, task)] or found
     return sorted(found, key=lambda task: task.id)[:TARGETS_MAX]
+
+
+def _with_sidecars(state: State, service: Service, tasks: list[Task]) -> list[Task]:
+    """The tasks without those that wait for a sidecar while another task of the replica has it.
+    Other replicas take their requests too, unless that could overload them. Replicas with data stay
+    outside of steps: others may look them up by name."""
+    ties = state.ties.get(service.key.owner)
+    if ties is None or service.key.service not in ties.followers:
+        return tasks
+    complete = [task for task in tasks if missing_sidecar(state, task) is None]
+    replicas = {task.replica for task in complete}
+    others = [task for task in tasks if task.replica not in replicas]
+    may_leave = is_in_steps(service) or not service.is_stateful
+    are_enough = len(replicas) >= len({task.replica for task in others})
+    return complete if may_leave and are_enough else complete + others
 
 
 def _tasks(state: State, service: Service) -> Iterator[Task]:

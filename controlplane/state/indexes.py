@@ -40,6 +40,8 @@ def put_task(state: State, task: Task) -> None:
         state.assigned_at[holds] = state.index
     if (task.ports or (old is not None and old.ports)) and _answers(old) != _answers(task):
         touch_route(state, task.replica.owner)
+    if task.beside:
+        _touch_joined(state, task.replica.owner)
 
 
 def drop_task(state: State, task: Task) -> None:
@@ -51,6 +53,8 @@ def drop_task(state: State, task: Task) -> None:
         _let_go(state, task, task.node)
     if may_serve(task):
         touch_route(state, task.replica.owner)
+    if task.beside:
+        _touch_joined(state, task.replica.owner)
     _let_go_of_spec(state, spec_key(task))
 
 
@@ -96,6 +100,7 @@ def put_service(state: State, service: Service) -> None:
         drop_unused_spec(state, (old.key, old.opened))
     _claim(state, service)
     touch_route(state, service.key)
+    _touch_joined(state, service.key)
 
 
 def drop_service(state: State, service: Service) -> None:
@@ -105,6 +110,7 @@ def drop_service(state: State, service: Service) -> None:
     del state.services[service.key]
     _disclaim(state, service)
     touch_route(state, service.key)
+    _touch_joined(state, service.key)
     _forget_routes_gone(state)
     _forget(state.services_of_app, service.key.owner, service.key.service)
     drop_unused_spec(state, (service.key, service.revision))
@@ -209,6 +215,13 @@ def touch_route(state: State, service: ServiceKey) -> None:
     for key in keys:
         state.routed_at.pop(key, None)
         state.routed_at[key] = state.index
+
+
+def _touch_joined(state: State, service: ServiceKey) -> None:
+    """Mark the routes of the services that this one joins: their tasks may wait for it."""
+    ties = state.ties.get(service.owner)
+    for name in () if ties is None else ties.follows.get(service.service, ()):
+        touch_route(state, ServiceKey(*service.owner, name))
 
 
 def rebuild(state: State) -> None:

@@ -38,7 +38,7 @@ from controlplane.state.restored import (
     with_current_secrets,
     without_failed,
 )
-from controlplane.state.shares import is_in_steps, step_count, weight_of
+from controlplane.state.shares import is_in_steps, share_of, step_count, weight_of
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, Service, State
 from orb import trust
@@ -55,6 +55,9 @@ NAMES_SECRETS_RULES: Final = 3
 RETURNS_TO_SECRETS_RULES: Final = 3
 """Since these rules, a release that fails with new stored secrets, and has no way back, is paused
 if its service stops old tasks first: it returns to the former content. Before, it stayed down."""
+
+ACTUAL_SHARE_RULES: Final = 3
+"""Since these rules, the event of a step has the actual share of requests, not the declared one."""
 
 _MAY_FAIL: Final = frozenset({ReleaseStatus.ROLLING, ReleaseStatus.DONE})
 
@@ -388,7 +391,8 @@ def _record_step(state: State, stamp: Stamp, service: Service, command: AdvanceR
     name, count = service.key.service, step_count(service)
     about = replace(events.of_app(service.key.owner), service=name)
     if command.reached:
-        share = f"{weight_of(service)} % of the requests"
+        is_true = state.rules >= ACTUAL_SHARE_RULES
+        share = f"{share_of(state, service) if is_true else weight_of(service)} % of the requests"
         told = f"{name}: the new version gets {share} (step {command.step + 1} of {count})"
     else:
         told = f"{name}: step {command.step} of {count} is good: {command.judged}"

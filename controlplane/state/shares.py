@@ -26,6 +26,11 @@ def is_in_steps(service: Service) -> bool:
     return service.rollout.step < len(steps_of(service))
 
 
+def is_at_last_step(service: Service) -> bool:
+    """Whether the newest revision is to get all requests."""
+    return service.rollout.step + 1 >= len(steps_of(service))
+
+
 def carried_over(old: Service, spec: ServiceSpec, now: Millis) -> Rollout:
     """The progress of a service whose tasks stay the same while its steps may change: the end if it
     was there, else the first step with at least the current share."""
@@ -64,8 +69,19 @@ def weights(state: State, service: Service) -> Mapping[int, int]:
     old = {revision: n for revision, n in sorted(ready.items()) if revision != service.revision}
     if not old or service.revision not in ready:
         return {}
-    new = weight_of(service)
+    new = max(weight_of(service), _share_of_replaced(state, service))
     return {**_shared(WHOLE - new, old), service.revision: new}
+
+
+def _share_of_replaced(state: State, service: Service) -> int:
+    """The percentage of replicas whose sidecars have moved to the newest revision, at most that of
+    the step. The remaining old tasks must not get their requests too."""
+    ties = state.ties.get(service.key.owner)
+    if ties is None or service.key.service not in ties.followers or service.stops_first:
+        return 0
+    tasks = ([t for t in state.tasks_in(r.key) if t.wanted] for r in state.replicas_in(service.key))
+    is_new = [all(t.revision == service.revision and t.ready for t in one) for one in tasks if one]
+    return min(steps_of(service)[service.rollout.step], WHOLE * sum(is_new) // len(is_new))
 
 
 def share_of(state: State, service: Service) -> int:

@@ -1,0 +1,41 @@
+"""The sidecars of a replica: those that join its network, processes or memory."""
+
+from collections.abc import Iterator
+
+from controlplane.state import colocation
+from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.tables import State, Task
+from orb.colocation import VOLUMES_FROM, joined_by
+from orb.ids import ReplicaKey
+from orb.lifecycle import Desired
+from orb.spec import TaskSpec
+
+
+def sidecars_of(state: State, key: ReplicaKey) -> Iterator[ReplicaKey]:
+    """The sidecars that each task of the replica gets: no jobs, and none that a release removes."""
+    for each in colocation.followers(state, key):
+        spec = state.services[each.owner].spec
+        if _is_inside(spec.task, key) and not spec.is_job and not is_outgoing(state, each.owner):
+            yield each
+
+
+def missing_sidecar(state: State, task: Task) -> ReplicaKey | None:
+    """A sidecar that has worked in the replica, and has not arrived beside this task or is leaving
+    it. Nothing waits for a sidecar that has ended by itself."""
+    for key in sidecars_of(state, task.replica):
+        tasks = [t for t in state.tasks_in(key) if _is_inside(state.spec_of(t), task.replica)]
+        here = [t for t in tasks if task.id in t.beside and t.desired is Desired.RUN]
+        if any(t.served_since is not None or t.ended for t in here):
+            continue
+        there = [t for t in tasks if t.node is not None and t not in here]
+        if any(map(_has_worked, [t for t in there if t.wanted] or there[-1:])):
+            return key
+    return None
+
+
+def _has_worked(task: Task) -> bool:
+    return task.served_since is not None and (task.wanted or task.desired is Desired.STOP)
+
+
+def _is_inside(spec: TaskSpec, leader: ReplicaKey) -> bool:
+    return joined_by(spec.container).get(leader.service, VOLUMES_FROM) != VOLUMES_FROM
