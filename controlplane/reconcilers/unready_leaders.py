@@ -165,7 +165,8 @@ def _may_need(survey: Survey, place: Place, leader: Task) -> bool:
 def _must_do_without(survey: Survey, place: Place, leader: Task) -> bool:
     """Whether *leader* is a new version, and the release removes the service of *place*. Its task
     would take the port of that version, or answer for one that never listens. Not if a new service
-    joins *leader*: it may be the same under another name."""
+    joins *leader*, or one that a rollback has created again: it may be the same under another
+    name."""
     state = survey.state
     others = (task for task in state.tasks_in(leader.replica) if task.wanted)
     is_newer = any(task.revision < leader.revision for task in others)
@@ -174,7 +175,9 @@ def _must_do_without(survey: Survey, place: Place, leader: Task) -> bool:
     app = state.apps[place.service.key.owner]
     good = last_done(state, app.key, app.release)
     known = {*app.outgoing, *(one.name for one in (good.spec.services if good else ()))}
-    return all(key.service in known for key in colocation.followers(state, leader.replica))
+    since = state.services[leader.replica.owner].since
+    joining = (state.services[key.owner] for key in colocation.followers(state, leader.replica))
+    return all(one.key.service in known and one.created_at < since for one in joining)
 
 
 def _joins_more_than_mounts(survey: Survey, place: Place, leader: ReplicaKey) -> bool:

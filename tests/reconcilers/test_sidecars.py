@@ -4,8 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.state.commands import RollBack
 from controlplane.state.tables import State, Task
-from orb.ids import Millis
+from orb.ids import AppKey, Millis
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
 from orb.spec import (
     Condition,
@@ -260,3 +261,14 @@ def test_a_renamed_sidecar_is_still_new_for_the_release_that_corrects_a_broken_o
         cluster.apply_app(replace(vpn(image), replicas=2), replace(side, name="two"))
         cluster.run(seconds, step_ms=1_000)
     assert revisions(cluster) == ["two/1 r2", "two/2 r2", "vpn/1 r3", "vpn/2 r3"]
+
+
+def test_a_rollback_of_a_release_that_was_done_brings_back_the_former_name_of_a_sidecar() -> None:
+    side = replace(SIDE, replicas=2)
+    cluster = a_cluster(replace(vpn(), replicas=2), side)
+    cluster.apply_app(replace(vpn("vpn:v2"), replicas=2), replace(side, name="two"))
+    cluster.run(60, step_ms=1_000)
+    assert cluster.release()[:2] == (2, ReleaseStatus.DONE)
+    cluster.do(RollBack(app=AppKey("default", "shop"), number=2, cause="it fails again and again"))
+    assert gap(cluster, 60) == 0
+    assert revisions(cluster) == ["side/1 r3", "side/2 r3", "vpn/1 r3", "vpn/2 r3"]
