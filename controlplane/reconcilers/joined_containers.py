@@ -136,12 +136,14 @@ def _without_room(survey: Survey, place: Place, living: Sequence[Task]) -> Seque
 
 
 def _unable_to_follow(survey: Survey, place: Place, living: Sequence[Task]) -> Sequence[Task]:
-    """The old tasks of a service that the release removes, if its new task has failed. They would
-    keep the containers that they have joined from stopping."""
-    last = place.last
-    if last is None or not is_outgoing(survey.state, place.service.key):
+    """The old tasks of a service that the release removes, if its new task has failed or does not
+    become ready. They would keep the containers that they have joined from stopping."""
+    if not is_outgoing(survey.state, place.service.key):
         return ()
-    if not (last.beside and has_failed(place, last) and follows(survey, last)):
+    unable = [t for t in living if not t.ready and survey.now - t.since > ARRIVE_MS]
+    if place.last is not None and has_failed(place, place.last):
+        unable.append(place.last)
+    if not any(task.beside and follows(survey, task) for task in unable):
         return ()
     return [task for task in living if task.beside and not follows(survey, task)]
 

@@ -235,3 +235,11 @@ def test_a_few_replicas_with_sidecars_do_not_get_all_requests() -> None:
     cluster.release_in(50, 100)
     cluster.misses(20)
     assert (cluster.pairs(), cluster.numbers()) == (["1 r2", "2 r2", "3 r1+"], [1, 2, 3])
+
+
+def test_a_release_does_not_wait_for_a_copy_of_the_sidecar_that_it_removes() -> None:
+    cluster = Canary().begin(SIDE, replicas=2)
+    cluster.side_is_stuck = True
+    cluster.apply_app(replace(vpn("vpn:v2"), replicas=2))
+    cluster.run(100, step_ms=1_000)
+    assert (cluster.release()[:2], cluster.pairs()) == ((2, ReleaseStatus.DONE), ["1 r2", "2 r2"])
