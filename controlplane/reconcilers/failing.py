@@ -14,6 +14,7 @@ from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.state.former_revisions import has_been_good, last_done
 from controlplane.state.shares import steps_of
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Release, Service, State, Task
+from orb.colocation import service_in
 from orb.ids import Millis, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction
@@ -225,7 +226,20 @@ def why_failed(release: Release, place: Place) -> Failure:
     tries = len([at for at in place.replica.failures if at >= release.at])
     where = f" on {last.node}" if last.node else ""
     times = "failed" if tries <= 1 else f"failed {tries} times, last"
-    return Failure(f"{name} {times}{where}: {_words(last)}", name)
+    return Failure(f"{name} {times}{where}: {_words(last)}{_in_same_network(place, last)}", name)
+
+
+def _in_same_network(place: Place, failed: Task) -> str:
+    """What may help a sidecar that has failed beside its old task; else empty. Only its program
+    knows whether it listens."""
+    service = place.service
+    old = (task for task in place.wanted if task.revision != failed.revision)
+    is_beside = bool(failed.beside) and any(task.beside == failed.beside for task in old)
+    joins = service_in(service.spec.task.container.networking.mode)
+    if not (is_beside and joins) or failed.exit_code is None or service.stops_first:
+        return ""
+    remedy = f"give {service.key.service} `order: stop-first` in `update_config`"
+    return f" (its old task runs in the same network: if both need one port, {remedy})"
 
 
 def _words(task: Task) -> str:

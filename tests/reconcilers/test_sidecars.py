@@ -21,6 +21,7 @@ from orb.spec import (
 from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.factories import a_service_spec, joining
+from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real, breaks, newest, with_data
 from tests.reconcilers.test_joiners import a_cluster as a_plain_cluster
 
@@ -272,3 +273,14 @@ def test_a_rollback_of_a_release_that_was_done_brings_back_the_former_name_of_a_
     cluster.do(RollBack(app=AppKey("default", "shop"), number=2, cause="it fails again and again"))
     assert gap(cluster, 60) == 0
     assert revisions(cluster) == ["side/1 r3", "side/2 r3", "vpn/1 r3", "vpn/2 r3"]
+
+
+def test_a_sidecar_that_fails_beside_its_old_task_is_told_to_stop_first() -> None:
+    cluster = a_plain_cluster(vpn(), SIDE)
+    cluster.behaviour = lambda task: failed(task) if task.revision == 2 else None
+    cluster.apply_app(vpn(), changed(SIDE))
+    cluster.run(20)
+    assert cluster.state.releases[AppKey("default", "shop")][2].message == (
+        "side/1 failed 4 times, last on n1: exit code 1 (its old task runs in the same network: if "
+        "both need one port, give side `order: stop-first` in `update_config`)"
+    )
