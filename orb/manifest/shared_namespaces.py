@@ -7,7 +7,7 @@ from typing import Final
 from orb.colocation import SERVICE_PREFIX, joined_by, service_in
 from orb.contents import FOLDER_OPTIONS
 from orb.manifest.context import Context
-from orb.manifest.diagnostics import did_you_mean, excerpt
+from orb.manifest.diagnostics import Place, did_you_mean, excerpt
 from orb.manifest.nodes import Entry
 from orb.spec import ContainerSpec, Dependency, MountKind, ServiceSpec
 
@@ -120,6 +120,7 @@ def _complete(service: ServiceSpec, services: Services, context: Context) -> Ser
         context.marks.setdefault(("services", service.name, "depends_on", name), place)
         said = f"{service.name} runs on the node of {name}: {_JOINS[key]}"
         context.problems.note(place, said)
+        _warn_of_more_nodes(service, services[name], place, context)
     more = tuple(Dependency(service=name) for name in joined if name not in known)
     both = sorted((*service.depends_on, *more), key=lambda each: each.service)
     service = replace(service, depends_on=tuple(both))
@@ -129,6 +130,19 @@ def _complete(service: ServiceSpec, services: Services, context: Context) -> Ser
         container = service.task.container
     _refuse_tmpfs_of_others(service, services, context)
     return _with(service, container=_with_inherited_mounts(service, services))
+
+
+def _warn_of_more_nodes(
+    service: ServiceSpec, joined: ServiceSpec, place: Place, context: Context
+) -> None:
+    """Report a global service that also starts on nodes without the one that it joins."""
+    own, its = (one.task.placement.constraints for one in (service, joined))
+    lacking = [one for one in its if one not in own]
+    if lacking and service.is_global and joined.is_global:
+        said = f"{service.name} fails on nodes without {joined.name}"
+        message = f"{said}: it lacks the constraint {excerpt(lacking[0])}"
+        remedy = f"Give {service.name} the constraints of {joined.name}."
+        context.problems.warn(place, message, remedy)
 
 
 def _without(service: ServiceSpec, missing: list[str]) -> ServiceSpec:

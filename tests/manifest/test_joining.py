@@ -132,3 +132,18 @@ def test_a_tmpfs_that_no_engine_can_share_is_refused(tmp_path: Path) -> None:
         "  Write `tmpfs: /x` in both services: each then has its own.",
     ]
     assert loaded(tmp_path, text.replace("volumes: [{type: tmpfs, target: /x}]", "tmpfs: /x")).app
+
+
+GLOBAL = """services:
+  vpn: {image: vpn, deploy: {mode: global, placement: {constraints: [node.labels.edge==yes]}}}
+  tor: {image: tor, network_mode: "service:vpn", deploy: {mode: global}}
+"""
+
+
+def test_a_global_sidecar_needs_the_constraints_of_what_it_joins(tmp_path: Path) -> None:
+    said = "compose.yaml:3:21: warning: tor fails on nodes without vpn: it lacks the constraint"
+    assert warnings_of(tmp_path, GLOBAL) == [
+        f"{said} 'node.labels.edge == yes'\n  Give tor the constraints of vpn."
+    ]
+    same = GLOBAL.replace("global}}", "global, placement: {constraints: [node.labels.edge==yes]}}}")
+    assert warnings_of(tmp_path, same) == []
