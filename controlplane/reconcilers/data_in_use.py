@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
+from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.former_revisions import (
     data_of,
@@ -11,7 +12,8 @@ from controlplane.state.former_revisions import (
     written_paths,
 )
 from controlplane.state.tables import Service, State, Task
-from orb.lifecycle import NodeStatus
+from orb.ids import ServiceKey
+from orb.lifecycle import Desired, NodeStatus
 from orb.spec import TaskSpec
 
 
@@ -28,6 +30,36 @@ def data_in_use(survey: Survey, service: Service) -> str | None:
     why = _in_use(survey, service, wanted, _leaving(survey, service))
     given = _given(survey, service, wanted)
     return why or next(filter(None, (_in_use(survey, service, *each) for each in given)), None)
+
+
+def is_kept_outside(survey: Survey, service: Service, ring: Services) -> bool:
+    """Whether a task that was not yet told to stop has data of the service, and belongs to none of
+    the services in *ring*, which exchange theirs. One that takes over data of these does not
+    count: each would wait for the other."""
+    wanted = frozenset((*volumes_of(service.spec.task), *folders_of(service.spec)))
+    if not wanted:
+        return False
+    holders = [(wanted, list(_leaving(survey, service))), *_given(survey, service, wanted)]
+    for data, tasks in holders:
+        for task in tasks:
+            is_outside = task.desired is Desired.RUN and task.replica.owner not in ring
+            keeps = is_outside and _in_use(survey, service, data, [task]) is not None
+            if keeps and not _takes_from(survey, task.replica.owner, ring):
+                return True
+    return False
+
+
+def _takes_from(survey: Survey, holder: ServiceKey, ring: Services) -> bool:
+    """Whether the service gets data that those in *ring* give up. In another app, any service
+    counts: one that is removed stays until the others run."""
+    state, app = survey.state, holder.owner
+    old = [(one, each) for one in ring.values() for each in state.revisions_of_service[one.key]]
+    left = {data for one, revision in old for data in survey.left_data(one, revision)}
+    if app == next(iter(ring)).owner:
+        service = state.services.get(holder)
+        return service is not None and not left.isdisjoint(data_of(service.spec.task))
+    left &= {name for one, revision in old for name in _own_names(state.specs[one.key, revision])}
+    return any(survey.takes(other, left) for other in survey.data_users(app, sorted(left)))
 
 
 def waits_for_givers(survey: Survey, service: Service) -> bool:

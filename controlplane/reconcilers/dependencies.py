@@ -12,6 +12,7 @@ from controlplane.reconcilers.data_in_use import (
     data_in_use,
     has_lost_data,
     has_released_data,
+    is_kept_outside,
     waits_for_givers,
     waits_for_other_apps,
 )
@@ -151,7 +152,8 @@ def _waits_for_others(survey: Survey, service: Service, ring: Services) -> bool:
             return True
         if key not in ring:
             return True
-    return not survey.data_moves.former_users(service).keys() <= ring.keys()
+    is_closed = survey.data_moves.former_users(service).keys() <= ring.keys()
+    return not is_closed or is_kept_outside(survey, service, ring)
 
 
 def is_opening(survey: Survey, service: Service) -> bool:

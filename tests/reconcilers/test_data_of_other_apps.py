@@ -7,10 +7,10 @@ import pytest
 from controlplane.state.commands import ApplyApp
 from controlplane.state.tables import Task
 from orb.lifecycle import TaskState
-from orb.spec import Mount, MountKind, Placement, ServiceSpec, VolumeSpec
+from orb.spec import Dependency, Mount, MountKind, Placement, ServiceSpec, VolumeSpec
 from orb.work import Report
 from tests.factories import a_service_spec, an_app_spec
-from tests.reconcilers.settling import Toy
+from tests.reconcilers.settling import Toy, runs_well
 
 VOLUME = VolumeSpec(name="data", outside_name="pgdata")
 PGDATA = Mount(kind=MountKind.VOLUME, target="/data", source="data", volume=VOLUME)
@@ -89,3 +89,69 @@ def test_it_returns_if_the_other_app_has_its_own_volume_on_another_node(
     lose_the_old_tasks(toy)
     toy.run(10)
     assert users(toy) == expected
+
+
+def apply_all(toy: Toy, app: str, *services: ServiceSpec) -> None:
+    volumes = {m.source: m.volume for one in services for m in one.task.container.mounts}
+    spec = replace(an_app_spec(*services, name=app), volumes=tuple(volumes.values()))
+    toy.do(ApplyApp(environment="default", spec=spec))
+
+
+def using(name: str, *volumes: str) -> ServiceSpec:
+    mounts = tuple(
+        replace(PGDATA, target=f"/{v}", source=v, volume=VolumeSpec(name=v, outside_name=v))
+        for v in volumes
+    )
+    return a_service_spec(name, replicas=1, mounts=mounts)
+
+
+def serving(toy: Toy) -> list[str]:
+    tasks = (task for task in toy.state.tasks.values() if task.wanted and task.ready)
+    return sorted(f"{task.replica.service} r{task.revision}" for task in tasks)
+
+
+def late_never_starts(task: Task) -> Report | None:
+    is_late = task.replica.service == "late"
+    return Report(task=task.id, state=TaskState.STARTING) if is_late else None
+
+
+def test_services_do_not_stop_for_an_exchange_while_another_app_keeps_one_of_its_volumes() -> None:
+    toy = Toy(nodes=1, behaviour=late_never_starts)
+    apply_all(toy, "shop", using("a", "x"), using("b", "y"))
+    apply_all(toy, "blog", using("old", "z"))
+    toy.run(60)
+    apply_all(toy, "blog", using("late"))
+    apply_all(toy, "shop", using("a", "y"), using("b", "x", "z"))
+    toy.run(60)
+    assert serving(toy) == ["a r1", "b r1", "old r1"]
+    toy.behaviour = runs_well
+    toy.run(90)
+    assert serving(toy) == ["a r2", "b r2", "late r2"]
+
+
+def test_nor_while_a_service_of_their_app_keeps_one_because_its_new_version_is_stuck() -> None:
+    toy = Toy(nodes=1)
+    apply_all(toy, "shop", using("a", "x"), using("b", "y"), using("c", "z"))
+    toy.run(60)
+    stuck = a_service_spec("c", replicas=1, mounts=using("c", "w").task.container.mounts)
+    nowhere = Placement(constraints=("node.hostname==n9",))
+    stuck = replace(stuck, task=replace(stuck.task, placement=nowhere))
+    apply_all(toy, "shop", using("a", "y"), using("b", "x", "z"), stuck)
+    toy.run(60)
+    assert serving(toy) == ["a r1", "b r1", "c r1"]
+    apply_all(toy, "shop", using("a", "y"), using("b", "x", "z"), using("c", "w"))
+    toy.run(60)
+    assert serving(toy) == ["a r2", "b r2", "c r3"]
+
+
+def test_they_stop_if_the_other_app_waits_for_one_of_their_volumes() -> None:
+    toy = Toy(nodes=1, behaviour=late_never_starts)
+    apply_all(toy, "shop", using("a", "x", "w"), using("b", "y"))
+    apply_all(toy, "blog", using("old", "z"))
+    toy.run(60)
+    new = replace(using("new", "w"), depends_on=(Dependency(service="late"),))
+    apply_all(toy, "blog", using("late"), new)
+    apply_all(toy, "shop", using("a", "y"), using("b", "x", "z"))
+    toy.behaviour = runs_well
+    toy.run(120)
+    assert serving(toy) == ["a r2", "b r2", "late r2", "new r2"]
