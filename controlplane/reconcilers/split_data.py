@@ -91,7 +91,11 @@ def _nodes(survey: Survey, place: Place, mount: Mount, revision: int) -> Iterato
         if home is not None and is_known and _may_have_used(state, other, mount):
             yield home
     name = own_name(mount).replace(" ", "") or f"{key.environment}.{key.app}.{mount.source}"
-    yield from sorted(state.left_on.get(f"{name}/{key.number}", ()))
+    left = sorted(state.left_on.get(f"{name}/{key.number}", ()))
+    yield from left
+    if left and mount.own_name:  # another app may have left its own volume of that name there
+        spec = state.specs[key.owner, revision]
+        yield from last_uses.nodes_of_volume(state, key, spec, mount.source)
 
 
 def _bound_elsewhere(state: State, key: ReplicaKey, mount: Mount, home: NodeName) -> Replica | None:

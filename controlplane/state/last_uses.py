@@ -102,6 +102,12 @@ def missing_at(
             yield data, node
 
 
+def nodes_of_volume(state: State, key: ReplicaKey, spec: TaskSpec, volume: str) -> list[NodeName]:
+    """The node where the replica has last used a named *volume* of *spec*, if that still has it."""
+    found = _found(state, key, spec)
+    return [node for data, node in found if data.reported and data.name == volume]
+
+
 def node_of(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
     """The node with most of the replica's data in the volumes of *spec*."""
     return _most(node for _, node in _found(state, key, spec))

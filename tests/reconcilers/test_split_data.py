@@ -1,10 +1,16 @@
 """A running replica gets a new volume unless its successor would lack data, or never start."""
 
+from dataclasses import replace
+
 from controlplane.reconcilers.deadlines import why_it_stays
+from controlplane.state.commands import DeleteApp
+from orb.ids import AppKey
 from orb.lifecycle import Availability, ReleaseStatus
+from orb.spec import Placement, ServiceSpec
 from tests.factories import a_service_key
 from tests.reconcilers.seeing import a_survey
 from tests.reconcilers.settling import scaled
+from tests.reconcilers.test_data_of_other_apps import apply_all, using
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_volumes_given_away import has_volumes
 from tests.reconcilers.test_volumes_taken_over import services
@@ -40,3 +46,21 @@ def test_a_replica_without_other_data_shares_a_volume_with_another_one_of_its_se
         cluster.run(seconds)
     assert cluster.release()[1] is ReleaseStatus.DONE
     assert cluster.where("d/3") == cluster.where("d/1")
+
+
+def test_a_replica_returns_to_its_volume_though_another_app_left_one_of_that_name() -> None:
+    def db(node: str, *volumes: str) -> ServiceSpec:
+        spec, placement = using("db", *volumes), Placement(constraints=(f"node.hostname=={node}",))
+        return replace(spec, task=replace(spec.task, placement=placement))
+
+    cluster = Real(nodes=2)
+    apply_all(cluster, "shop", db("n1", "x"))
+    apply_all(cluster, "blog", db("n2", "x"))
+    cluster.run(10)
+    has_volumes(cluster, "n1", "x")
+    apply_all(cluster, "shop", db("n1"))
+    cluster.run(40)
+    cluster.do(DeleteApp(app=AppKey("default", "blog")))
+    apply_all(cluster, "shop", db("n1", "x"))
+    cluster.run(40)
+    assert cluster.living() == ["db/1@n1 r3 RUNNING"]
