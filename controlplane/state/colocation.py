@@ -146,8 +146,22 @@ def joinable(
     found = leading(state, leader, follower, may_be_on)
     if found is None or not found.ended:
         return found
+    if _is_outdated(state, found, follower):
+        return None
     keys = joined_by(state.spec_of(follower).container)
     return found if keys.get(leader.service, VOLUMES_FROM) == VOLUMES_FROM else None
+
+
+def _is_outdated(state: State, done: Task, follower: Task) -> bool:
+    """Whether another revision has replaced the completed task, so that its volumes may have old
+    data. That does not count for a replica that has had these volumes last."""
+    if done.revision == state.services[done.replica.owner].revision:
+        return False
+    placed = [task for task in state.tasks_in(follower.replica) if task.node is not None]
+    if placed and done.id in placed[-1].beside:
+        return False
+    later = (task for task in state.tasks_in(done.replica) if task.id > done.id and task.node)
+    return any(task.wanted or _is_done(state, task) for task in later)
 
 
 def _keeping_rank(state: State, task: Task) -> tuple[bool, int, bool, int, int]:

@@ -1,0 +1,60 @@
+"""A service gets its volumes by `volumes_from` from one that has completed."""
+
+from dataclasses import replace
+
+from controlplane.state.tables import Task
+from orb.lifecycle import TaskState
+from orb.spec import Dependency, Placement, RestartCondition, ServiceSpec
+from orb.work import Report
+from tests.factories import a_service_spec, a_task_spec, a_volume
+from tests.reconcilers.settling import failed
+from tests.reconcilers.test_joiners import Real, newest
+
+
+def completes(task: Task) -> Report | None:
+    done = Report(task=task.id, state=TaskState.STOPPED, exit_code=0, container_id=f"c{task.id}")
+    return done if task.replica.service == "data" else None
+
+
+def data(volume: str, node: str) -> ServiceSpec:
+    placement = Placement(constraints=(f"node.hostname=={node}",))
+    task = a_task_spec(mounts=(a_volume(volume),), placement=placement)
+    spec = a_service_spec("data", replicas=1, task=task)
+    return replace(spec, restart=replace(spec.restart, condition=RestartCondition.NONE))
+
+
+def db(image: str) -> ServiceSpec:
+    task = a_task_spec(image=image)
+    task = replace(task, container=replace(task.container, volumes_from=("data",)))
+    spec = a_service_spec("db", replicas=1, task=task)
+    return replace(spec, depends_on=(Dependency(service="data"),))
+
+
+def with_another_volume(image: str) -> Real:
+    cluster = Real(behaviour=completes)
+    for services in ((data("x", "n1"), db("db:1")), (data("y", "n2"), db(image))):
+        cluster.apply_app(*services)
+        cluster.run(40, step_ms=1_000)
+    return cluster
+
+
+def test_it_waits_for_the_node_with_its_data_and_does_not_return_to_a_former_volume() -> None:
+    cluster = with_another_volume("db:2")
+    assert cluster.living() == ["db/1@n2 r2 RUNNING"]
+    cluster.silent.append("n2")
+    cluster.run(30, step_ms=1_000)
+    assert cluster.where("db/1") == ["-"]
+    cluster.silent.clear()
+    cluster.run(30, step_ms=1_000)
+    assert cluster.living() == ["db/1@n2 r2 RUNNING"]
+
+
+def test_one_that_still_has_the_former_volume_may_start_with_it_again() -> None:
+    cluster = with_another_volume("db:1")
+    old = newest(cluster, "db/1")
+    cluster.silent.append("n2")
+    cluster.run(20, step_ms=1_000)
+    cluster.behaviour = lambda task: failed(task) if task.id == old.id else completes(task)
+    cluster.run(20, step_ms=1_000)
+    assert cluster.living() == ["db/1@n1 r1 RUNNING"]
+    assert newest(cluster, "db/1").beside == old.beside
