@@ -194,9 +194,10 @@ def _cannot_exchange(state: State, service: Service) -> bool:
 
 
 def _gives(state: State, giver: Service, taker: Service) -> bool:
-    """Whether data of the open revision of *giver* goes to the other service."""
-    spec = state.specs.get((giver.key, giver.opened))
-    left = set() if spec is None else {*data_of(spec)} - {*data_of(giver.spec.task)}
+    """Whether data of the open revision of *giver*, or of its tasks, goes to the other service."""
+    revisions = {giver.opened, *(task.revision for task in _living(state, giver))}
+    specs = filter(None, (state.specs.get((giver.key, each)) for each in revisions))
+    left = {data for spec in specs for data in data_of(spec)} - {*data_of(giver.spec.task)}
     return not left.isdisjoint(data_of(taker.spec.task))
 
 
