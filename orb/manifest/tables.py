@@ -267,6 +267,9 @@ _VOLUMES: Final = (
     "",
     "To replace an anonymous volume by a named one whose data is on another node, use two",
     "releases: remove the first, then add the second.",
+    "",
+    "A service with `volumes_from` of one that completes at once can keep the former volumes until",
+    "its next start. If a release changes these volumes, restart that service too.",
 )
 
 
