@@ -110,6 +110,8 @@ def _next_needs(survey: Survey, place: Place, node: NodeName, free: Resources) -
         specs.append(state.spec_of(last))
     elif last is not None and not specs:
         specs = [place.service.spec.task, state.spec_of(last)]  # after a drain, that may return
+    elif last is not None and last.successor:
+        specs.append(state.spec_of(last))  # it returns if the new version finds no node
     each = (spec.reservations for spec in specs if survey.suitability.suits(spec.placement, node))
     return next((needs for needs in each if needs.fits(free)), Resources())
 

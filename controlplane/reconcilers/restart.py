@@ -6,6 +6,7 @@ from typing import Final
 
 from controlplane.reconcilers.dependencies import is_opening, starts_no_tasks
 from controlplane.reconcilers.failing import gets_another_try
+from controlplane.reconcilers.lost_room import lost_room
 from controlplane.reconcilers.named_data import home_for
 from controlplane.reconcilers.replica_tasks import (
     Place,
@@ -40,6 +41,7 @@ assert FAILURES_BEFORE_MOVE <= FAILURES_PER_REPLICA_MAX  # noqa: S101 - what is 
 def restart(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     """Replace ended tasks, each replica after its back-off."""
     yield from directed(survey, merged(_restarts(survey)))
+    yield from directed(survey, lost_room(survey))
     stuck = tuple(task.id for task in _stuck(survey))
     if stuck:
         yield StopTasks(

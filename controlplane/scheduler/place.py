@@ -1,7 +1,7 @@
 """One pass of the scheduler: every pending task gets a node, a reservation, or a reason to wait."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from heapq import heapify, heappop, heappush
 from typing import Final
 
@@ -145,7 +145,8 @@ class Pass:
         row = None if request.home is None else self.room.candidates.row_of.get(request.home)
         members = [each.replica for each in (request, *request.companions)]
         mine = self.reservations.release(self.reservations.of(members, row))
-        if self._down and row is not None and self._place_without_newcomers(request, mine):
+        may_split = row is not None or request.home is None
+        if self._down and may_split and self._place_without_newcomers(request, mine):
             return 1
         if went := self._place(request) or (self._lift(request) and self._place(request)):
             self.reservations.hold(kept for kept in mine if kept.row not in went)
@@ -160,6 +161,7 @@ class Pass:
         if waits is None and request.home is None and (went := self._place_as_before(request)):
             self.reservations.hold(kept for kept in mine if kept.row not in went)
             return 1
+        waits = waits or self._wait_as_before(request)
         if waits is None:
             waits = self._refuse(request)
             self.reservations.hold(mine)
@@ -177,6 +179,13 @@ class Pass:
             self.pending.update(dict.fromkeys(left, str(refusal(self.room, request))))
         return went
 
+    def _wait_as_before(self, request: PlacementRequest) -> str | None:
+        """Like `_place_as_before`, if others must stop first."""
+        if not request.is_down or not request.companions:
+            return None
+        former = affinity.as_it_served(self.state, self.room.demands, request)
+        return self._wait(former, self.state.tasks[request.tasks[0]])
+
     def _place_without_newcomers(
         self, request: PlacementRequest, mine: Sequence[Reservation]
     ) -> bool:
@@ -187,12 +196,36 @@ class Pass:
         former = affinity.as_it_served(self.state, self.room.demands, request)
         if former.demand.needs == request.demand.needs:
             return False
-        if not self._place(former) and not (self._lift(request) and self._place(former)):
+        if request.home is None:
+            if not self._place_where_all_fit(request, former, mine):
+                return False
+        elif self._place(former) or (self._lift(request) and self._place(former)):
+            served = {each.replica: None for each in (former, *former.companions)}
+            self.reservations.hold(kept for kept in mine if kept.replica not in served)
+        else:
             return False
-        served = {each.replica: None for each in (former, *former.companions)}
-        self.reservations.hold(kept for kept in mine if kept.replica not in served)
         left = [task for task in request.companion_tasks if task not in former.companion_tasks]
         self.pending.update(dict.fromkeys(left, "waits until replicas that are down have a node"))
+        return True
+
+    def _place_where_all_fit(
+        self, unit: PlacementRequest, former: PlacementRequest, mine: Sequence[Reservation]
+    ) -> bool:
+        """Place *former* on a node with room for the whole unit, and reserve the rest."""
+        row = _choose(self.room, unit, self.room.all)
+        if row is None and self._lift(unit):
+            row = _choose(self.room, unit, self.room.all)
+        if row is None:
+            return False
+        self.room.take(former, row)
+        self._assign(former, [row])
+        self.reservations.hold(kept for kept in mine if kept.row != row)
+        had = {each.replica: each.demand for each in former.companions}
+        self.reservations.hold(
+            Reservation(each.replica, row, replace(each, returns=False))
+            for each in unit.companions
+            if each.replica is not None and had.get(each.replica) is not each.demand
+        )
         return True
 
     def _place_alone(self, alone: PlacementRequest, row: int, mine: Sequence[Reservation]) -> bool:

@@ -65,6 +65,7 @@ class Reservations:
         )
         for replica in coming:
             self.hold(_elsewhere(room, replica))
+        self.hold(kept for kept in _for_return(room) if kept.replica not in coming)
 
     def hold(self, several: Iterable[Reservation]) -> None:
         """Reserve room."""
@@ -142,6 +143,28 @@ def _elsewhere(room: Room, key: ReplicaKey) -> list[Reservation]:
     others[own] = False
     row = best(room, request, others, room.all)
     return [] if row is None else [Reservation(key, row, replace(request, returns=False))]
+
+
+def _for_return(room: Room) -> Iterator[Reservation]:
+    """The former room of replicas that have stopped for their update and outgrown their node, while
+    the new task waits: the old version may have to return. Replicas that are down may use it."""
+    state, row_of = room.state, room.candidates.row_of
+    for name in state.unplaced:
+        new = state.tasks[name]
+        if len(state.tasks_of_replica[new.replica]) == 1 or not new.wanted:
+            continue
+        key, tasks = new.replica, state.tasks_in(new.replica)
+        old = next((task for task in reversed(tasks) if task.node), None)
+        if old is None or not old.ended or old.successor != new.revision or old.node not in row_of:
+            continue
+        if new.id != tasks[-1].id or key.owner not in state.services or old.node is None:
+            continue
+        had = state.spec_of(old)
+        is_outgrown = not _may_fit(state, key, new.priority, state.spec_of(new), old.node)
+        if is_outgrown and _may_fit(state, key, new.priority, had, old.node):
+            demand = room.demands.of(spec_key(old), had)
+            request = PlacementRequest(key.owner, new.priority, demand, replica=key)
+            yield Reservation(key, row_of[old.node], request)
 
 
 def _is_updated(service: Service, last: Task) -> bool:

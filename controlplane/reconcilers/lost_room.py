@@ -1,0 +1,87 @@
+"""Brings the old version back to a replica that stopped for its update, and then lost its room.
+
+The new version has never run in that replica, so its data suits the old one. `rollout` updates it
+again once the new version fits.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from controlplane.reconcilers.dependencies import starts_no_tasks
+from controlplane.reconcilers.fitting import Planned, allowed_nodes, would_fit
+from controlplane.reconcilers.replica_tasks import Place, creation, needs_no_more, next_try_at
+from controlplane.reconcilers.returning import cannot_start, has_finished_with
+from controlplane.reconcilers.survey import Survey
+from controlplane.scheduler.affinity import last_served
+from controlplane.state import colocation
+from controlplane.state.commands import CreateTasks, StopTasks
+from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.records import Cause
+from controlplane.state.tables import State
+from orb.ids import Millis, NodeName, ReplicaKey
+from orb.spec import TaskSpec
+
+WAITS_MS: Final = Millis(3_000)
+"""How long the new task may look for a node first."""
+
+
+def lost_room(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
+    """Replace each such waiting task with one of the old version, if only that fits."""
+    state = survey.state
+    for key, places in survey.kept.items():
+        known: dict[NodeName | None, bool] = {}
+        for place in places if state.services[key].stops_first else ():
+            old = _as_before(survey, place)
+            if old is None:
+                continue
+            home = place.replica.home
+            if home not in known or key.owner in state.ties:
+                known[home] = not _fits(survey, place) and _fits(survey, old)
+            if known[home]:
+                waiting = tuple(task.id for task in place.wanted)
+                yield StopTasks(tasks=waiting, reason="no node takes it: the old version returns")
+                yield creation(old, Cause.UPDATE, f"stays at release {old.revision}")
+
+
+def _as_before(survey: Survey, place: Place) -> Place | None:
+    """The replica with the older revision, if its new task waits and that one may run again."""
+    state, service, now = survey.state, place.service, survey.now
+    if not place.wanted or place.stopping or not service.is_open:
+        return None
+    for task in place.wanted:
+        if task.node or task.revision != service.revision or now - task.since < WAITS_MS:
+            return None
+    revision = survey.retained_revision(service)
+    placed = [task for task in place.ended if task.node]
+    if revision is None or not placed or max(placed, key=lambda t: t.id).revision != revision:
+        return None
+    if needs_no_more(service.spec.task, state.specs[service.key, revision]):
+        return None
+    old = replace(place, stays_at=revision)
+    if place.has_left(revision) or has_finished_with(state, place, revision, now):
+        return None
+    if cannot_start(placed) or now < next_try_at(old) or starts_no_tasks(survey, service):
+        return None
+    return old if survey.may_start(service, place.replica) else None
+
+
+def _fits(survey: Survey, place: Place) -> bool:
+    """Whether a node would take its next task, with those that must return beside it."""
+    unit = list(_returning_with(survey.state, place.replica.key))
+    return any(
+        would_fit(survey, place, place.revision, node, (), *(Planned(node.name, *u) for u in unit))
+        for node in allowed_nodes(survey, place)
+    )
+
+
+def _returning_with(state: State, key: ReplicaKey) -> Iterator[tuple[ReplicaKey, TaskSpec]]:
+    """The others that must be on its node and are down too, as they have served. With data there,
+    it returns without them."""
+    replica = state.replicas[key]
+    for other in colocation.group(state, key) if replica.home is None else ():
+        served, tasks = last_served(state, other), state.tasks_in(other)
+        is_down = not any(task.wanted and task.node for task in tasks)
+        is_waiting = is_down and any(task.wanted for task in tasks)
+        if served is not None and is_waiting and not is_outgoing(state, other.owner):
+            yield other, state.spec_of(served)
