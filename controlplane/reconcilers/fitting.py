@@ -11,6 +11,7 @@ from controlplane.reconcilers.replica_tasks import Place, needs_no_more
 from controlplane.reconcilers.split_data import why_data_is_apart
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import has_served, tasks_joining
+from controlplane.scheduler.own_data import is_spared
 from controlplane.scheduler.process_volumes import missing_on, remote_volumes
 from controlplane.state import colocation
 from controlplane.state.cordons import takes
@@ -298,7 +299,8 @@ class _Successor:
         state, mine = self.survey.state, max((t.priority for t in self.place.wanted), default=0)
         held = self.promised(node)
         for task in self.others(node):
-            if task.priority >= mine or not node.schedulable:
+            stays = task.priority >= mine or is_spared(state, task.replica.owner, self.key.owner)
+            if stays or not node.schedulable:
                 held += state.spec_of(task).reservations
         return node.facts.capacity - held
 

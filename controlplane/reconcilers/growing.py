@@ -6,6 +6,7 @@ from itertools import chain
 from controlplane.reconcilers.replica_tasks import Place, is_over, runs_once
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
+from controlplane.scheduler.own_data import is_spared
 from controlplane.state import colocation
 from controlplane.state.cordons import is_cordoned
 from controlplane.state.former_revisions import is_outgoing
@@ -91,7 +92,11 @@ def claims(survey: Survey, node: Node, key: ReplicaKey, free: Resources) -> Reso
             needs = state.specs[service.key, revision].reservations
             each += [(service.key, needs)] if needs.fits(free) else []
     mine = colocation.priority(state, key.owner)
-    rivals = (needs for owner, needs in each if colocation.priority(state, owner) >= mine)
+    rivals = (
+        needs
+        for owner, needs in each
+        if colocation.priority(state, owner) >= mine or is_spared(state, owner, key.owner)
+    )
     return sum(rivals, Resources())
 
 

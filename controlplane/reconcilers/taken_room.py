@@ -14,6 +14,7 @@ from controlplane.reconcilers.growing import between_tasks, missing_globals
 from controlplane.reconcilers.replica_tasks import Place, is_over, needs_no_more
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
+from controlplane.scheduler.own_data import is_spared
 from controlplane.state import colocation, diffs
 from controlplane.state.former_revisions import last_done, revisions_like
 from controlplane.state.tables import Node, Release, Service, Task
@@ -111,9 +112,9 @@ class _Change:
         waiting, mine = place.wanted[-1], colocation.priority(state, key.owner)
         former = self._former(served)
         has_grown = not needs_no_more(state.spec_of(waiting), state.specs[key.owner, former])
-        unit = list(self._waiting_with(key))
+        unit, keeps_room = list(self._waiting_with(key)), is_spared(state, key.owner, key.owner)
         for node in allowed_nodes(survey, place):
-            grown = [task for task in self.grown.get(node.name, ()) if task.priority <= mine]
+            grown = [t for t in self.grown.get(node.name, ()) if t.priority <= mine or keeps_room]
             if not node.schedulable or not (grown or has_grown):
                 continue
             beside = [Planned(node.name, *each) for each in unit]

@@ -110,10 +110,25 @@ class Pass:
             _, request = heappop(turns)
             self.reservations.restore(request.rank)
             self._down.discard(request)
-            request.settled += self._settle(request)
+            request.settled += self._settle_beside_spared(request)
             if request.settled < len(request.tasks):
                 heappush(turns, (request.sort_key, request))
         self.reservations.restore(0)
+
+    def _settle_beside_spared(self, request: PlacementRequest) -> int:
+        """Like `_settle`, without the room of the replicas that it spares. Of two that are down and
+        need the same node, the higher priority comes first."""
+        spared = self.reservations.spared_by(request)
+        if not spared or (request.is_down and request.home is not None):
+            return self._settle(request)
+        for kept in spared:
+            self.room.hold(kept.request, kept.row)
+        count = self._settle(request)
+        for kept in spared:
+            self.room.release(kept.request, kept.row)
+        self._full.clear()
+        self._refusals.clear()
+        return count
 
     def _settle(self, request: PlacementRequest) -> int:
         """Decide about the next tasks of *request*; returns their number."""
@@ -304,6 +319,9 @@ class Pass:
         )
         return self._preemption.evict(request, victims, row)
 
+    def _spares(self, request: PlacementRequest) -> bool:
+        return self._preemption is not None and self._preemption.spares(request)
+
     def _refuse(self, request: PlacementRequest) -> str:
         plain = _is_plain(request)
         known = self._refusals.get(request.demand) if plain else None
@@ -313,7 +331,7 @@ class Pass:
         self._rows_explained += rows
         explained = self._rows_explained <= max(ROWS_EXPLAINED_MAX, rows)
         reason = str(refusal(self.room, request)) if explained else NO_ROOM
-        if plain:
+        if plain and not self._spares(request):
             self._refusals[request.demand] = reason
         return reason
 

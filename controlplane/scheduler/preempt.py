@@ -4,6 +4,7 @@ Everything is derived from the state in each pass. A victim records the task tha
 (`Task.makes_room_for`), so the next pass finds the reservation and stops no further task.
 """
 
+from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
@@ -11,13 +12,15 @@ import numpy as np
 
 from controlplane.scheduler.amounts import Amounts, Holdings, Ints, Mask, Needs
 from controlplane.scheduler.filters import suitable
+from controlplane.scheduler.own_data import is_spared, needs_its_node
 from controlplane.scheduler.placement_request import PlacementRequest
 from controlplane.scheduler.room import Room
 from controlplane.scheduler.scores import best
 from controlplane.state.indexes import spec_key
 from controlplane.state.tables import State, Task
-from orb.ids import NodeName, TaskId
+from orb.ids import AppKey, NodeName, ServiceKey, TaskId
 from orb.lifecycle import Desired
+from orb.spec import Priority
 
 NODES_WEIGHED_MAX: Final = 8
 """Nodes whose victims are determined exactly for one task; of these, the best is used."""
@@ -27,8 +30,11 @@ class Victim(NamedTuple):
     """A task that could be preempted."""
 
     task: TaskId
-    priority: int
+    level: int
+    """Its place in the order of victims: by priority, and then those that need their node last."""
     needs: Needs
+    spared_by: AppKey | None
+    """Its app, if the other services of that leave it its room."""
 
 
 def preempted_by(task: Task) -> str:
@@ -56,7 +62,10 @@ class Preemption:
         self._victims: dict[int, list[Victim]] = {}
         self._going: dict[int, int] = {}
         """The number of stopping tasks per row."""
+        self._spared: dict[AppKey, dict[int, None]] = {}
+        """The rows with victims that each app spares."""
         going, below = self._survey(top)
+        self._levels = sorted(below)
         room.coming = room.free.plus(going)
         self._spare = room.coming.copy()
         """The room that will become free and is not claimed."""
@@ -69,23 +78,24 @@ class Preemption:
             if claimed is not None:
                 self._spare.add(claimed, room.candidates.needs(request.demand), -1)
         self._reaches = [room.coming]
-        """The room that will become free, then that plus the room of tasks up to each priority."""
+        """The room that will become free, then that plus the room of tasks up to each level."""
         self._singles: list[Amounts] = []
-        """The room that will become free, plus the largest single task up to each priority."""
+        """The room that will become free, plus the largest single task up to each level."""
         highest = Amounts(np.zeros_like(room.coming.table))
-        for held in below:
+        for held in map(below.__getitem__, self._levels):
             self._reaches.append(self._reaches[-1].plus(held))
             highest = highest.highest(held)
             self._singles.append(Amounts(room.coming.table + highest.table))
         room.followers = [*self._reaches, *self._singles, self._spare]
 
-    def _survey(self, top: int) -> tuple[Holdings, list[Holdings]]:
-        """The resources of stopping tasks on open nodes, and those of possible victims by priority.
+    def _survey(self, top: int) -> tuple[Holdings, dict[int, Holdings]]:
+        """The resources of stopping tasks on open nodes, and those of possible victims by level.
         Stores the victims."""
         state, candidates = self._room.state, self._room.candidates
         known: list[Needs] = []
-        number_of: dict[tuple[tuple[str, ...], int], int] = {}
-        going, below = Holdings(known), [Holdings(known) for _ in range(top)]
+        kinds: dict[tuple[tuple[str, ...], int], tuple[int, bool, AppKey | None]] = {}
+        going = Holdings(known)
+        below: dict[int, Holdings] = defaultdict(lambda: Holdings(known))
         for name, there in state.tasks_on_node.items():
             row = candidates.row_of[name]
             if not candidates.open[row]:
@@ -99,16 +109,20 @@ class Preemption:
                     continue
                 # Equals the key of its spec, but is faster to build for each task.
                 key = (task.replica[:3], task.revision)
-                number = number_of.get(key)
-                if number is None:
-                    number = number_of[key] = len(known)
+                kind = kinds.get(key)
+                if kind is None:
+                    kind = kinds[key] = (len(known), *_ties_of(state, task.replica.owner))
                     known.append(self._needs_of(task))
+                number, stays, app = kind
                 if is_going:
                     going.add(row, number)
                     self._going[row] = self._going.get(row, 0) + 1
-                else:
-                    below[task.priority].add(row, number)
-                    victims.append(Victim(task.id, task.priority, known[number]))
+                    continue
+                level = 2 * task.priority + stays
+                below[level].add(row, number)
+                victims.append(Victim(task.id, level, known[number], app))
+                if app is not None:
+                    self._spared.setdefault(app, {})[row] = None
         return going, below
 
     def _needs_of(self, task: Task) -> Needs:
@@ -152,20 +166,40 @@ class Preemption:
         """The victims that make room for one task of *request*, and their row; None if that is
         impossible.
 
-        Uses the lowest sufficient priority, and the node with the fewest victims.
+        Uses the lowest sufficient level, and the node with the fewest victims.
         """
         room, suits = self._room, suitable(self._room, request, at)
-        for threshold in range(min(request.priority, len(self._singles))):
-            singles = room.with_room(self._singles[threshold], request, at) & suits
+        for threshold, level in enumerate(self._levels):
+            if level >= 2 * request.priority:
+                break
+            allowed = self._allowed(request, suits, at, threshold)
+            singles = room.with_room(self._singles[threshold], request, at) & allowed
             found = self._fewest(request, singles, at, threshold) if singles.any() else None
             if found is not None and len(found[0]) == 1:
                 return found
-            mask = room.with_room(self._reaches[threshold + 1], request, at) & suits
+            mask = room.with_room(self._reaches[threshold + 1], request, at) & allowed
             if mask.any():
                 mask &= self._is_least(request, mask, at, threshold)
                 several = self._fewest(request, mask, at, threshold)
                 return min(filter(None, (found, several)), key=lambda each: len(each[0]))
         return None
+
+    def spares(self, request: PlacementRequest) -> bool:
+        """Whether it leaves tasks alone that an equal request of another app could preempt."""
+        return request.priority > Priority.NORMAL and request.service.owner in self._spared
+
+    def _allowed(self, request: PlacementRequest, suits: Mask, at: slice, threshold: int) -> Mask:
+        """The rows of *suits* without those that only victims which it spares would free."""
+        level, app = self._levels[threshold], request.service.owner
+        if not self.spares(request):
+            return suits
+        reach = self._reaches[threshold + 1].copy()
+        for row in self._spared[app]:
+            for each in self._victims[row]:
+                if each.spared_by == app and each.level <= level:
+                    reach.add(row, each.needs, -1)
+        allowed: Mask = suits & self._room.with_room(reach, request, at)
+        return allowed
 
     def _fewest(
         self, request: PlacementRequest, mask: Mask, at: slice, threshold: int
@@ -200,17 +234,19 @@ class Preemption:
     def _pick(self, request: PlacementRequest, row: int, threshold: int) -> list[Victim]:
         """The victims on this row: a single one if that is enough, else the most helpful first."""
         short = self._shortage(request, row)
-        candidates = [each for each in self._victims.get(row, ()) if each.priority <= threshold]
+        level, app = self._levels[threshold], request.service.owner
+        there = self._victims.get(row, ())
+        candidates = [each for each in there if each.level <= level and each.spared_by != app]
         alone = candidates
         for place, missing in short:
             alone = [each for each in alone if each.needs.each[place] >= missing]
         if alone:
-            return [min(alone, key=lambda each: (each.priority, each.needs.each, -each.task))]
+            return [min(alone, key=lambda each: (each.level, each.needs.each, -each.task))]
         chosen: list[Victim] = []
         left = short
         while left:
             following = max(
-                candidates, key=lambda each: (_help(each, left), -each.priority, each.task)
+                candidates, key=lambda each: (_help(each, left), -each.level, each.task)
             )
             candidates.remove(following)
             chosen.append(following)
@@ -219,7 +255,7 @@ class Preemption:
                 for place, missing in left
                 if missing > following.needs.each[place]
             ]
-        for each in sorted(chosen, key=lambda each: (-each.priority, each.task)):
+        for each in sorted(chosen, key=lambda each: (-each.level, each.task)):
             without = [other for other in chosen if other is not each]
             if _covers(without, short):
                 chosen = without
@@ -237,15 +273,21 @@ class Preemption:
         gone = [victim.task for victim in victims]
         self._victims[row] = [each for each in self._victims[row] if each.task not in gone]
         for victim in victims:
-            for amounts in (self._spare, *self._reaches[: victim.priority + 1]):
+            for amounts in (self._spare, *self._reaches[: self._levels.index(victim.level) + 1]):
                 amounts.add(row, victim.needs, 1)
         self._going[row] = self._going.get(row, 0) + len(victims)
         room.promise(request, row)
         coming = room.coming.table[:, row].tolist()
-        for priority, single in enumerate(self._singles):
-            left = [each.needs for each in self._victims[row] if each.priority <= priority]
+        for level, single in zip(self._levels, self._singles, strict=True):
+            left = [each.needs for each in self._victims[row] if each.level <= level]
             single.set(row, coming, left)
         return self._waiting(row)
+
+
+def _ties_of(state: State, key: ServiceKey) -> tuple[bool, AppKey | None]:
+    """Whether the tasks of a service need their node, and the app that spares them."""
+    stays = needs_its_node(state, key)
+    return stays, key.owner if stays and is_spared(state, key, key) else None
 
 
 def _covers(victims: list[Victim], short: list[tuple[int, int]]) -> bool:

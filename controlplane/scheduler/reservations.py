@@ -18,6 +18,7 @@ from controlplane.scheduler.affinity import (
     request_of_next_task,
 )
 from controlplane.scheduler.filters import admitted, meets_placement
+from controlplane.scheduler.own_data import is_spared
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.room import Room
 from controlplane.scheduler.scores import best
@@ -26,10 +27,10 @@ from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.indexes import spec_key
 from controlplane.state.tables import Service, State, Task
 from orb.colocation import Ties
-from orb.ids import NodeName, ReplicaKey
+from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import RUN, TERMINAL, TaskState
 from orb.resources import Resources
-from orb.spec import TaskSpec
+from orb.spec import Priority, TaskSpec
 
 Coming = dict[ReplicaKey, dict[NodeName, PlacementRequest]]
 """The requirements of tasks that do not exist yet, by replica and possible node."""
@@ -56,16 +57,28 @@ class Reservations:
         """How often `lift_below` released room."""
         self._open_to = 0
         """Reservations below this rank are lifted: they use no room."""
+        self._spared: dict[tuple[AppKey, int], list[Reservation]] = {}
         row_of = room.candidates.row_of
         self.hold(
             Reservation(replica, row_of[name], request)
             for replica, nodes in coming.items()
             for name, request in nodes.items()
             if name in row_of and not _is_given_up(room, request, row_of[name])
+            if request.is_down or all(row_of[name] != each.row for each in self.spared_by(request))
         )
         for replica in coming:
             self.hold(_elsewhere(room, replica))
         self.hold(kept for kept in _for_return(room) if kept.replica not in coming)
+
+    def spared_by(self, request: PlacementRequest) -> Sequence[Reservation]:
+        """The room that *request* leaves to replicas of its app that are down and need their node,
+        although their priority is lower."""
+        if request.priority <= Priority.NORMAL:
+            return ()
+        key = request.service.owner, request.priority
+        if key not in self._spared:
+            self._spared[key] = list(_spared(self._room, request))
+        return self._spared[key]
 
     def hold(self, several: Iterable[Reservation]) -> None:
         """Reserve room."""
@@ -113,6 +126,22 @@ class Reservations:
                 if kept.request.rank < self._open_to:
                     self._room.hold(kept.request, kept.row)
             self._open_to = 0
+
+
+def _spared(room: Room, request: PlacementRequest) -> Iterator[Reservation]:
+    state, app, of_units = room.state, request.service.owner, _Homes()
+    for owner in (ServiceKey(*app, name) for name in state.services_of_app.get(app, ())):
+        if colocation.priority(state, owner) >= request.priority:
+            continue
+        for replica in state.replicas_in(owner) if is_spared(state, owner, request.service) else ():
+            key = replica.key
+            wanted = [task for task in state.tasks_in(key) if task.wanted]
+            if any(task.node for task in wanted) or not has_served(state, key):
+                continue
+            node = data_node(state, key) or _home_of_unit(state, key, of_units)
+            if node in room.candidates.row_of and (wanted or _node_of_next_task(state, key)):
+                for name, kept in _kept_on(state, room.demands, key, [node]).items():
+                    yield Reservation(key, room.candidates.row_of[name], kept)
 
 
 def _is_given_up(room: Room, request: PlacementRequest, row: int) -> bool:
@@ -207,7 +236,7 @@ def _kept_on(
 
 def _may_fit(state: State, key: ReplicaKey, priority: int, spec: TaskSpec, name: NodeName) -> bool:
     """Whether the node has room once each other replica has one task left, and those of lower
-    priorities have none."""
+    priorities have none, unless it spares them."""
     node = state.nodes.get(name)
     if node is None:
         return False
@@ -216,7 +245,8 @@ def _may_fit(state: State, key: ReplicaKey, priority: int, spec: TaskSpec, name:
     staying = {
         task.replica: state.spec_of(task).reservations
         for task in state.tasks_at(name)
-        if task.wanted and task.replica != key and task.priority >= priority
+        if task.wanted and task.replica != key
+        if task.priority >= priority or is_spared(state, task.replica.owner, key.owner)
     }
     return spec.reservations.fits(node.facts.capacity - sum(staying.values(), Resources()))
 

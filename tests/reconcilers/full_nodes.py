@@ -7,6 +7,7 @@ import sys
 from dataclasses import replace
 from random import Random
 
+from controlplane.scheduler.own_data import is_spared
 from controlplane.state import colocation
 from controlplane.state.commands import UndoRelease
 from orb.container import Networking
@@ -149,6 +150,8 @@ class World:
     def _is_outranked(self, key: ReplicaKey) -> bool:
         """Whether a service of a higher priority may have taken its room."""
         state = self.cluster.state
+        if is_spared(state, key.owner, key.owner):
+            return False
         mine = colocation.priority(state, key.owner)
         return any(colocation.priority(state, other) > mine for other in state.services)
 
