@@ -5,6 +5,7 @@ from enum import StrEnum
 from typing import Final
 
 from controlplane.reconcilers.deadlines import allowed_ms, stuck_at
+from controlplane.reconcilers.fitting import allowed_nodes, finds_node
 from controlplane.reconcilers.releases import has_converged, is_settled
 from controlplane.reconcilers.replica_tasks import Place, has_succeeded, is_over
 from controlplane.reconcilers.steps import newest_ready, settling_ms, size
@@ -78,8 +79,20 @@ def _reasons(survey: Survey, place: Place) -> Iterator[str]:
     if is_at_its_end and last is not None and not has_succeeded(last):
         yield f"{name} failed, and its restart policy allows no further attempt{said}"
     for task in place.wanted:
-        age = survey.now - task.created_at
-        if task.state is TaskState.NEW and age > FINDS_NODE_MS:
-            yield f"no node takes {name}"
+        age = survey.now - task.since
+        if task.state is TaskState.NEW:
+            if age > FINDS_NODE_MS and not _is_about_to_get_room(survey, place):
+                yield f"no node takes {name}"
         elif not task.ready and age > allowed_ms(place.service):
             yield f"{name} does not become ready{f': {task.message}' if task.message else ''}"
+
+
+def _is_about_to_get_room(survey: Survey, place: Place) -> bool:
+    """Whether it fits once stopping tasks have ended, and some are stopping or may just have."""
+    if any(task.node for task in place.wanted) or not finds_node(survey, place):
+        return False
+    release = survey.release_of(place.service)
+    if release is not None and 0 <= survey.now - release.status_since <= FINDS_NODE_MS:
+        return True
+    nodes = (node for node in allowed_nodes(survey, place) if node.schedulable)
+    return any(not task.wanted for node in nodes for task in survey.state.tasks_at(node.name))
