@@ -165,7 +165,9 @@ def _down(course: Course) -> Iterator[str]:
     """Services that would be interrupted, and what would be removed."""
     services: dict[ServiceKey, list[str]] = {}
     for key in course.unserved:
-        services.setdefault(key.owner, []).append(key.name)
+        if not _is_displaced(course, key):
+            services.setdefault(key.owner, []).append(key.name)
+    yield from _displaced(course)
     for service_key, names in services.items():
         service = course.after.services[service_key]
         yield f"{_listed(names)}: {_why_down(service, len(names))}"
@@ -178,6 +180,24 @@ def _down(course: Course) -> Iterator[str]:
             elif name not in course.outgoing:
                 then = f"{heirs} replaces it when ready"
                 yield f"{name}: the service is removed first; {then}"
+
+
+def _displaced(course: Course) -> Iterator[str]:
+    """Replicas of the app that a higher priority would stop."""
+    waiting = _waiting(course.after, course.app)
+    fates: dict[str, list[str]] = {}
+    for key in course.unserved:
+        if _is_displaced(course, key):
+            then = "finds no other node" if key in waiting else "moves"
+            fates.setdefault(then, []).append(key.name)
+    for then, names in fates.items():
+        yield f"{_listed(names)}: makes room for a higher priority, and {then}"
+
+
+def _is_displaced(course: Course, key: ReplicaKey) -> bool:
+    """Whether a task that the replica has now would be preempted."""
+    now = (course.after.tasks.get(task.id) for task in course.before.tasks_in(key) if task.wanted)
+    return any(task is not None and task.makes_room_for for task in now)
 
 
 def _successors(course: Course, gone: ServiceKey) -> str:

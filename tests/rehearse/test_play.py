@@ -27,6 +27,7 @@ from orb.spec import (
     FailureAction,
     Mode,
     Port,
+    Priority,
     RestartCondition,
     RestartPolicy,
     ServiceSpec,
@@ -43,6 +44,7 @@ from tests.factories import (
     some_resources,
 )
 from tests.reconcilers.settling import Toy, failed, runs_well
+from tests.reconcilers.test_taken_room import running, sized
 
 SHOP = AppKey("default", "shop")
 
@@ -332,3 +334,15 @@ def test_what_would_not_fit_is_said_although_the_deadline_is_short(action: Failu
 
     assert patient.lacking
     assert replace(plan, changes=patient.changes) == patient
+
+
+@pytest.mark.parametrize(
+    ("nodes", "then"), [(1, "finds no other node"), (2, "moves")], ids=["waits", "moves"]
+)
+def test_a_displaced_replica_of_the_same_app_is_not_said_to_be_updated(
+    nodes: int, then: str
+) -> None:
+    worker = sized("worker", 40, update=UpdateConfig(order=UpdateOrder.STOP_FIRST))
+    api = sized("api", 40, on="n1", priority=Priority.HIGH)
+    plan = planned(running(worker, nodes=nodes), applied(worker, api))
+    assert plan.down == (f"worker/1: makes room for a higher priority, and {then}",)
