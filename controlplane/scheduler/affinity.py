@@ -282,13 +282,19 @@ def request_of_next_task(state: State, demands: Demands, key: ReplicaKey) -> Pla
     request = PlacementRequest(
         service.key, worth, demand, replica=key, cordoned_node=stays, current_nodes=now
     )
-    request.returns = has_served(state, key)
+    request.returns, request.was_preempted = has_served(state, key), was_preempted(state, key)
     return request
 
 
 def has_served(state: State, key: ReplicaKey) -> bool:
     """Whether a task of the replica has been ready."""
     return last_served(state, key) is not None
+
+
+def was_preempted(state: State, key: ReplicaKey) -> bool:
+    """Whether the last placed task of the replica had to make room for a higher priority."""
+    placed = (task for task in reversed(state.tasks_in(key)) if task.node)
+    return next((bool(task.makes_room_for) for task in placed), False)
 
 
 def last_served(state: State, key: ReplicaKey) -> Task | None:

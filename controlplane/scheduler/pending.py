@@ -42,7 +42,8 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
                 siblings = siblings[0], why
             left = returns and _has_left_room(state, task.replica)
             smaller = left and not siblings[0] and _may_return_smaller(state, task)
-            claims = (returns, left, smaller, reserved_node and name, stays)
+            is_out = returns and not left and affinity.was_preempted(state, task.replica)
+            claims = (returns, left, is_out, smaller, reserved_node and name, stays)
             key = (spec, task.priority, home, task.avoid, siblings, claims)
             is_tied = affinity.is_tied(state, task)
             request = None if is_tied else found.get(key)
@@ -52,7 +53,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
                 request.home, request.avoid, request.reserved_node = home, task.avoid, reserved_node
                 request.current_nodes, request.blocked = siblings
                 request.cordoned_node, request.returns = stays, returns
-                request.gives_way = bool(gives_way)
+                request.gives_way, request.was_preempted = bool(gives_way), is_out
                 request.has_left_room, request.may_return_smaller = left, smaller
                 if is_tied:
                     tied.append((task, request))

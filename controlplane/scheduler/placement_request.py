@@ -97,6 +97,8 @@ class PlacementRequest:
     """Whether its replicas have served: they come before those that never had room."""
     has_left_room: bool = False
     """Whether their last tasks have left room for these: not if preempted or their node is away."""
+    was_preempted: bool = False
+    """Whether their last tasks were preempted: they leave others the room that these had."""
     may_return_smaller: bool = False
     """Whether they need more than the tasks that failed before them. Without room for these, the
     old version returns; it does not for a replica that has stopped for its update."""
@@ -108,8 +110,9 @@ class PlacementRequest:
 
     @property
     def rank(self) -> int:
-        """Its right to reserved room: by priority, and then replicas that are down come first."""
-        return 2 * self.priority + self.is_down
+        """Its right to reserved room: by priority, and then replicas that are down come first,
+        the preempted ones after the others."""
+        return 3 * self.priority + self.is_down * (2 - self.was_preempted)
 
     @property
     def sort_key(self) -> tuple[int, bool, tuple[bool, ...], TaskId]:
@@ -120,6 +123,7 @@ class PlacementRequest:
         is down, or has served, then one that cannot return smaller, then the oldest.
         """
         had_room = self.is_down and (self.has_left_room or self.home is not None)
+        had_room = had_room and not self.was_preempted
         is_free, can_wait = self.home is None, self.may_return_smaller
         later = (not had_room, is_free, not self.is_down, not self.returns, can_wait)
         return -self.priority, self.reserved_node is None, later, self.tasks[self.settled]

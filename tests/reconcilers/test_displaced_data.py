@@ -6,7 +6,7 @@ import pytest
 
 from controlplane.state.commands import ApplyApp, RegisterNode
 from orb.lifecycle import ReleaseStatus
-from orb.spec import Priority, ServiceSpec
+from orb.spec import Mode, Priority, ServiceSpec
 from tests.factories import an_app_spec, joining, some_facts, some_resources
 from tests.reconcilers.test_joiners import Real, breaks, newest
 from tests.reconcilers.test_room_of_data import with_own_data
@@ -138,3 +138,33 @@ def test_it_prefers_a_replica_that_can_move() -> None:
     apply_blog(cluster, sized("api", 30, on="n1", priority=Priority.HIGH))
 
     assert cluster.living() == ["api/1@n1 r1 RUNNING", "db/1@n1 r1 RUNNING", "web/1@n2 r1 RUNNING"]
+
+
+@pytest.mark.parametrize("is_sidecar", [False, True])
+def test_a_displaced_replica_does_not_take_the_room_of_one_that_restarts(
+    *, is_sidecar: bool
+) -> None:
+    needs = some_resources(cpus=30)
+    logs = sized("logs", 30, mode=Mode.GLOBAL)
+    others = [sized("web", 1), joining("logs", "web", replicas=1, needs=needs)]
+    cluster = running(DB, *(others if is_sidecar else [logs]), nodes=1)
+    apply_blog(cluster, sized("api", 10, priority=Priority.HIGH))
+    assert cluster.where("logs/1") == ["-"]
+
+    cluster.behaviour = breaks(newest(cluster, "db/1").id)
+    cluster.run(10)
+
+    assert (cluster.where("db/1"), cluster.where("logs/1")) == (["n1"], ["-"])
+
+
+def test_nor_does_a_displaced_database_take_that_of_one_that_is_updated() -> None:
+    cluster = running(DB, nodes=1)
+    api = sized("api", 30, priority=Priority.HIGH, replicas=2)
+    apply_blog(cluster, api)
+    apply_blog(cluster, replace(api, replicas=1), sized("web", 30, priority=Priority.HIGH))
+    apply_blog(cluster, replace(api, replicas=1), sized("web", 30))
+    assert (cluster.where("db/1"), cluster.where("web/1")) == (["-"], ["n1"])
+
+    apply_blog(cluster, replace(api, replicas=1), sized("web", 31, update=STOP_FIRST))
+
+    assert (cluster.where("db/1"), cluster.where("web/1")) == (["-"], ["n1"])
