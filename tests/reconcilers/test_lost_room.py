@@ -135,3 +135,21 @@ def test_one_that_grows_displaces_others_although_a_new_user_of_its_data_fits_no
     cluster.run(20)
 
     assert cluster.living() == ["backup/1@None r2 NEW", "db/1@n1 r2 RUNNING", "web/1@None r1 NEW"]
+
+
+def test_it_returns_with_its_sidecar_if_only_the_new_version_alone_would_fit() -> None:
+    side = joining("side", "web", replicas=1, needs=some_resources(cpus=20))
+    cluster = Real(nodes=2, stops_slowly=True)
+    cluster.apply_app(sized("web", 10, update=STOP_FIRST), side, sized("x", 30, on="n1"))
+    cluster.run(10, STEP_MS)
+    cluster.apply_app(sized("web", 40, update=STOP_FIRST), side, sized("x", 30, on="n1"))
+    cluster.run(1)
+
+    other = an_app_spec(sized("api", 20, on="n2", priority=Priority.HIGH), name="blog")
+    cluster.do(ApplyApp(environment="default", spec=other))
+    cluster.run(20, 1_000)
+    returned = newest(cluster, "web/1")
+    cluster.run(10, 1_000)
+
+    assert (returned.revision, returned.ready, newest(cluster, "web/1")) == (1, True, returned)
+    assert newest(cluster, "side/1").ready
