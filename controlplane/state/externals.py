@@ -17,6 +17,9 @@ CERTIFICATES_RULES: Final = 3
 """Since these rules, a secret that is the certificate of a host counts as used."""
 IGNORES_UNUSED_RULES: Final = 3
 """Since these rules, an app may declare a secret that is not stored if no service uses it."""
+KEEPS_RESTORED_RULES: Final = 3
+"""Since these rules, a secret that an undo has restored stays after a rollback, and when another
+secret changes."""
 
 
 def users(spec: AppSpec, stored: str, rules: int = RULES) -> list[str]:
@@ -77,6 +80,18 @@ def as_stored(state: State, environment: str, spec: AppSpec) -> AppSpec:
     return _with_contents(spec, digests) if digests else spec
 
 
+def with_content(spec: AppSpec, stored: str, digest: str) -> AppSpec:
+    """The app with this content of one stored secret; the same object if it does not use it."""
+    digests = {one.name: digest for one in spec.secrets if is_stored_as(one, stored)}
+    return _with_contents(spec, digests)
+
+
+def with_unchanged(spec: AppSpec, good: AppSpec, now: AppSpec) -> AppSpec:
+    """The app with the contents of the external secrets that are the same in *good* and *now*."""
+    same = (one for one in now.secrets if one.external and one.digest and one in good.secrets)
+    return _with_contents(spec, {one.name: one.digest for one in same})
+
+
 def with_stored_of(release: AppSpec, service: ServiceSpec) -> ServiceSpec:
     """The service with the contents that external secrets have in *release*."""
     stored = {secret.name: secret.digest for secret in release.secrets if secret.external}
@@ -99,7 +114,7 @@ def completed(state: State, environment: str, spec: AppSpec) -> AppSpec | str:
 
 def without_content(spec: AppSpec, stored: str) -> AppSpec:
     """The app without the content of that stored secret; the same object if it does not use it."""
-    return _with_contents(spec, {one.name: "" for one in spec.secrets if is_stored_as(one, stored)})
+    return with_content(spec, stored, "")
 
 
 def outdated(state: State, environment: str, spec: AppSpec) -> Iterator[str]:

@@ -245,6 +245,8 @@ def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
             spec, who = part, f"{command.service} "
     if state.rules >= externals.KEEPS_SECRETS_RULES:
         spec = externals.as_stored(state, now.app.environment, spec)
+        if state.rules >= externals.KEEPS_RESTORED_RULES:
+            spec = externals.with_unchanged(spec, good.spec, now.spec)
         if spec == now.spec:
             return None
     why = f"{who}rolled back to {good.number}{but}: release {now.number} had failed"

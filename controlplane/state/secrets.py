@@ -7,7 +7,7 @@ from typing import Final
 
 from controlplane.state import blobs, events, externals, releases, room
 from controlplane.state.commands import Answer, Applied, Refused, RemoveSecret, SetSecret
-from controlplane.state.externals import KEEPS_SECRETS_RULES
+from controlplane.state.externals import KEEPS_RESTORED_RULES, KEEPS_SECRETS_RULES
 from controlplane.state.former_revisions import last_done
 from controlplane.state.records import SecretKey, StoredSecret
 from controlplane.state.stamp import Stamp
@@ -112,8 +112,10 @@ def _roll_users(state: State, stamp: Stamp, key: SecretKey) -> Answer:
     else:
         users = list(_users(state, key))
     for app, spec in users:
-        if state.rules >= KEEPS_SECRETS_RULES:
-            changed: AppSpec | str = externals.as_stored(state, environment, spec)
+        if state.rules >= KEEPS_RESTORED_RULES:
+            changed: AppSpec | str = externals.with_content(spec, name, state.secrets[key].digest)
+        elif state.rules >= KEEPS_SECRETS_RULES:
+            changed = externals.as_stored(state, environment, spec)
         else:
             changed = externals.resolved(state, environment, spec)
         if isinstance(changed, AppSpec) and changed != spec:
@@ -132,8 +134,8 @@ def _outdated(state: State, secret: StoredSecret) -> Iterator[tuple[AppKey, AppS
             externals.is_stored_as(one, secret.key[1]) and one.digest != secret.digest
             for one in spec.secrets
         )
-        kept = state.releases[app].values()
-        if is_former and not any(one.restores and one.at > secret.changed_at for one in kept):
+        undos = (one for one in state.releases[app].values() if one.restores and not one.automatic)
+        if is_former and not any(one.at > secret.changed_at for one in undos):
             yield app, spec
 
 

@@ -25,7 +25,7 @@ from controlplane.state.commands import (
     UndoRelease,
 )
 from controlplane.state.room import CERTIFICATES_BYTES
-from controlplane.state.tables import BLOBS_BYTES_MAX, RELEASES_PER_APP_MAX, State
+from controlplane.state.tables import BLOBS_BYTES_MAX, RELEASES_PER_APP_MAX, RULES, State
 from orb.contents import CONTENT_BYTES_MAX, FileKind, SecretSpec, digest_of
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import ReleaseStatus
@@ -445,3 +445,77 @@ def test_a_removed_secret_that_no_service_used_prevents_no_rollback() -> None:
     do(state, ApplyApp(environment="default", spec=an_app_spec(a_service_spec(image="broken"))))
     do(state, RollBack(app=SHOP, number=state.apps[SHOP].release, cause="web/1 failed"))
     assert state.services[WEB].spec == web
+
+
+def returned_to_former_pass(rules: int = RULES) -> State:
+    """The service sees `pass` and `token`, and release 3 has returned to the former `pass`."""
+    state = State(rules=rules)
+    for name in ("pass", "token"):
+        do_later(state, SetSecret(environment="default", name=name, content=b"old"))
+    stored = [a_grant(name, b"", kind=FileKind.SECRET) for name in ("pass", "token")]
+    spec = an_app_with_files(with_files(a_service_spec(), *stored), external=("pass", "token"))
+    do_later(state, ApplyApp(environment="default", spec=spec))
+    finish(state)
+    do_later(state, SetSecret(environment="default", name="pass", content=b"wrong"))
+    do_later(state, UndoRelease(app=SHOP, to=1, with_secrets=True))
+    return state
+
+
+def seen_by_web(state: State) -> list[bytes]:
+    return [state.blobs[grant.digest] for grant in state.services[WEB].spec.task.container.files]
+
+
+@pytest.mark.parametrize(("rules", "password"), [(2, b"wrong"), (RULES, b"old")])
+def test_a_new_secret_leaves_another_one_that_an_undo_has_restored(
+    rules: int, password: bytes
+) -> None:
+    state = returned_to_former_pass(rules)
+    do_later(state, SetSecret(environment="default", name="token", content=b"new"))
+    assert seen_by_web(state) == [password, b"new"]
+
+
+@pytest.mark.parametrize(("rules", "password"), [(2, b"wrong"), (RULES, b"old")])
+def test_a_rollback_leaves_a_secret_that_an_undo_has_restored(rules: int, password: bytes) -> None:
+    state = returned_to_former_pass(rules)
+    finish(state)
+    do_later(state, ScaleService(service=WEB, replicas=70))
+    do_later(state, RollBack(app=SHOP, number=4, cause="no room", service="web"))
+    assert (state.services[WEB].spec.replicas, seen_by_web(state)) == (3, [password, b"old"])
+
+
+def test_an_app_that_is_rolled_back_between_two_parts_still_gets_the_secret(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(secrets, "ROLLED_MAX", 1)
+    state = State()
+    set_pass(state, b"s3cret")
+    for name in ("blog", "shop"):
+        spec = replace(shop(stored=True), name=name)
+        do_later(state, ApplyApp(environment="default", spec=spec, contents=(b"one",)))
+    finish(state)
+    do_later(state, ScaleService(service=WEB, replicas=70))
+    change = SetSecret(environment="default", name="pass", content=b"better")
+    do_later(state, change)
+
+    do_later(state, RollBack(app=SHOP, number=2, cause="no room"))
+    do_later(state, change)
+
+    (grant,) = state.services[DB].spec.task.container.files
+    assert grant.digest == digest_of(b"better")
+
+
+def test_a_rollback_keeps_a_stored_certificate_that_was_renewed_since() -> None:
+    state = State()
+    set_pass(state, b"expired")
+    secret = SecretSpec(name="pass", digest="", external=True)
+    for image in ("app:v1", "broken"):
+        web = replace(
+            a_service_spec(image=image), ingress=(Ingress(host="example.com", tls="pass"),)
+        )
+        spec = replace(an_app_spec(web), secrets=(secret,))
+        do(state, ApplyApp(environment="default", spec=spec))
+        if image != "broken":
+            finish(state)
+    set_pass(state, b"renewed")
+    do(state, RollBack(app=SHOP, number=3, cause="web/1 failed", service="web"))
+    assert state.releases[SHOP][4].spec.secrets == (replace(secret, digest=digest_of(b"renewed")),)
