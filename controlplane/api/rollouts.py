@@ -8,6 +8,7 @@ from controlplane.api.look import Filter, Look, option_for, reported
 from controlplane.api.replicas import NO_REASON, StateReason, state_reason
 from controlplane.api.services import Count, count_of, has_done_its_work
 from controlplane.reconcilers.deadlines import why_it_stays
+from controlplane.reconcilers.dependencies import why_it_cannot_complete
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.health import health_of
 from controlplane.reconcilers.releases import watched_until
@@ -158,8 +159,12 @@ def _old(state: State, service: Service) -> int:
 def _obstacle(look: Look, service: Service, release: Release) -> StateReason:
     """Why the first outdated replica is not updated: the message of its new task. The old task may
     still serve, so no other message reports this."""
-    if release.status is not ReleaseStatus.ROLLING or service.opened != service.revision:
+    if release.status is not ReleaseStatus.ROLLING:
         return NO_REASON
+    if service.opened != service.revision:
+        whys = (why_it_cannot_complete(look.state, service, one) for one in service.spec.depends_on)
+        why = next(filter(None, whys), "")
+        return StateReason(why, why)
     for replica in look.state.replicas_in(service.key):
         for task in reversed(look.state.tasks_in(replica.key)):
             if task.revision != service.revision or task.ready:

@@ -29,11 +29,14 @@ from controlplane.reconcilers.replica_tasks import (
 )
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import OpenService, StopTasks
+from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import (
     PROVEN_FIRST_RULES,
+    is_off,
     last_done,
 )
-from controlplane.state.tables import Service
+from controlplane.state.replicas import BEGINS_ANEW_RULES
+from controlplane.state.tables import Service, State
 from orb.ids import ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import TaskState
 from orb.spec import Condition, Dependency
@@ -206,6 +209,8 @@ def _unmet(survey: Survey, service: Service, dependency: Dependency) -> str | No
         )
     if not dependency.required and _has_failed(survey, other):
         return None
+    if why := why_it_cannot_complete(survey.state, service, dependency):
+        return why
     if _is_met(survey, other, dependency.condition):
         return None
     return f"waits for {dependency.service} to {_WORDS[dependency.condition]}"
@@ -216,6 +221,30 @@ _WORDS = {
     Condition.HEALTHY: "be healthy",
     Condition.COMPLETED: "complete",
 }
+
+
+def why_it_cannot_complete(state: State, service: Service, dependency: Dependency) -> str:
+    """The reason to wait if a job was scaled to 0 while the newest revision of *service* waited for
+    it; else empty. A job without replicas when that revision came is skipped, as in Compose."""
+    job = state.services.get(ServiceKey(*service.key.owner, dependency.service))
+    if job is None or not dependency.required or dependency.condition is not Condition.COMPLETED:
+        return ""
+    if not is_off(job.spec) or is_off(service.spec) or _has_done_its_work(state, job):
+        return ""
+    release = state.releases[service.key.owner].get(service.revision)
+    then = None if release is None else by_name(release.spec).get(dependency.service)
+    if then is None or is_off(then):
+        return ""
+    how = f"scale it up, or restart {service.key.service} to go on without it"
+    return f"waits for {dependency.service} to complete, which was scaled to 0: {how}"
+
+
+def _has_done_its_work(state: State, job: Service) -> bool:
+    """Whether a job without replicas has completed before, as far as the state can tell."""
+    if state.rules < BEGINS_ANEW_RULES or _was_complete(state, job):
+        return True  # earlier rules keep no completed replicas
+    places = [place_of(state, job, replica.key) for replica in state.replicas_in(job.key)]
+    return bool(places) and all(place and _has_completed(place) for place in places)
 
 
 def _is_met(survey: Survey, other: Service, condition: Condition) -> bool:
@@ -229,7 +258,8 @@ def _is_met(survey: Survey, other: Service, condition: Condition) -> bool:
         return True
     is_any_met = len(left) < len(places)
     return is_any_met and (
-        _was_complete(survey, other) or all(place and survey.lacks_node(place) for place in left)
+        _was_complete(survey.state, other)
+        or all(place and survey.lacks_node(place) for place in left)
     )
 
 
@@ -237,11 +267,11 @@ def _meets(place: Place, condition: Condition) -> bool:
     return _has_completed(place) or _runs(place, condition)
 
 
-def _was_complete(survey: Survey, other: Service) -> bool:
+def _was_complete(state: State, other: Service) -> bool:
     """Whether a good release has included the newest revision. Then one replica is enough: releases
     of other services must not wait for a replica that has failed or lost its node since."""
-    release = survey.release_of(other)
-    good = None if release is None else last_done(survey.state, release.app, release.number)
+    app = state.apps.get(other.key.owner)
+    good = None if app is None else last_done(state, app.key, app.release)
     return good is not None and other.revision <= good.number
 
 
