@@ -131,6 +131,9 @@ def counting(look: Look, service: Service) -> Iterator[Count | None]:
                 continue
             count.desired += 1
         tasks = state.tasks_of_replica.get(key, ())
+        is_surplus = not is_global and number > service.spec.replicas
+        if is_surplus and not any(state.tasks[task].wanted for task in tasks):
+            continue  # it is only kept for its data or output
         if not (len(tasks) == 1 and _is_at_rest(state.tasks[next(iter(tasks))], service, count)):
             _add(look, service, [state.tasks[task] for task in tasks], count)
     yield count

@@ -124,7 +124,7 @@ def test_a_completed_job_that_is_scaled_to_zero_lacks_nothing() -> None:
     job = a_service(mode=Mode.REPLICATED_JOB, replicas=0)
     done = a_task(1, node="n1", state=TaskState.STOPPED, desired=Desired.RUN)
     (view,) = services(a_look(a_state_with(job, done)), ALL)
-    assert (view.desired, view.message) == (0, "")
+    assert (view.ready, view.desired, view.completed, view.message) == (0, 0, 0, "")
 
 
 def test_one_word_may_name_an_app_as_well_as_a_service() -> None:
