@@ -298,9 +298,10 @@ def _awaited(view: NodeView) -> str:
     names = ", ".join(view.jobs[:JOBS_MAX])
     more = f" and {len(view.jobs) - JOBS_MAX} more" if len(view.jobs) > JOBS_MAX else ""
     start = f"  {view.name} waits for {plain(names)}{more} to finish"
+    them, they_are = ("it", "it is") if len(view.jobs) == 1 else ("them", "they are")
     if view.jobs_until is None:
-        return f"{start}; `orbctl drain {view.name} --job-timeout 0s` stops them"
-    return f"{start}; they are stopped {until(view.jobs_until, now())}"
+        return f"{start}; `orbctl drain {view.name} --job-timeout 0s` stops {them}"
+    return f"{start}; {they_are} stopped {until(view.jobs_until, now())}"
 
 
 async def _obstacles(client: "Client", draining: list[NodeView]) -> list[str]:
