@@ -12,6 +12,7 @@ from controlplane.reconcilers.replica_tasks import (
     Place,
     creation,
     ended_by_itself,
+    has_succeeded,
     merged,
     next_try_at,
     stops_first,
@@ -63,10 +64,16 @@ def _restarts(survey: Survey) -> Iterator[CreateTasks]:
         avoid = nodes_to_avoid(survey, place)
         if survey.now < next_try_at(place) and not _lacked_only_a_path(survey, place, avoid):
             continue
-        last = place.last
-        is_restart = last is not None and (ended_by_itself(last) or last.state is TaskState.LOST)
-        made = creation(place, *_reason(place), avoid=avoid, is_restart=is_restart)
+        made = creation(place, *_reason(place), avoid=avoid, is_restart=_is_restart(place))
         yield replace(made, home=home_for(survey, place))
+
+
+def _is_restart(place: Place) -> bool:
+    """Whether the next task counts as a restart; the run of a job for a new release does not."""
+    last = place.last
+    if last is None or (last.revision != place.revision and has_succeeded(last)):
+        return False
+    return ended_by_itself(last) or last.state is TaskState.LOST
 
 
 def _stuck(survey: Survey) -> Iterator[Task]:

@@ -36,8 +36,9 @@ def ends(toy: Toy, seconds: int = 0, *, unseen: bool = False) -> None:
 
 
 def runs(toy: Toy) -> int:
-    """How many tasks of `seed` have been created."""
-    return toy.state.replicas_in(SEED)[0].restarts + 1
+    """How many tasks of `seed/1` have been created. Old ones are deleted, but count as restarts."""
+    first = toy.state.replicas_in(SEED)[0]
+    return max(first.restarts + 1, len(toy.state.tasks_in(first.key)))
 
 
 def tasks(toy: Toy) -> list[Task]:

@@ -446,3 +446,12 @@ def test_work_on_a_node_is_not_repeated_when_its_drain_ends(mode: Mode) -> None:
         toy.set_availability("n1", wish)
         toy.run(30)
     assert (len(done), made(toy)) == (3, done)
+
+
+def test_a_run_for_a_new_release_is_no_restart() -> None:
+    toy = Toy()
+    ends(toy, 1, 2, 3)
+    for version in (1, 2, 3):
+        toy.apply_app(tool(version))
+        toy.run(60)
+    assert (runs(toy, 3), [one.restarts for one in toy.state.replicas.values()]) == (1, [0])
