@@ -42,9 +42,11 @@ def rules(frontend: Frontend, *, can_hold: bool, on_demand: bool) -> Iterator[st
         seen = f"{{ var(txn.head) -m reg {pattern} }}"
         yield f"    tcp-request content set-var(txn.first) str({word}) if {seen}"
     # HAProxy strings end at a zero byte. No request contains one, but some other protocols begin
-    # with one.
-    nought = f"{{ var(txn.head),bytes(0,{SEEN_BYTES}),hex -m reg ^(..)*00 }}"
-    yield f"    tcp-request content set-var(txn.first) str(bytes) if {nought}"
+    # with one. Newer versions of `bytes` return nothing if there are fewer than were asked for.
+    nought = "hex -m reg ^(..)*00"
+    first = f"{{ var(txn.head),bytes(0,{SEEN_BYTES}),{nought} }}"
+    fewer = f"{{ var(txn.head),length lt {SEEN_BYTES} }} {{ var(txn.head),{nought} }}"
+    yield f"    tcp-request content set-var(txn.first) str(bytes) if {first} || {fewer}"
     yield "    tcp-request content unset-var(txn.head)"  # it would persist for the connection
     is_request = _IS.format("request")
     if can_hold:
