@@ -29,6 +29,9 @@ PROGRAM: Final = "docker"
 OWN_BUILDKIT: Final = (18, 22)
 """Versions of Docker's program with built-in BuildKit; later ones need buildx."""
 SWITCH: Final = "DOCKER_BUILDKIT"
+REPEATABLE: Final = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1"}
+"""By default buildx records the time of each build. With the containerd image store this record is
+part of the image's ID, so each build would replace all tasks."""
 _BUILDX_KEYS: Final = ("additional_contexts", "cache_to", "entitlements", "provenance", "sbom")
 STDERR: Final = 2
 """The file descriptor: output of a builder must not mix with ours on stdout."""
@@ -192,7 +195,7 @@ def _build_image(
     with _dockerfile(job.build) as dockerfile:
         command = [*program, *arguments(job, dockerfile, images, builder)]
         secrets = {one.variable: one.value for one in job.build.secrets if one.value is not None}
-        environment = {**os.environ, **secrets}
+        environment = {**REPEATABLE, **os.environ, **secrets}
         environment.pop(SWITCH, None)
         if builder is not Builder.OLD:  # the old builder warns about the variable
             environment[SWITCH] = "1"

@@ -227,7 +227,7 @@ BUILD: Final[Table] = table(
     ignored("no_cache_filter", "the cache of these stages is used", "Use `no_cache`."),
     partly("platforms", "only the first: nodes cannot copy images for several platforms"),
     ignored("privileged", "the builder runs no privileged steps", "Use `entitlements`."),
-    honoured("provenance", "provenance attestation; needs BuildKit"),
+    honoured("provenance", "provenance attestation, off by default; needs BuildKit"),
     honoured("pull", "pulls the base images again"),
     honoured("sbom", "a list of the image's content (SBOM); needs BuildKit"),
     honoured("secrets", "files or variables that steps may read; needs BuildKit"),

@@ -82,7 +82,8 @@ def listening(engine: FakeEngine, tls: ssl.SSLContext | None = None) -> Iterator
 def docker_program(
     folder: Path, *, buildx: bool, fails: bool = False, version: str = "28.2.2"
 ) -> Path:
-    """A `docker` that notes its words, a line a call, in the file that is returned."""
+    """A `docker` that notes its words, a line a call, in the file that is returned, and its
+    last variables in `docker-variables` beside it."""
     notes = folder / "docker-calls"
     program = folder / "bin" / "docker"
     program.parent.mkdir(exist_ok=True)
@@ -91,6 +92,7 @@ def docker_program(
         f'[ "$1 $2" = "buildx version" ] && {"{ echo 0.1; exit 0; }" if buildx else "exit 1"}\n'
         f'[ "$1" = version ] && echo {version} && exit 0\n'
         f'echo "$DOCKER_BUILDKIT $@" >>{notes}\n'
+        f"env >{folder}/docker-variables\n"
         f"exit {1 if fails else 0}\n"
     )
     program.chmod(0o755)

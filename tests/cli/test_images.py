@@ -289,6 +289,17 @@ def program(
     return notes
 
 
+def test_a_build_does_not_record_its_time_in_the_image(
+    orbctl: Orbctl, engine: FakeEngine, home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With the containerd image store, the same files would otherwise give another image."""
+    program(home, monkeypatch)
+    engine.add("shop-web:latest", ARCHIVE)
+    write(home, "build: .")
+    assert orbctl("apply", "--build").exit_code == 0
+    assert "BUILDX_NO_DEFAULT_ATTESTATIONS=1" in (home / "docker-variables").read_text().split()
+
+
 def test_what_can_be_built_is_built_and_brought(
     orbctl: Orbctl,
     cluster: FakeCluster,

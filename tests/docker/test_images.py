@@ -11,6 +11,7 @@ from pathlib import Path
 import docker
 import pytest
 
+from agent.runtime.containers.images import CONTAINERD
 from cli.client import Client
 from orb.tls import cluster_mark
 from tests.cluster.harness import SERVERS, Cluster, a_cluster, patiently
@@ -148,7 +149,8 @@ async def a_change_is_a_release(made: Lab) -> None:
     sent = [
         int(each) for each in re.findall(r"was received .* bytes=(\d+)", made.cluster.log("n2"))
     ]
-    assert (sent[0] > 1_000_000, sent[1] < 100_000) == (True, True), "only what is new"
+    needs_all = CONTAINERD in str(there.client.info()["DriverStatus"])
+    assert (sent[0] > 1_000_000, sent[1] < 100_000) == (True, not needs_all), "only what is new"
 
     made.build()  # the tag moves on, and the release does not
     there.client.containers.list()[0].kill()
@@ -173,6 +175,7 @@ async def building_and_bringing_is_one_command(made: Lab) -> None:
     await patiently(lambda: running(there, [identity]))
     (container,) = there.client.containers.list()
     assert container.exec_run(["cat", "/word"]).output == b"hello\n"
+    assert "nothing has changed" in await made.apply(path, "--build")
 
 
 async def an_image_that_no_node_has_any_more_fails_its_task(made: Lab) -> None:
