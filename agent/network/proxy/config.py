@@ -195,6 +195,8 @@ def _common(setting: Setting) -> Iterator[str]:
     yield "    option accept-invalid-http-request"  # such as a path in raw UTF-8
     yield "    option accept-invalid-http-response"
     yield "    option idle-close-on-response"
+    # Since version 3.3 it is on by default: a client that closes its sending side gets no answer.
+    yield "    no option abortonclose"
     yield "    option clitcpka"
     yield "    option srvtcpka"
     yield "    srvtcpka-idle 3s"
