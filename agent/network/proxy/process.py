@@ -165,13 +165,18 @@ class HaproxyProcess:
                     if self.socket.owner() == child.pid:
                         with contextlib.suppress(ProxyFailure):
                             processes = await self.socket.processes()
-                            if processes.workers:
-                                await self.socket.ask([f"@!{processes.workers[0]} show info"])
+                            if processes.workers and await self._is_ready(processes.workers[0]):
                                 return processes
                     await asyncio.sleep(LOOK_SECONDS)
         except TimeoutError:
             self.kill()
             raise ProxyFailure(f"HAProxy does not start within {START_SECONDS:g} s") from None
+
+    async def _is_ready(self, worker: int) -> bool:
+        """Whether a worker itself answers. Newer masters list it before it has read the
+        configuration and opened the ports. Raises ProxyFailure."""
+        (answer,) = await self.socket.ask([f"@!{worker} show info"])
+        return f"Pid: {worker}" in answer.splitlines()
 
     async def reload(self) -> Processes:
         """Reload the configuration; open connections continue. Raises ProxyFailure."""

@@ -13,6 +13,7 @@ import grpc
 import pytest
 
 from agent.network.layout import Machine, layout_of
+from agent.network.parts import pool_word
 from agent.network.problems import Circles
 from agent.network.proxy.config import Balancers
 from agent.network.proxy.forwarded_headers import CLIENT_HEADERS
@@ -192,7 +193,7 @@ def test_what_may_not_be_asked_twice_never_comes_over_a_connection_that_was_kept
 ) -> None:
     async def story(bench: Bench) -> None:
         async with a_web() as web:
-            machine = Machine(addresses=(HERE,), pool="sni")
+            machine = Machine(addresses=(HERE,), pool=pool_word(await bench.proxy.find()))
             targets = [a_target(task, web.port, address=HERE) for task in (1, 2)]
             listens = [Listen(target=80, published=bench.port)]
             for count in (1, 2):  # the second server is added while HAProxy runs
