@@ -101,7 +101,8 @@ def test_data_of_an_older_agent_outlives_a_release_without_that_volume(
 def test_own_data_is_taken_over_from_a_container_with_volumes_of_another(
     engine: docker.DockerClient, cluster: str, image: str
 ) -> None:
-    other = engine.containers.create(IMAGE, volumes=["/files"], labels={"orb.cluster": cluster})
+    mounts = [{"Type": "volume", "Target": "/files"}]
+    other = engine.containers.create(IMAGE, mounts=mounts, labels={"orb.cluster": cluster})
     left(engine, cluster, image, volumes_from=[other.id])
 
     async def steps(runtime: DockerRuntime) -> None:

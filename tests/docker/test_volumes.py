@@ -121,8 +121,9 @@ def test_data_that_an_older_agent_left_to_the_engine_is_taken_over(
         "orb.replica": "default/shop/web/1",
     }
     command = ["sh", "-c", "echo kept >/db/x"]
+    anonymous = [{"Type": "volume", "Target": "/db"}]
     old = engine.containers.create(
-        "orb-example:1", command, entrypoint=[], labels=labels, volumes=["/db"]
+        "orb-example:1", command, entrypoint=[], labels=labels, mounts=anonymous
     )
     old.start()
     old.wait()
