@@ -21,6 +21,7 @@ from controlplane.state import (
     scaling,
     secrets,
     service_addresses,
+    steering,
     tasks,
     times,
 )
@@ -218,9 +219,9 @@ def _on_rollouts(
         case RestartServices():
             return rollouts.restart(state, stamp, command)
         case SteerRollout():
-            return rollouts.steer(state, stamp, command)
+            return steering.steer(state, stamp, command)
         case AdvanceRollout():
-            return rollouts.advance(state, stamp, command)
+            return steering.advance(state, stamp, command)
         case _:
             assert_never(command)
 

@@ -1,4 +1,4 @@
-"""Changes of a rollout: undo, rollback, steering by people, and progress."""
+"""Releases that are made from existing ones: undo, rollback and restart."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -8,26 +8,20 @@ from controlplane.state import (
     counts,
     diffs,
     environments,
-    events,
     externals,
-    indexes,
     objections,
     releases,
 )
 from controlplane.state.commands import (
-    AdvanceRollout,
     Answer,
     Applied,
     Refusal,
     Refused,
     RestartServices,
     RollBack,
-    Steering,
-    SteerRollout,
     UndoRelease,
 )
-from controlplane.state.former_revisions import PAUSES_SERVICES_RULES, last_done
-from controlplane.state.records import Rollout
+from controlplane.state.former_revisions import last_done
 from controlplane.state.releases import Blame, Origin
 from controlplane.state.restored import (
     IGNORES_NOTATION_RULES,
@@ -38,9 +32,8 @@ from controlplane.state.restored import (
     with_current_secrets,
     without_failed,
 )
-from controlplane.state.shares import is_in_steps, share_of, step_count, weight_of
 from controlplane.state.stamp import Stamp
-from controlplane.state.tables import Release, Service, State
+from controlplane.state.tables import Release, State
 from orb import trust
 from orb.ids import ServiceKey
 from orb.lifecycle import ReleaseStatus
@@ -55,9 +48,6 @@ NAMES_SECRETS_RULES: Final = 3
 RETURNS_TO_SECRETS_RULES: Final = 3
 """Since these rules, a release that fails with new stored secrets, and has no way back, is paused
 if its service stops old tasks first: it returns to the former content. Before, it stayed down."""
-
-ACTUAL_SHARE_RULES: Final = 3
-"""Since these rules, the event of a step has the actual share of requests, not the declared one."""
 
 _MAY_FAIL: Final = frozenset({ReleaseStatus.ROLLING, ReleaseStatus.DONE})
 
@@ -292,110 +282,3 @@ def restart(state: State, stamp: Stamp, command: RestartServices) -> Answer:
     )
     reason = command.reason or "restarted"
     return releases.release(state, stamp, command.app, now.spec, reason, Origin(restarts=names))
-
-
-def steer(state: State, stamp: Stamp, command: SteerRollout) -> Answer:
-    """Pause, resume or promote a rollout."""
-    now = releases.current(state, command.app)
-    if now is None:
-        return Refused(f"there is no app {command.app.app}", missing=True)
-    match command.wish:
-        case Steering.PAUSE:
-            return _pause(state, stamp, now)
-        case Steering.RESUME:
-            return _resume(state, stamp, now)
-        case Steering.PROMOTE | Steering.FINISH:
-            return _promote(state, stamp, now, whole=command.wish is Steering.FINISH)
-
-
-def _pause(state: State, stamp: Stamp, now: Release) -> Answer:
-    """Pause all services. A failure only pauses the services that fail."""
-    by, is_paused = stamp.author, now.status is ReleaseStatus.PAUSED
-    if is_paused and (now.paused_by or state.rules < PAUSES_SERVICES_RULES):
-        return Applied(number=now.number, changed=False)
-    if not is_paused and now.status is not ReleaseStatus.ROLLING:
-        return Refused(_not_rolling(now))
-    blame = Blame(paused_by=by, failed_replica=now.failed_replica or "")
-    why = f"by {by}, after {now.message}" if is_paused else f"by {by}"
-    releases.set_status(state, stamp, now, ReleaseStatus.PAUSED, why, blame)
-    return Applied(number=now.number)
-
-
-def _resume(state: State, stamp: Stamp, now: Release) -> Answer:
-    if now.status is ReleaseStatus.ROLLING:
-        return Applied(number=now.number, changed=False)
-    if now.status not in {ReleaseStatus.PAUSED, ReleaseStatus.FAILED}:
-        return Refused(_not_rolling(now))
-    releases.roll_again(state, stamp, now)
-    return Applied(number=now.number)
-
-
-def _promote(state: State, stamp: Stamp, now: Release, *, whole: bool) -> Answer:
-    if now.status is not ReleaseStatus.ROLLING:
-        return Refused(_not_rolling(now))
-    keys = [ServiceKey(*now.app, name) for name in state.services_of_app.get(now.app, ())]
-    waiting = [state.services[key] for key in keys if is_in_steps(state.services[key])]
-    if not waiting:
-        return Refused(f"no service of {now.app.app} is at a step of its rollout")
-    seen = [service for service in waiting if whole or service.rollout.reached_at is not None]
-    if not seen:
-        names = ", ".join(service.key.service for service in waiting)
-        return Refused(
-            f"the new tasks of {names} do not all serve yet: nobody can say they are good"
-        )
-    for service in seen:
-        steps = step_count(service)
-        approved = steps if whole else min(steps, service.rollout.step + 1)
-        rollout = replace(service.rollout, approved=approved)
-        indexes.put_service(state, replace(service, rollout=rollout))
-    names = ", ".join(service.key.service for service in seen)
-    told = f"release {now.number} of {now.app.app} is promoted by {stamp.author}: {names}"
-    events.record(state, stamp, "release.promoted", told, events.of_app(now.app))
-    return Applied(number=now.number, details=tuple(s.key.service for s in seen))
-
-
-def _not_rolling(now: Release) -> str:
-    name, word = f"release {now.number} of {now.app.app}", now.status.name.lower()
-    if now.status is ReleaseStatus.PAUSED:
-        return f"{name} is paused: `orbctl rollout resume {now.app.app}` goes on with it"
-    return f"{name} is {word}: nothing of it is under way"
-
-
-def advance(state: State, stamp: Stamp, command: AdvanceRollout) -> Answer:
-    """Mark a step of a service as reached, or start the next."""
-    service = state.services.get(command.service)
-    if service is None:
-        return Refused(f"there is no service {command.service.service}", missing=True)
-    old = service.rollout
-    if service.revision != command.revision or not is_in_steps(service):
-        return Refused(f"{service.key.service} is at revision {service.revision}, or has no steps")
-    if command.reached:
-        if command.step != old.step or old.reached_at is not None:
-            return Refused(f"{service.key.service} has reached step {old.step} already")
-        rollout = replace(old, reached_at=stamp.now)
-    else:
-        is_next = command.step == old.step + 1 and old.reached_at is not None
-        if not is_next:
-            return Refused(f"{service.key.service} is at step {old.step}, and it is not over")
-        rollout = Rollout(
-            step=command.step,
-            began_at=stamp.now,
-            approved=old.approved,
-            judged=command.judged,
-        )
-    changed = replace(service, rollout=rollout)
-    indexes.put_service(state, changed)
-    _record_step(state, stamp, changed, command)
-    return Applied(number=command.step)
-
-
-def _record_step(state: State, stamp: Stamp, service: Service, command: AdvanceRollout) -> None:
-    name, count = service.key.service, step_count(service)
-    about = replace(events.of_app(service.key.owner), service=name)
-    if command.reached:
-        is_true = state.rules >= ACTUAL_SHARE_RULES
-        share = f"{share_of(state, service) if is_true else weight_of(service)} % of the requests"
-        told = f"{name}: the new version gets {share} (step {command.step + 1} of {count})"
-    else:
-        told = f"{name}: step {command.step} of {count} is good: {command.judged}"
-    events.record(state, stamp, "rollout.step", told, about)
