@@ -205,8 +205,8 @@ BUGS = (
     Bug(
         "newcomers-return-with-a-node",
         "controlplane/scheduler/place.py",
-        "if self._down and row",
-        "if False and row",
+        "if self._down and may_split",
+        "if False and may_split",
         FULL_NODES,
     ),
 )
