@@ -47,8 +47,9 @@ class Remembering(Engine):
         return [{"Id": name, "Name": name, **self.networks[name]} for name in found]
 
     async def change(self, _: Callable[..., Any], *given: Any, **said: Any) -> Any:
-        keys = ("Driver", "Internal", "EnableIPv6", "Labels", "IPAM")
-        values = (said[key] for key in ("driver", "internal", "enable_ipv6", "labels", "ipam"))
+        keys = ("Driver", "Internal", "EnableIPv6", "Labels", "IPAM", "Options")
+        words = ("driver", "internal", "enable_ipv6", "labels", "ipam", "options")
+        values = (said[word] for word in words)
         self.networks[given[0]] = dict(zip(keys, values, strict=True))
         return {"Id": given[0]}
 
@@ -89,6 +90,11 @@ def added(*specs: NetworkSpec, endpoints: tuple[Endpoint, ...] = ()) -> list[dic
 )
 def test_a_dead_end_does_not_get_the_default_route(specs: tuple[NetworkSpec, ...]) -> None:
     assert [(one["Driver"], one["EnableIPv6"]) for one in added(*specs)] == [("bridge", False)]
+
+
+def test_the_other_networks_keep_the_names_of_their_interfaces() -> None:
+    (network,) = added(DEFAULT, external("lan"))
+    assert network["Options"]["com.docker.network.container_iface_prefix"] == "out"
 
 
 def test_the_additional_network_has_ipv6_if_the_dead_end_has() -> None:

@@ -19,6 +19,8 @@ from orb.container import NetworkSpec
 
 LABEL_WAY_OUT: Final = "orb.way-out"
 """Marks the additional network."""
+OPTIONS: Final = {"com.docker.network.container_iface_prefix": "out"}
+"""Its interface is `out0`. Else it would take `eth0`, which programs such as Pi-hole listen on."""
 PAST_THE_NODE: Final = frozenset({"macvlan", "ipvlan"})
 """Drivers whose packets do not pass the node, and so reach neither its DNS nor any service."""
 
@@ -39,7 +41,8 @@ def way_out(service: str, networks: Sequence[Network]) -> NetworkSpec | None:
         is_needed = first["Driver"] in PAST_THE_NODE and has_bridge and not has_ipv6
     # Its name sorts late within the app: replicas prefer their addresses on the other networks.
     name, labels = f"zz.{service}.out", {LABEL_WAY_OUT: "yes"}
-    return NetworkSpec(name=name, enable_ipv6=has_ipv6, labels=labels) if is_needed else None
+    spec = NetworkSpec(name=name, driver_opts=OPTIONS, enable_ipv6=has_ipv6, labels=labels)
+    return spec if is_needed else None
 
 
 def _is_closed(network: Network) -> bool:
