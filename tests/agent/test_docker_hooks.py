@@ -20,6 +20,7 @@ class Engine:
 
     def __init__(self, code: int | None, ends_with: int | None = None) -> None:
         self.code, self.ends_with = code, ends_with
+        self.began = float("inf")
 
     async def connect(self) -> Any:
         return self
@@ -30,7 +31,7 @@ class Engine:
     change = read
 
     async def open(self, *_: object) -> tuple[asyncio.StreamReader, Writer]:
-        self.began = asyncio.get_running_loop().time()
+        self.began = min(self.began, asyncio.get_running_loop().time())
         reader = asyncio.StreamReader()
         reader.feed_eof()
         return reader, Writer()
@@ -45,7 +46,8 @@ class Engine:
 
     def inspect_container(self, _: str) -> dict[str, object]:
         runs = self.ends_with is None or asyncio.get_running_loop().time() < self.began + 0.3
-        return {"State": {"Running": runs, "ExitCode": 0 if runs else self.ends_with}}
+        code = 0 if runs else self.ends_with
+        return {"State": {"Running": runs, "Paused": False, "ExitCode": code}}
 
 
 def outcome(engine: Engine) -> tuple[str, bool] | None:

@@ -5,12 +5,16 @@ import contextlib
 import os
 import signal
 import subprocess
+from typing import Any
 
 import docker
 import pytest
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.runtime import DockerRuntime
+from agent.runtime.containers.streams import Command
+from orb.container import Hook
 from orb.ids import Millis, TaskId
 from tests.docker.test_docker_runtime import LONG, assignment, on
 
@@ -80,4 +84,43 @@ def test_a_pause_during_the_start_of_a_health_test_can_be_ended(
         await asking
         assert (await runtime.probe(TASK, ("CMD", "true"), LONG))[0]
 
+    on(cluster, steps)
+
+
+@pytest.mark.parametrize("is_taken_over", [False, True])
+def test_the_commands_after_the_start_wait_for_the_end_of_a_pause(
+    engine: docker.DockerClient,
+    cluster: str,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    is_taken_over: bool,
+) -> None:
+    """With *is_taken_over* the start begins anew during the pause, as with a new agent."""
+    task = assignment(post_start=tuple(Hook(command=("touch", f"/{one}")) for one in "ab"))
+    start, paused = Command.start, asyncio.Queue[str]()
+
+    async def pausing(on_engine: Engine, container: str, words: list[str], **more: Any) -> Command:
+        if "/b" not in words:
+            return await start(on_engine, container, words, **more)
+        monkeypatch.undo()
+        engine.api.pause(container)
+        try:
+            return await start(on_engine, container, words, **more)
+        finally:
+            paused.put_nowait(container)
+
+    async def steps(runtime: DockerRuntime) -> None:
+        starting = asyncio.ensure_future(runtime.start(task))
+        container = await paused.get()
+        if is_taken_over:
+            starting.cancel()
+            starting = asyncio.ensure_future(runtime.start(task))
+        await asyncio.wait({starting}, timeout=1)
+        assert not starting.done()
+        engine.api.unpause(container)
+
+        assert (await starting).running
+        assert (await runtime.probe(TASK, ("CMD", "cat", "/a", "/b"), LONG))[0]
+
+    monkeypatch.setattr(Command, "start", pausing)
     on(cluster, steps)

@@ -17,7 +17,9 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import LABEL_PRE_STOP
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images
+from agent.runtime.containers.observed import was_paused
 from agent.runtime.containers.streams import Command
+from orb.clock import SystemClock
 from orb.container import Hook
 from orb.ids import Millis
 from orb.logs import Logger
@@ -31,6 +33,7 @@ _HOOKS: Final = msgspec.json.Decoder(tuple[Hook, ...])
 log = Logger("docker")
 
 STOP_POLL_SECONDS: Final = 0.2
+PAUSE_POLL_SECONDS: Final = 1.0
 END_POLLS_MAX: Final = 10
 """The engine reports the end of a container a little after that of the commands in it."""
 DEFAULT_SIGNAL: Final = "SIGTERM"
@@ -67,14 +70,28 @@ async def _exit_code(engine: Engine, container: str) -> int | None:
 
 async def _run_all(engine: Engine, container: str, hooks: tuple[Hook, ...]) -> None:
     for hook in hooks:
-        try:
-            async with asyncio.timeout(HOOK_SECONDS_MAX):
-                code, answer = await _run(engine, container, hook)
-        except TimeoutError:
-            code, answer = -1, f"it took more than {HOOK_SECONDS_MAX} s"
-        if code:
-            name = hook.command[0]
-            raise RuntimeFailure(f"`post_start`: {name} failed with {code}: {answer}".strip(": "))
+        while True:
+            while (await _state(engine, container)).get("Paused"):  # noqa: ASYNC110 - the engine's state
+                await asyncio.sleep(PAUSE_POLL_SECONDS)
+            began = SystemClock().now()
+            try:
+                await _run_well(engine, container, hook)
+                break
+            except RuntimeFailure as failure:
+                # A pause refuses the command, ends its start, or uses up its time.
+                if failure.temporary or not await was_paused(engine, container, began):
+                    raise
+
+
+async def _run_well(engine: Engine, container: str, hook: Hook) -> None:
+    try:
+        async with asyncio.timeout(HOOK_SECONDS_MAX):
+            code, answer = await _run(engine, container, hook)
+    except TimeoutError:
+        code, answer = -1, f"it took more than {HOOK_SECONDS_MAX} s"
+    if code:
+        name = hook.command[0]
+        raise RuntimeFailure(f"`post_start`: {name} failed with {code}: {answer}".strip(": "))
 
 
 async def before_stop(engine: Engine, container: str, labels: Mapping[str, str]) -> None:
@@ -181,9 +198,14 @@ async def _send_default(engine: Engine, identity: str) -> None:
 
 
 async def _runs(engine: Engine, identity: str) -> bool:
+    return bool((await _state(engine, identity)).get("Running"))
+
+
+async def _state(engine: Engine, identity: str) -> Mapping[str, Any]:
+    """The state of a container; empty if it is gone."""
     api = await engine.connect()
     try:
         inspected = await engine.read(api.inspect_container, identity)
     except docker.errors.NotFound:
-        return False
-    return bool(inspected["State"]["Running"])
+        return {}
+    return dict(inspected["State"])

@@ -118,7 +118,7 @@ class DockerRuntime:
         """Create and start the container, or take over the existing one."""
         api = await self._engine.connect()
         found = await self._containers.find(assignment.task)
-        if found and found["State"] == "running":
+        if found and found["State"] in {"running", "paused"}:
             await self._run_hooks(found["Id"], assignment)
         if found and found["State"] != "created":
             return await self._inspect(found["Id"], assignment.task)
