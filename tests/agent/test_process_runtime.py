@@ -562,6 +562,17 @@ def test_health_tests_run_beside_the_command(tmp_path: Path) -> None:
     with_runtime(tmp_path, story)
 
 
+def test_a_health_test_may_leave_a_child_behind(tmp_path: Path) -> None:
+    """Some clients start a daemon, which inherits their output."""
+
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.start(shell("sleep 300"))
+        test = ("CMD-SHELL", "sleep 300 & echo well")
+        assert await runtime.probe(TASK, test, Millis(20_000)) == (True, "well")
+
+    with_runtime(tmp_path, story)
+
+
 def test_a_command_in_a_terminal_has_one(tmp_path: Path) -> None:
     async def story(runtime: ProcessRuntime) -> None:
         await runtime.start(shell("sleep 300"))

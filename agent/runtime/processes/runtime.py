@@ -200,11 +200,15 @@ class ProcessRuntime:
         *hook* names others."""
         await self.first_process(task)
         environment = self._entering(task, hook) if hook else None
-        enter = (*_SUPERVISOR, "enter", str(self._folder(task).path))
+        enter = self._enter(task)
         if tty:
             words = (*enter, supervisor.TERMINAL_OPTION, *command)
             return await run_in_terminal(words, environment)
         return await run_piped((*enter, *command), stdin=stdin, environment=environment)
+
+    def _enter(self, task: TaskId) -> Sequence[str]:
+        """The words before a command that runs beside the task."""
+        return (*_SUPERVISOR, "enter", str(self._folder(task).path))
 
     def _entering(self, task: TaskId, hook: Hook) -> Mapping[str, str]:
         """Environment variables that pass the settings of *hook* to the supervisor's `enter`."""
@@ -343,21 +347,16 @@ class ProcessRuntime:
         return True, ""
 
     async def _ask(self, task: TaskId, command: Sequence[str], seconds: float) -> tuple[bool, str]:
-        answer = bytearray()
-        asked = await self.execute(task, command, tty=False, stdin=False)
+        await self.first_process(task)
+        asked = await run_piped((*self._enter(task), *command), stdin=False)
         try:
-            async with asyncio.timeout(seconds):
-                async for _, data in asked.output():
-                    answer += data
-                    del answer[:-PROBE_ANSWER_BYTES_MAX]
-                code = await asked.wait()
-        except TimeoutError:
-            return False, f"no answer within {seconds:g} s"
+            code, answer = await asked.answer(seconds, PROBE_ANSWER_BYTES_MAX)
         finally:
             await asked.close()
-        return code == 0, cause_in(
-            answer.decode(errors="replace")
-        ) or f"its health check exits with {code}"
+        if code is None:
+            return False, f"no answer within {seconds:g} s"
+        cause = cause_in(answer.decode(errors="replace"))
+        return code == 0, cause or f"its health check exits with {code}"
 
 
 def _send(descriptor: int, number: int) -> None:

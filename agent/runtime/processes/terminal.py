@@ -11,11 +11,13 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Final
 
 from agent.runtime.base import RuntimeFailure
-from orb.concurrency import run_all
+from orb.concurrency import run_all, run_until_first_ends
 
 CHUNK_BYTES: Final = 32 * 1024
 CHUNKS_WAITING_MAX: Final = 32
 """Output chunks that wait for their reader; at this limit reading pauses."""
+DRAIN_SECONDS: Final = 0.5
+"""How long the answer of a command is still read after its end."""
 END_SECONDS: Final = 1.0
 """The grace period for a command that is no longer wanted; then it is killed."""
 
@@ -98,6 +100,26 @@ class PipedCommand:
     async def wait(self) -> int:
         """The exit code, once the command has ended."""
         return exit_code(await self._process.wait())
+
+    async def answer(self, seconds: float, bytes_max: int) -> tuple[int | None, bytes]:
+        """The exit code, None if it still runs after *seconds*, and the end of its output. A child
+        that it leaves behind may keep the pipes open, and is not waited for."""
+        said = bytearray()
+
+        async def read() -> None:
+            async for _, data in self.output():
+                said.extend(data)
+                del said[:-bytes_max]
+            await self.wait()
+
+        async def has_ended() -> None:
+            while self._process.returncode is None:  # noqa: ASYNC110 - `wait` waits for the pipes too
+                await asyncio.sleep(DRAIN_SECONDS)
+            await asyncio.sleep(DRAIN_SECONDS)
+
+        await run_until_first_ends(read(), has_ended(), asyncio.sleep(seconds))
+        code = self._process.returncode
+        return None if code is None else exit_code(code), bytes(said)
 
     async def close(self) -> None:
         """End the command if it still runs."""
