@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from controlplane.api.look import Filter, Look, reported
 from controlplane.reconcilers.dependencies import Next, next_step
 from controlplane.reconcilers.survey import look as survey
+from controlplane.scheduler.preempt import why_displaced
 from controlplane.state.tables import State, Task
 from controlplane.state.view import View
 from orb.cluster import ReplicaView, TaskView
@@ -118,7 +119,9 @@ def state_reason(look: Look, task: Task) -> StateReason:
     """The reason for the state of the task."""
     if task.state is TaskState.NEW:
         why = look.pending.get(task.id, "")
-        return StateReason(why or "it waits for the scheduler", why)
+        before = why_displaced(look.state, task.replica)
+        waits = StateReason(why or "it waits for the scheduler", why)
+        return _joined(StateReason(before, why and before), waits)
     if task.ended:
         return StateReason(task.message, task.message)
     said = (task.stop_reason if task.desired is Desired.STOP else "") or task.message

@@ -10,6 +10,7 @@ from controlplane.reconcilers.releases import has_converged, is_settled
 from controlplane.reconcilers.replica_tasks import Place, has_succeeded, is_over
 from controlplane.reconcilers.steps import newest_ready, settling_ms, size
 from controlplane.reconcilers.survey import Survey
+from controlplane.scheduler.preempt import why_displaced
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Service, State
 from orb.ids import Millis
@@ -82,7 +83,8 @@ def _reasons(survey: Survey, place: Place) -> Iterator[str]:
         age = survey.now - task.since
         if task.state is TaskState.NEW:
             if age > FINDS_NODE_MS and not _is_about_to_get_room(survey, place):
-                yield f"no node takes {name}"
+                before = why_displaced(survey.state, place.replica.key)
+                yield f"no node takes {name}{f': {before}' if before else ''}"
         elif not task.ready and age > allowed_ms(place.service):
             yield f"{name} does not become ready{f': {task.message}' if task.message else ''}"
 

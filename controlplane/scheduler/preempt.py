@@ -18,7 +18,7 @@ from controlplane.scheduler.room import Room
 from controlplane.scheduler.scores import best
 from controlplane.state.indexes import spec_key
 from controlplane.state.tables import State, Task
-from orb.ids import AppKey, NodeName, ServiceKey, TaskId
+from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired
 from orb.spec import Priority
 
@@ -40,6 +40,16 @@ class Victim(NamedTuple):
 def preempted_by(task: Task) -> str:
     """The stop reason of victims of *task*. Servers of the first release read the task from it."""
     return f"preempted by {task.replica.app}.{task.replica.name} (task {task.id})"
+
+
+def why_displaced(state: State, key: ReplicaKey) -> str:
+    """For whom the last placed task of the replica was preempted; empty if it was not."""
+    last = next((task for task in reversed(state.tasks_in(key)) if task.node), None)
+    if last is None or not last.makes_room_for:
+        return ""
+    other = state.tasks.get(last.makes_room_for)
+    name = "" if other is None else f" of {other.replica.app}.{other.replica.name}"
+    return f"it was displaced by {'the' if name else 'a'} higher priority{name}"
 
 
 def room_being_made(state: State) -> dict[TaskId, NodeName]:

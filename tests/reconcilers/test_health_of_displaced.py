@@ -12,13 +12,14 @@ from tests.reconcilers.test_taken_room import STEP_MS, running, sized
 
 WORKER = sized("worker", 40)
 API = sized("api", 40, priority=Priority.HIGH)
+DISPLACED = "it was displaced by the higher priority of shop.api/1"
 
 
 def displaced_for(seconds: int) -> Real:
     cluster = running(WORKER, nodes=1)
     cluster.apply_app(WORKER, API)
     cluster.run(seconds, 10 * STEP_MS)
-    assert health(cluster, "worker") == (Health.FAILING, "no node takes worker/1")
+    assert health(cluster, "worker") == (Health.FAILING, f"no node takes worker/1: {DISPLACED}")
     return cluster
 
 
@@ -52,4 +53,4 @@ def test_a_release_that_frees_no_room_does_not_hide_it() -> None:
     cluster.apply_app(WORKER, API, sized("small", 1))
     cluster.run(2, STEP_MS)
 
-    assert health(cluster, "worker") == (Health.FAILING, "no node takes worker/1")
+    assert health(cluster, "worker") == (Health.FAILING, f"no node takes worker/1: {DISPLACED}")

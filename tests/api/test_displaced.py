@@ -1,0 +1,55 @@
+"""The status says that a waiting replica had to make room for a higher priority."""
+
+from controlplane.api.look import Filter
+from controlplane.api.status import status
+from controlplane.state.commands import DeleteApp, RegisterNode
+from orb.ids import AppKey
+from orb.spec import Priority
+from tests.api.looks import a_look
+from tests.factories import some_facts
+from tests.reconcilers.test_displaced_data import apply_blog
+from tests.reconcilers.test_joiners import Real, breaks, newest
+from tests.reconcilers.test_taken_room import STEP_MS, running, sized
+
+BLOG = AppKey("default", "blog")
+SMALLER_NODE = RegisterNode(facts=some_facts("n1", cpus=8, memory_gib=64))
+
+
+def displaced() -> Real:
+    cluster = running(sized("worker", 40), nodes=1)
+    apply_blog(cluster, sized("api", 40, priority=Priority.HIGH))
+    return cluster
+
+
+def reasons(cluster: Real) -> list[str]:
+    look = a_look(cluster.state, pending={newest(cluster, "worker/1").id: "no room"})
+    problems, start = status(look, Filter()).problems, "shop.worker: 1 of 1 not ready: "
+    return [each.removeprefix(start) for each in problems if each.startswith(start)]
+
+
+def test_it_names_the_replica_that_took_the_room() -> None:
+    assert reasons(displaced()) == [
+        "it was displaced by the higher priority of blog.api/1; no room"
+    ]
+
+
+def test_it_says_so_after_that_replica_is_gone() -> None:
+    cluster = displaced()
+    cluster.do(SMALLER_NODE)
+
+    cluster.do(DeleteApp(app=BLOG))
+    cluster.run(10, STEP_MS)
+
+    assert reasons(cluster) == ["it was displaced by a higher priority; no room"]
+
+
+def test_not_once_it_has_had_a_node_again() -> None:
+    cluster = displaced()
+    cluster.do(DeleteApp(app=BLOG))
+    cluster.run(10, STEP_MS)
+
+    cluster.behaviour = breaks(newest(cluster, "worker/1").id)
+    cluster.do(SMALLER_NODE)
+    cluster.run(20, STEP_MS)
+
+    assert reasons(cluster) == ["no room"]
