@@ -74,6 +74,8 @@ class Preemption:
         """The number of stopping tasks per row."""
         self._spared: dict[AppKey, dict[int, None]] = {}
         """The rows with victims that each app spares."""
+        self._left_alone: dict[tuple[AppKey, int], tuple[Ints, Ints]] = {}
+        """Caches the rows and amounts of these victims, by app and highest level."""
         going, below = self._survey(top)
         self._levels = sorted(below)
         room.coming = room.free.plus(going)
@@ -203,13 +205,23 @@ class Preemption:
         level, app = self._levels[threshold], request.service.owner
         if not self.spares(request):
             return suits
+        if (app, level) not in self._left_alone:
+            self._left_alone[app, level] = self._spared_up_to(app, level)
+        rows, amounts = self._left_alone[app, level]
         reach = self._reaches[threshold + 1].copy()
+        reach.table[:, rows] -= amounts
+        allowed: Mask = suits & self._room.with_room(reach, request, at)
+        return allowed
+
+    def _spared_up_to(self, app: AppKey, level: int) -> tuple[Ints, Ints]:
+        """The rows with victims up to *level* that the app spares, and what these hold there."""
+        held = Amounts(np.zeros_like(self._room.coming.table))
         for row in self._spared[app]:
             for each in self._victims[row]:
                 if each.spared_by == app and each.level <= level:
-                    reach.add(row, each.needs, -1)
-        allowed: Mask = suits & self._room.with_room(reach, request, at)
-        return allowed
+                    held.add(row, each.needs, 1)
+        rows = np.flatnonzero(held.table.any(axis=0))
+        return rows, held.table[:, rows]
 
     def _fewest(
         self, request: PlacementRequest, mask: Mask, at: slice, threshold: int
@@ -285,6 +297,9 @@ class Preemption:
         for victim in victims:
             for amounts in (self._spare, *self._reaches[: self._levels.index(victim.level) + 1]):
                 amounts.add(row, victim.needs, 1)
+            if victim.spared_by is not None:
+                for level in self._levels:
+                    self._left_alone.pop((victim.spared_by, level), None)
         self._going[row] = self._going.get(row, 0) + len(victims)
         room.promise(request, row)
         coming = room.coming.table[:, row].tolist()
