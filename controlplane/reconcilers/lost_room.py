@@ -11,7 +11,7 @@ from typing import Final
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.fitting import Planned, allowed_nodes, would_fit
 from controlplane.reconcilers.replica_tasks import Place, creation, needs_no_more, next_try_at
-from controlplane.reconcilers.returning import cannot_start, has_finished_with
+from controlplane.reconcilers.returning import cannot_start, has_finished_with, was_scaled_away
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
 from controlplane.state import colocation
@@ -61,9 +61,10 @@ def _as_before(survey: Survey, place: Place) -> Place | None:
     old = replace(place, stays_at=revision)
     if place.has_left(revision) or has_finished_with(state, place, revision, now):
         return None
-    if cannot_start(placed) or now < next_try_at(old) or starts_no_tasks(survey, service):
+    if cannot_start(placed) or now < next_try_at(old) or was_scaled_away(state, place):
         return None
-    return old if survey.may_start(service, place.replica) else None
+    may_start = survey.may_start(service, place.replica) and not starts_no_tasks(survey, service)
+    return old if may_start else None
 
 
 def _fits(survey: Survey, place: Place) -> bool:

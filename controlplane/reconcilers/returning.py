@@ -34,7 +34,7 @@ def returns_to(
         return False
     gone = [task for task in place.ended if task.revision == revision]
     is_plain = status is ReleaseStatus.ROLLING and not is_in_steps(place.service)
-    if gone and (is_plain or has_completed(place, now)) and _was_scaled_away(state, place):
+    if gone and (is_plain or has_completed(place, now)) and was_scaled_away(state, place):
         return False
     if is_plain:
         if has_completed(place, now) or not _was_there(place) or cannot_start(gone):
@@ -99,7 +99,7 @@ def _was_there(place: Place) -> bool:
     return bool(older) and older[-1].since >= service.since
 
 
-def _was_scaled_away(state: State, place: Place) -> bool:
+def was_scaled_away(state: State, place: Place) -> bool:
     """Whether the service had no replica with this number when the newest revision came. Its tasks
     may still have been stopping."""
     service = place.service

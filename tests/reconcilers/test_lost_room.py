@@ -153,3 +153,18 @@ def test_it_returns_with_its_sidecar_if_only_the_new_version_alone_would_fit() -
 
     assert (returned.revision, returned.ready, newest(cluster, "web/1")) == (1, True, returned)
     assert newest(cluster, "side/1").ready
+
+
+def test_a_replica_that_was_scaled_away_does_not_return_as_the_old_version() -> None:
+    cluster = Real(nodes=2)
+    for replicas in (2, 1):
+        cluster.apply_app(replace(with_own_data("db", 10), replicas=replicas))
+        cluster.run(40, STEP_MS)
+    other = an_app_spec(sized("api", 40, on="n2"), name="blog")
+    cluster.do(ApplyApp(environment="default", spec=other))
+    cluster.run(4, STEP_MS)
+
+    cluster.apply_app(replace(with_own_data("db", 30), replicas=2))
+    cluster.run(20, STEP_MS)
+
+    assert cluster.where("db/2") == ["-"]
