@@ -27,6 +27,7 @@ from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.resources import Resources
+from orb.spec import TaskSpec
 
 REGROUP_AFTER_MS: Final = Millis(15_000)
 """How long a task may find no room on its required node, before all tasks that must be together are
@@ -304,15 +305,20 @@ def _others(state: State, nodes: Mapping[NodeName, None]) -> Iterator[Node]:
 
 
 def _takes(survey: Survey, members: Sequence[ReplicaKey], node: Node) -> bool:
-    """Whether the node suits all of them and has enough room."""
+    """Whether the node suits all of them and has enough room: with their newest revisions, and with
+    those that they have now, which a release may not replace yet."""
     state = survey.state
-    needed = Resources()
-    for service in (_service(state, each) for each in members):
-        if not survey.suitability.suits(service.spec.task.placement, node.name):
-            return False
-        needed += service.spec.task.reservations
-    return needed.fits(node.facts.capacity - state.reserved[node.name])
+    newest = [state.services[each.owner].spec.task for each in members]
+    present = [_present_spec(state, each) for each in members]
+    free = node.facts.capacity - state.reserved[node.name]
+    return all(
+        all(survey.suitability.suits(spec.placement, node.name) for spec in specs)
+        and sum((spec.reservations for spec in specs), Resources()).fits(free)
+        for specs in (newest, present)
+    )
 
 
-def _service(state: State, key: ReplicaKey) -> Service:
-    return state.services[key.owner]
+def _present_spec(state: State, key: ReplicaKey) -> TaskSpec:
+    """The spec of the replica's newest wanted task; without one, that of its service."""
+    wanted = [task for task in state.tasks_in(key) if task.wanted]
+    return state.spec_of(wanted[-1]) if wanted else state.services[key.owner].spec.task
