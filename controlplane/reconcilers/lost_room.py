@@ -33,7 +33,7 @@ def lost_room(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
         known: dict[NodeName | None, bool] = {}
         for place in places if state.services[key].stops_first else ():
             old = _as_before(survey, place)
-            if old is None:
+            if old is None or _waits_for_leader(state, place.replica.key):
                 continue
             home = place.replica.home
             if home not in known or key.owner in state.ties:
@@ -65,6 +65,12 @@ def _as_before(survey: Survey, place: Place) -> Place | None:
         return None
     may_start = survey.may_start(service, place.replica) and not starts_no_tasks(survey, service)
     return old if may_start else None
+
+
+def _waits_for_leader(state: State, key: ReplicaKey) -> bool:
+    """Whether a replica whose container it joins has no node: no version of it can start yet."""
+    leaders = (state.tasks_in(each) for each in colocation.leaders(state, key))
+    return not all(any(task.wanted and task.node for task in tasks) for tasks in leaders)
 
 
 def _fits(survey: Survey, place: Place) -> bool:

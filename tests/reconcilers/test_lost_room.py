@@ -7,7 +7,15 @@ import pytest
 from controlplane.state.commands import ApplyApp, RegisterNode
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import Priority, ServiceSpec
-from tests.factories import an_app_spec, joining, some_facts, some_resources
+from tests.factories import (
+    a_service_spec,
+    a_task_spec,
+    an_app_spec,
+    joining,
+    some_facts,
+    some_resources,
+)
+from tests.reconcilers.full_nodes import PORT
 from tests.reconcilers.test_joiners import Real, breaks, newest
 from tests.reconcilers.test_room_of_data import with_own_data
 from tests.reconcilers.test_room_of_newcomers import with_data
@@ -168,3 +176,25 @@ def test_a_replica_that_was_scaled_away_does_not_return_as_the_old_version() -> 
     cluster.run(20, STEP_MS)
 
     assert cluster.where("db/2") == ["-"]
+
+
+def test_a_sidecar_keeps_its_waiting_task_while_the_service_that_it_joins_has_no_node() -> None:
+    def app(image: str, cpus: int) -> list[ServiceSpec]:
+        task = a_task_spec(image=image, ports=(PORT,), needs=some_resources(cpus=10))
+        web = a_service_spec("web", replicas=2, task=task, update=STOP_FIRST)
+        side = joining("side", "web", replicas=1, needs=some_resources(cpus=cpus))
+        log = joining("log", "web", replicas=1, needs=some_resources(cpus=5))
+        return [web, replace(side, update=STOP_FIRST), log]
+
+    cluster = Real(nodes=2, stops_slowly=True)
+    cluster.apply_app(*app("app:v1", 10))
+    cluster.run(10, STEP_MS)
+    cluster.apply_app(*app("app:v2", 40))
+    cluster.run(1)
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(10, STEP_MS)
+    waiting = newest(cluster, "side/1")
+
+    cluster.run(10, STEP_MS)
+
+    assert (waiting.node, newest(cluster, "side/1")) == (None, waiting)
