@@ -3,19 +3,21 @@ HAProxy would consider them dead and cut their open requests.
 
 The health checks of such a server pause, and new requests wait in HAProxy instead of in the
 server's full backlog. Acknowledgements of the server's kernel show that its machine is alive.
+Without them its HTTP connections are aborted, so that HAProxy repeats their requests.
 """
 
 import asyncio
 import contextlib
 import ipaddress
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from agent.network.base import ProxyFailure
-from agent.network.layout import Place
+from agent.network.layout import TCP_END, Place
 from agent.network.parts import NOBODY
+from agent.network.proxy import dead_connections
 from agent.network.proxy.changes import Order, Worker
 from agent.network.proxy.connection_limit import Limit
 from agent.network.proxy.socket import MasterSocket
@@ -49,13 +51,20 @@ class Row(NamedTuple):
     """The result of the last health check."""
     limit: int = 0
     """The most connections that it gets; 0 or NO_LIMIT: any number."""
+    chances: int = 0
+    """The number of further failed health checks after which HAProxy ends its requests."""
 
 
 class BusyServers:
     """The busy servers of the worker that accepts connections."""
 
-    def __init__(self, read: Callable[[], str] | None = None) -> None:
+    def __init__(
+        self,
+        read: Callable[[], str] | None = None,
+        abort: Callable[[int, Collection[Place]], Collection[Place]] = dead_connections.abort,
+    ) -> None:
         self._read = read or _connections
+        self._abort = abort
         self._worker = 0
         self._retries: dict[Key, int] = {}
         self._spared: dict[Key, int] = {}
@@ -101,20 +110,40 @@ class BusyServers:
         connections = await asyncio.to_thread(self._read)
         alive, awaited = acknowledged(connections) & at_work, _connecting(connections)
         alone, answered = _alone(worker), answered_in(connections)
+        silent = {key: at for key, at in places.items() if at not in alive and key not in alone}
+        last = await self._give_up(pid, silent, rows)
         orders: list[Order] = []
         for key, place in places.items():
-            orders += self._orders(key, rows[key], is_alive=place in alive, is_alone=key in alone)
+            orders += self._orders(key, is_alive=place in alive, is_alone=key in alone)
             # A retry alone shows no full backlog: the server may have closed without an answer.
             is_full = _TIMED_OUT in rows[key].check or (key in failing and place in awaited)
             orders += self._limited(key, rows[key], answered[place], is_full=is_full)
-        if orders:
-            await master.order(pid, orders)
+        if orders or last:
+            await master.order(pid, [*orders, *last])
+
+    async def _give_up(
+        self, pid: int, silent: Mapping[Key, Place], rows: Mapping[Key, Row]
+    ) -> list[Order]:
+        """End the requests of *silent* servers that were protected, or whose next health check
+        would end them. Returns the commands for protected ones whose connections remain."""
+        used = [key for key in silent if rows[key].sessions]
+        dead = [
+            key
+            for key in used
+            if not key[0].endswith(TCP_END)
+            and (key in self._spared or (rows[key].chances == 1 and _TIMED_OUT in rows[key].check))
+        ]
+        places = {silent[key] for key in dead}
+        aborted = await asyncio.to_thread(self._abort, pid, places) if places else ()
+        left = [key for key in used if key not in dead or silent[key] not in aborted]
+        names = ["/".join(key) for key in left if key in self._spared]
+        return [Order(f"shutdown sessions server {name}") for name in names]
 
     def _is_full(self, key: Key, row: Row) -> bool:
         """Whether the server has accepted no connection since the last check."""
         return _TIMED_OUT in row.check or row.retries > self._retries.get(key, row.retries)
 
-    def _orders(self, key: Key, row: Row, *, is_alive: bool, is_alone: bool) -> Iterator[Order]:
+    def _orders(self, key: Key, *, is_alive: bool, is_alone: bool) -> Iterator[Order]:
         """The commands for a server. The only server of a backend is not given up at once: it may
         be busy with clients of other nodes. Its health is checked again a little later."""
         name, looks = "/".join(key), self._spared.get(key)
@@ -126,8 +155,6 @@ class BusyServers:
             if not is_alone or looks == 1:
                 del self._spared[key]
                 yield Order(f"enable health {name}")
-                if row.sessions and not is_alone:
-                    yield Order(f"shutdown sessions server {name}")
 
     def _limited(self, key: Key, row: Row, answered: int, *, is_full: bool) -> Iterator[Order]:
         """The command that changes the limit of a protected server."""
@@ -163,6 +190,7 @@ def read_rows(answer: str) -> Mapping[Key, Row]:
                 retries=int(row["wretr"] or 0),
                 check=row["check_status"],
                 limit=int(row.get("slim") or 0),
+                chances=int(row.get("check_health") or 0),
             )
     return found
 

@@ -1,8 +1,10 @@
 """Servers that are at work and take no connection meanwhile are neither asked nor cut off."""
 
 import asyncio
+import errno
+import os
 import socket
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 import pytest
 
@@ -16,6 +18,7 @@ from agent.network.proxy.busy_servers import (
     answered_in,
 )
 from agent.network.proxy.changes import Known, Order, Worker
+from agent.network.proxy.dead_connections import abort
 
 PLACE = Place("10.0.0.1", 32_001)
 KEY, TCP = ("default.shop.pdf.80", "t1"), ("default.shop.pdf.80.tcp", "t1")
@@ -34,6 +37,7 @@ class FakeMaster:
     def __init__(self) -> None:
         self.sessions, self.check = 0, "L4OK"
         self.retries, self.limit = 0, 0
+        self.chances = 3
         self.told: list[str] = []
 
     async def ask(self, commands: Sequence[str]) -> list[str]:
@@ -42,7 +46,8 @@ class FakeMaster:
             f"{','.join(KEY)},0,{self.sessions},{self.retries},{self.check},{self.limit or ''}",
             f"{','.join(TCP)},0,0,0,{self.check},",
         ]
-        return ["\n".join(("# pxname,svname,qcur,scur,wretr,check_status,slim", *rows))]
+        heading = "# pxname,svname,qcur,scur,wretr,check_status,slim,check_health"
+        return ["\n".join((heading, *(f"{row},{self.chances}" for row in rows)))]
 
     async def order(self, worker: int, orders: Sequence[Order]) -> list[str]:
         assert worker == 7
@@ -138,10 +143,66 @@ def test_a_limit_of_an_earlier_agent_ends_too() -> None:
 
 def test_what_a_dead_machine_had_under_way_is_ended_where_another_one_can_answer() -> None:
     texts = [connection(), connection(unanswered=2)]
-    master, busy = FakeMaster(), BusyServers(lambda: texts.pop(0))
+    master, busy = FakeMaster(), BusyServers(lambda: texts.pop(0), lambda *_: ())
     master.sessions, master.check = 2, "L4TOUT"
     assert f"disable health {HTTP_NAME}" in look(busy, master, TWO)
     assert f"shutdown sessions server {HTTP_NAME}" in look(busy, master, TWO)
+
+
+class Aborted(list[Place]):
+    """The places whose connections were aborted."""
+
+    def __call__(self, worker: int, places: Collection[Place]) -> Collection[Place]:
+        assert worker == 7
+        self.extend(places)
+        return places
+
+
+def test_connections_to_a_dead_machine_are_aborted_so_that_haproxy_repeats_their_requests() -> None:
+    texts, aborted = [connection(), connection(unanswered=2)], Aborted()
+    master, busy = FakeMaster(), BusyServers(lambda: texts.pop(0), aborted)
+    master.sessions, master.check = 2, "L4TOUT"
+    look(busy, master, TWO)
+    assert aborted == []
+    told = look(busy, master, TWO)
+    assert (aborted, [order for order in told if "shutdown" in order]) == ([PLACE], [])
+
+
+@pytest.mark.parametrize(
+    ("worker", "check", "chances", "retransmitted", "expected"),
+    [
+        pytest.param(TWO, "* L4TOUT", 1, 3, [PLACE], id="dead"),
+        pytest.param(TWO, "* L4TOUT", 2, 3, [], id="silent for a moment"),
+        pytest.param(TWO, "* L4TOUT", 1, 0, [], id="busy"),
+        pytest.param(TWO, "L4CON", 1, 3, [], id="has closed its port"),
+        pytest.param(WORKER, "* L4TOUT", 1, 3, [], id="the only one"),
+    ],
+)
+def test_connections_are_aborted_before_the_last_health_check_fails(
+    worker: Worker, check: str, chances: int, retransmitted: int, expected: list[Place]
+) -> None:
+    master, aborted = FakeMaster(), Aborted()
+    master.sessions, master.check, master.chances = 2, check, chances
+    look(BusyServers(lambda: connection(retransmitted=retransmitted), aborted), master, worker)
+    assert aborted == expected
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root may abort connections")
+@pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
+def test_only_connections_of_that_process_to_that_place_are_aborted(host: str) -> None:
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    with (
+        socket.create_server((host, 0), family=family) as dead,
+        socket.create_server((host, 0), family=family) as alive,
+        socket.create_connection(dead.getsockname()[:2]) as first,
+        socket.create_connection(alive.getsockname()[:2]) as second,
+    ):
+        place = Place(*dead.getsockname()[:2])
+        assert abort(os.getppid(), {place}) == frozenset()
+        assert abort(os.getpid(), {place}) == {place}
+        errors = [one.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) for one in (first, second)]
+        assert errors == [errno.ECONNABORTED, 0]
 
 
 def test_the_only_server_is_spared_though_it_works_for_others_and_asked_again_soon() -> None:
