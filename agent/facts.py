@@ -75,8 +75,8 @@ class MachineFacts:
         self._machine = machine_identity(data)
         self._left_out = 0
         self._kept: _Answer | None = None
-        self._folder = data
-        """A folder on the disk of the containers."""
+        self._folders: tuple[str, ...] = ()
+        """Folders on the disks of the containers."""
         self._reads = 0
 
     async def read(self) -> NodeFacts:
@@ -90,9 +90,9 @@ class MachineFacts:
         """Whether the disk of the containers, or of their configs, has no room for another one."""
         images = self._runtime.images
         if images is not None and self._reads % ROOT_EVERY_READS == 0:
-            self._folder = Path(await images.root())
+            self._folders = await images.folders()
         self._reads += 1
-        return _lacks_room(self._folder) or _lacks_room(self._data)  # which has their configs
+        return any(map(_lacks_room, (*map(Path, self._folders), self._data)))
 
     async def last(self) -> NodeFacts | None:
         """The facts with the last answer that this runtime gave an earlier agent; None if there is

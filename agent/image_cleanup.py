@@ -143,7 +143,8 @@ class ImageCleanup:
 
     async def _old(self) -> list[Brought]:
         """The images that no task has needed for long enough, oldest first."""
-        is_low = _free_share(await self._store.root()) < self._low_share
+        folder, _ = await self._store.folders()
+        is_low = _free_share(folder) < self._low_share
         age_ms = FRESH_MS if is_low else self._unused_ms
         before = self._clock.now() - age_ms
         old = [image for image in self._ledger.images.values() if image.needed_at <= before]

@@ -233,7 +233,7 @@ class Receiving:
 
     async def _missing_room(self, missing: int, whole: int) -> str:
         """Which disk has no room for the image; empty if all have."""
-        root = await self._store.root()
+        root, _ = await self._store.folders()
         for_engine = ENGINE_COPIES * whole
         shared = self._partials.are_on_the_disk_of(root)
         for folder, more in (("", missing + (for_engine if shared else 0)), (root, for_engine)):

@@ -63,7 +63,7 @@ class KernelGauge:
         self._data = str(data.resolve())
         self._images = images
         self._clock = clock
-        self._root = ""
+        self._folders: tuple[str, ...] = ()
         self._blind = 0
 
     async def read(self, running: Sequence[Running]) -> MetricsReport:
@@ -77,19 +77,19 @@ class KernelGauge:
         self._tasks.keep(running)
         self._note(len(running), len(tasks))
         sources = [source for each in running for source in each.sources]
-        folders = [self._data, *filter(None, [await self._engine_root()]), *sources]
+        folders = [self._data, *await self._engine_folders(), *sources]
         return MetricsReport(
             node=await asyncio.to_thread(self._node.read, folders), tasks=tuple(tasks)
         )
 
-    async def _engine_root(self) -> str:
-        """The data folder of the engine; the engine is asked until it has answered once."""
-        if not self._root and self._images is not None:
+    async def _engine_folders(self) -> tuple[str, ...]:
+        """The data folders of the engine; the engine is asked until it has answered once."""
+        if not self._folders and self._images is not None:
             try:
-                self._root = await self._images.root()
+                self._folders = await self._images.folders()
             except RuntimeFailure:
-                return ""
-        return self._root
+                return ()
+        return self._folders
 
     def _note(self, running: int, measured: int) -> None:
         self._blind = self._blind + 1 if running and not measured else 0

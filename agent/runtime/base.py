@@ -202,8 +202,8 @@ class ImageStore(Protocol):
         unless it has other names; return whether it was."""
         ...
 
-    async def root(self) -> str:
-        """The folder in which images are kept."""
+    async def folders(self) -> tuple[str, str]:
+        """The folder of the images, and that of the engine's other data; often the same."""
         ...
 
 

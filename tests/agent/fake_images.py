@@ -111,8 +111,8 @@ class FakeImages:
         self.names = {key: one for key, one in self.names.items() if one != identity}
         return self.archives.pop(identity, None) is not None
 
-    async def root(self) -> str:
-        return self.folder
+    async def folders(self) -> tuple[str, str]:
+        return self.folder, self.folder
 
     def _let_in(self, login: Login | None) -> None:
         if self.login is not None and login != self.login:

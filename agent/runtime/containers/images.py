@@ -16,6 +16,7 @@ import docker.errors
 from agent.runtime.base import RuntimeFailure, without_room
 from agent.runtime.containers.engine import ARCHIVE_SECONDS_MAX, Engine, closing, refusal
 from agent.runtime.containers.host_config import exposed_ports
+from agent.runtime.containers.image_folder import image_folder
 from agent.runtime.containers.registry_errors import is_about_image, is_passing
 from orb.ids import Millis
 from orb.images import (
@@ -241,10 +242,12 @@ class Images:
                 await self._engine.change(api.remove_image, reference)
         return await self._inspect_named(identity) is None
 
-    async def root(self) -> str:
-        """The folder in which images are kept. Raises RuntimeFailure."""
+    async def folders(self) -> tuple[str, str]:
+        """The folder of the images, and that of the engine's other data. Raises RuntimeFailure."""
         api = await self._engine.connect()
-        return str((await self._engine.read(api.info))["DockerRootDir"])
+        info = await self._engine.read(api.info)
+        root, is_apart = str(info["DockerRootDir"]), CONTAINERD in str(info.get("DriverStatus"))
+        return image_folder(root, info["Driver"]) if is_apart else root, root
 
     async def identity(self, image: str) -> str:
         """The engine's ID of the image; empty if it does not exist. Raises RuntimeFailure."""
