@@ -65,9 +65,14 @@ class Lab:
         wanted = {"label": f"{LABEL_CLUSTER}={self.mark}"}
         return {one["Id"] for one in self.engine.api.containers(filters=wanted)}
 
-    def kill(self, *containers: str) -> None:
+    async def kill(self, *containers: str) -> None:
         for container in containers:
             self.engine.api.kill(container)
+
+        async def are_gone() -> bool:  # Docker 29 lists them as running for a moment
+            return self.all_ids().isdisjoint(containers)
+
+        await patiently(are_gone)
 
     async def nodes_ready(self) -> None:
         async def look() -> bool:
@@ -118,7 +123,7 @@ async def test_a_killed_container_is_replaced_and_the_others_are_not_touched(
         await made.client.apply("default", app(SHOP))
         before = await made.ready(8)
 
-        made.kill(before["web/2"].container_id)
+        await made.kill(before["web/2"].container_id)
         await patiently(lambda: gone(made, before["web/2"]))
         after = await made.ready(8)
 
@@ -138,7 +143,7 @@ async def test_an_agent_that_dies_with_its_containers_is_healed_elsewhere(
         hurt = before["hello/1"].node
 
         made.cluster.kill(hurt)
-        made.kill(*made.on_node(hurt))
+        await made.kill(*made.on_node(hurt))
         after = await made.ready(3)
 
         assert hurt not in {view.node for view in after.values()}
