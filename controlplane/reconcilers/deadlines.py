@@ -128,6 +128,8 @@ def stuck_at(survey: Survey, service: Service, places: Sequence[Place]) -> Failu
     if service.opened != service.revision:
         waits = waits_for(survey, service) or "waits to be opened"
         return Failure(f"{service.key.service} {waits}")
+    if is_in_steps(service):  # the others are not meant to have the new version yet
+        places = sorted(places, key=lambda place: not _has_got_newest(place))
     for place in places:
         new = [task for task in place.wanted if task.revision == service.revision]
         if not any(survey.is_proven(task) for task in new):
@@ -140,6 +142,11 @@ def stuck_at(survey: Survey, service: Service, places: Sequence[Place]) -> Failu
     for number in numbers:
         return Failure(f"{ReplicaKey(*service.key, number).name} was never made")
     return Failure(f"{service.key.service} does not match its release")
+
+
+def _has_got_newest(place: Place) -> bool:
+    tasks = (*place.wanted, *place.stopping, *place.ended)
+    return any(task.revision == place.service.revision for task in tasks)
 
 
 def may_end(survey: Survey, place: Place) -> bool:

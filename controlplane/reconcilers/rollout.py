@@ -23,6 +23,7 @@ from controlplane.reconcilers.replica_tasks import (
     replacements,
     stopped,
 )
+from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.steps import size, wanted_new
 from controlplane.reconcilers.surplus_tasks import is_joined, may_replace
 from controlplane.reconcilers.survey import Survey
@@ -77,10 +78,18 @@ def _due(survey: Survey, stuck: list[Place]) -> Iterator[Place]:
                 fresh.append(place)
         room = _room(survey, places, service) if fresh else 0
         if room:
-            fresh.sort(key=lambda place: _serves(survey, place))
-            yield from islice(fresh, room)
+            yield from islice(_in_turn(survey, service, fresh), room)
         if len(due) < len(ready) and _room(survey, places, service):
             stuck += (place for place in ready if place not in due)
+
+
+def _in_turn(survey: Survey, service: Service, places: Sequence[Place]) -> list[Place]:
+    """The replicas in the order of their updates. If a step replaces old tasks because of their
+    sidecars, the highest numbers come first: scaling down then leaves the old version."""
+    singles = (single_sidecar(survey.state, one.replica.key, survey.now) for one in places)
+    if is_in_steps(service) and not service.stops_first and any(singles):
+        places = places[::-1]
+    return sorted(places, key=lambda place: _serves(survey, place))
 
 
 def _waits_in_vain(survey: Survey, place: Place) -> bool:

@@ -106,10 +106,10 @@ def test_a_step_replaces_replicas_together_with_their_sidecars(
     cluster = Canary().begin(side, mode=mode)
     cluster.release_in(10, 90, 100)
     assert cluster.misses(30) == 0
-    assert (cluster.pairs(), cluster.shares()) == (["1 r2+", "2 r1+", "3 r1+"], {1: 90, 2: 10})
+    assert (cluster.pairs(), cluster.shares()) == (["1 r1+", "2 r1+", "3 r2+"], {1: 90, 2: 10})
     cluster.steer(Steering.PROMOTE)
     assert cluster.misses(30) == 0
-    assert (cluster.pairs(), cluster.shares()) == (["1 r2+", "2 r2+", "3 r1+"], {1: 10, 2: 90})
+    assert (cluster.pairs(), cluster.shares()) == (["1 r1+", "2 r2+", "3 r2+"], {1: 10, 2: 90})
     cluster.steer(Steering.FINISH)
     assert cluster.misses(60) == 0
     assert cluster.pairs() == ["1 r2+", "2 r2+", "3 r2+"]
@@ -128,7 +128,7 @@ def test_a_sidecar_that_serves_the_port_moves_to_the_canary() -> None:
     cluster.needs_side = True
     cluster.release_in(10, 100)
     assert cluster.misses(60) == 0
-    assert (cluster.pairs(), cluster.shares()) == (["1 r2+", "2 r1+", "3 r1+"], {1: 90, 2: 10})
+    assert (cluster.pairs(), cluster.shares()) == (["1 r1+", "2 r1+", "3 r2+"], {1: 90, 2: 10})
 
 
 def test_a_sidecar_that_the_release_changes_too_reaches_the_canary() -> None:
@@ -136,7 +136,7 @@ def test_a_sidecar_that_the_release_changes_too_reaches_the_canary() -> None:
     cluster.side = changed(cluster.side)
     cluster.release_in(10, 100)
     cluster.run(60, step_ms=1_000)
-    assert (cluster.pairs(), cluster.shares()) == (["1 r2+", "2 r1+", "3 r1+"], {1: 90, 2: 10})
+    assert (cluster.pairs(), cluster.shares()) == (["1 r1+", "2 r1+", "3 r2+"], {1: 90, 2: 10})
 
 
 def test_the_only_replica_stays_old_until_the_last_step() -> None:
@@ -192,7 +192,8 @@ def test_a_release_fails_if_the_sidecar_is_never_ready_beside_the_canary(side: S
     cluster.release_in(10, 100, approve=False)
     assert cluster.misses(125) == 0
     cluster.run(15, step_ms=1_000)
-    why = "side/1 is not ready beside the new vpn/1: no progress within the deadline"
+    at = 1 if side is SIDE else 3
+    why = f"side/{at} is not ready beside the new vpn/{at}: no progress within the deadline"
     assert cluster.state.releases[SHOP][2].message == why
 
 
@@ -201,12 +202,13 @@ def test_a_canary_keeps_its_version_and_sidecar_until_it_is_undone(side: Service
     cluster = Canary().begin(side)
     cluster.release_in(10, 100)
     cluster.run(50, step_ms=1_000)
-    for replica in ("side/1", "vpn/2"):
+    for replica in ("side/3", "vpn/2"):
         cluster.broken.add(newest(cluster, replica).id)
-    cluster.set_availability(newest(cluster, "vpn/1").node or "", Availability.DRAINING)
+    drained = newest(cluster, "vpn/3").node or ""
+    cluster.set_availability(drained, Availability.DRAINING)
     cluster.run(50, step_ms=1_000)
-    assert (cluster.pairs(), cluster.shares()) == (["1 r2+", "2 r1+", "3 r1+"], {1: 90, 2: 10})
-    cluster.set_availability("n1", Availability.ACTIVE)
+    assert (cluster.pairs(), cluster.shares()) == (["1 r1+", "2 r1+", "3 r2+"], {1: 90, 2: 10})
+    cluster.set_availability(drained, Availability.ACTIVE)
     cluster.do(UndoRelease(app=SHOP))
     assert cluster.misses(40) == 0
     assert cluster.pairs() == ["1 r1+", "2 r1+", "3 r1+"]
@@ -234,7 +236,7 @@ def test_a_few_replicas_with_sidecars_do_not_get_all_requests() -> None:
     cluster.side_is_stuck = True
     cluster.release_in(50, 100)
     cluster.misses(20)
-    assert (cluster.pairs(), cluster.numbers()) == (["1 r2", "2 r2", "3 r1+"], [1, 2, 3])
+    assert (cluster.pairs(), cluster.numbers()) == (["1 r1+", "2 r2", "3 r2"], [1, 2, 3])
 
 
 def test_a_release_does_not_wait_for_a_copy_of_the_sidecar_that_it_removes() -> None:
@@ -243,3 +245,16 @@ def test_a_release_does_not_wait_for_a_copy_of_the_sidecar_that_it_removes() -> 
     cluster.apply_app(replace(vpn("vpn:v2"), replicas=2))
     cluster.run(100, step_ms=1_000)
     assert (cluster.release()[:2], cluster.pairs()) == ((2, ReleaseStatus.DONE), ["1 r2", "2 r2"])
+
+
+@SINGLES
+@pytest.mark.parametrize(("left", "shares"), [(2, {1: 90, 2: 10}), (1, {1: 100})])
+def test_the_old_version_stays_if_a_canary_is_scaled_down(
+    side: ServiceSpec, left: int, shares: dict[int, int]
+) -> None:
+    cluster = Canary().begin(side, replicas=4)
+    cluster.release_in(10, 100)
+    cluster.run(20, step_ms=1_000)
+    cluster.side = replace(cluster.side, replicas=left)
+    cluster.release_in(10, 100)
+    assert (cluster.misses(50), cluster.shares()) == (0, shares)
