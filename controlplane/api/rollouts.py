@@ -12,6 +12,7 @@ from controlplane.reconcilers.dependencies import why_it_cannot_complete
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.health import health_of
 from controlplane.reconcilers.releases import watched_until
+from controlplane.reconcilers.single_sidecars import why_no_canary
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
 from controlplane.reconcilers.taken_room import taken_room
@@ -23,6 +24,7 @@ from orb.cluster import RolloutView
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Desired, ReleaseStatus
 from orb.spec import DEFAULT_ENVIRONMENT
+from orb.traffic import WHOLE
 
 AS_IT_SHOULD_BE: Final = "as it should be"
 START_MS: Final = Millis(5_000)
@@ -229,8 +231,12 @@ def _how_far(look: Look, service: Service, count: Count) -> str:
 def _at_step(look: Look, service: Service, count: Count) -> str:
     rollout, spec = service.rollout, service.spec.rollout
     share = _how_far(look, service, count)
+    is_split = 0 < share_of(look.state, service) < WHOLE
+    why = "" if is_split else why_no_canary(look.state, service, look.now)
+    note = why and f" (no canary: {why})"
     if rollout.reached_at is None or spec is None:
-        return f"{share} so far: new tasks start"
+        return f"{share} so far{note}: new tasks start"
+    share += note
     if spec.approve:
         name = service.key.app + option_for(look.state, service.key.environment)
         return f"{share}: waits for `orbctl rollout promote {name}`"

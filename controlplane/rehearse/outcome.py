@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from controlplane.reconcilers.replica_tasks import runs_once
+from controlplane.reconcilers.single_sidecars import why_no_canary
 from controlplane.rehearse.play import Course
 from controlplane.state import claims
 from controlplane.state.commands import Refused
@@ -46,7 +47,12 @@ def plan_of(course: Course) -> PlanView:
         down=tuple(_down(course)),
         others=tuple(_others(course)),
         next_release=answer.number,
-        notes=(*_jobs_again(course, fates), *_nameless_data(course, fates), *_notes(course)),
+        notes=(
+            *_jobs_again(course, fates),
+            *_nameless_data(course, fates),
+            *_no_canaries(course, fates),
+            *_notes(course),
+        ),
     )
 
 
@@ -256,6 +262,14 @@ def _nameless_data(course: Course, fates: list[PlannedReplica]) -> Iterator[str]
         if service is not None and unnamed(service):
             folders = _listed([*unnamed(service)])
             yield f"{name} keeps data on its node in volumes without a name: {folders}"
+
+
+def _no_canaries(course: Course, fates: list[PlannedReplica]) -> Iterator[str]:
+    """Services with steps whose new version would get all requests at once."""
+    for name in dict.fromkeys(fate.service for fate in fates if fate.verb == "replace"):
+        service = course.after.services.get(ServiceKey(*course.app, name))
+        if service is not None and (why := why_no_canary(course.after, service, service.since)):
+            yield f"{name} would have no canary: {why}"
 
 
 def _notes(course: Course) -> Iterator[str]:

@@ -5,8 +5,11 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api.rollouts import rollouts
+from controlplane.rehearse.outcome import plan_of
+from controlplane.rehearse.play import play
 from controlplane.routing.derive import route_of
-from controlplane.state.commands import Steering, SteerRollout, UndoRelease
+from controlplane.state.commands import ApplyApp, Steering, SteerRollout, UndoRelease
 from controlplane.state.tables import Task
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
@@ -14,6 +17,9 @@ from orb.routes import Route
 from orb.spec import Mode, RestartCondition, RestartPolicy, ServiceSpec
 from orb.traffic import RolloutSpec
 from orb.work import BoundPort, Report
+from tests.api.looks import a_look
+from tests.api.test_rollouts import ALL
+from tests.factories import an_app_spec
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real, newest, with_data
 from tests.reconcilers.test_sidecars import SIDE, STOPS_FIRST, WITH_DATA, changed, inside, vpn
@@ -149,6 +155,25 @@ def test_the_only_replica_stays_old_until_the_last_step() -> None:
     cluster.steer(Steering.PROMOTE)
     cluster.run(20, step_ms=1_000)
     assert (cluster.pairs(), cluster.shares()) == (["1 r2+"], {2: 100})
+
+
+def test_a_person_learns_that_there_is_no_canary_and_approves_the_last_step() -> None:
+    cluster = Canary().begin(WITH_DATA, replicas=1)
+    why = "no canary: it has one replica, and side cannot run twice"
+    new = replace(vpn("vpn:v2"), rollout=RolloutSpec(steps=(10, 100), approve=True))
+    command = ApplyApp(environment="default", spec=an_app_spec(new, cluster.side))
+    plan = plan_of(play(cluster.state, command, SHOP, cluster.now))
+    assert plan.notes == (f"vpn would have {why}",)
+    cluster.do(command)
+    for step, share in ((1, 0), (2, 100)):
+        cluster.run(30, step_ms=1_000)
+        look = replace(a_look(cluster.state), now=cluster.now)
+        (view,) = (one for one in rollouts(look, ALL) if one.service == "vpn")
+        how = f"step {step} of 2, {share} % of the requests ({why})"
+        assert view.phase == f"{how}: waits for `orbctl rollout promote shop`"
+        cluster.steer(Steering.PROMOTE)
+    cluster.run(10, step_ms=1_000)
+    assert cluster.release()[:2] == (2, ReleaseStatus.DONE)
 
 
 def test_steps_without_a_canary_are_not_watched() -> None:
