@@ -184,14 +184,12 @@ class Units:
     def _unit_with_same_data(self, task: Task, request: PlacementRequest) -> PlacementRequest:
         """The unit of a task that follows none: that of a task with the same data, or a new one."""
         sharing = colocation.sharing(self.state, task.replica)
-        for other in sharing if request.home is None else ():
-            there = [t for t in self.state.tasks_in(other) if t.node is not None and not t.ended]
-            if there:
-                request.home, request.home_reason = (
-                    there[0].node,
-                    f"its data is with {display_name(other)}",
-                )
-                return request
+        tasks = (t for other in sharing if not request.home for t in self.state.tasks_in(other))
+        if there := [t for t in tasks if t.node is not None and not t.ended]:
+            first = max(there, key=lambda one: _has_its_data(self.state, one))
+            request.home = first.node
+            request.home_reason = f"its data is with {display_name(first.replica)}"
+            return request
         for other in dict.fromkeys((*sharing, *colocation.group(self.state, task.replica))):
             unit = self._unit_of.get(other)
             if unit is None or unit.blocked or request.home not in {None, unit.home}:
@@ -372,14 +370,14 @@ def data_node(state: State, key: ReplicaKey) -> NodeName | None:
     service, replica = state.services.get(key.owner), state.replicas.get(key)
     if service is None or replica is None or not homes.has_local_data(state, service):
         return None
-    users = (
-        task.node
-        for task in state.tasks_in(key)
-        if not task.ended
-        and homes.ties_to_node(state, task)
-        and not homes.has_other_data(state, service, task)
-    )
+    users = (t.node for t in state.tasks_in(key) if not t.ended and _has_its_data(state, t))
     return homes.data_home(state, key) or next((node for node in users if node is not None), None)
+
+
+def _has_its_data(state: State, task: Task) -> bool:
+    """Whether the task has data that its service uses now; an older one may have other or none."""
+    service = state.services[task.replica.owner]
+    return homes.ties_to_node(state, task) and not homes.has_other_data(state, service, task)
 
 
 def tasks_joining(state: State, tasks: Iterable[TaskId]) -> list[TaskId]:
