@@ -8,6 +8,7 @@ At the end one node becomes silent, and then it is drained: services must stay a
 
 from collections import deque
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Final
 
 from controlplane.state import colocation
@@ -72,7 +73,8 @@ class Outages:
             if len(dict.fromkeys(tuple(spec.task.named_volumes) for spec in specs)) > 1:
                 return False  # services that exchange their volumes all stop first
             for spec in specs:
-                if not _has_no_gap(spec, list(state.nodes.values())):
+                part = spec if key == service.key else _joined_part(spec, service)
+                if not _has_no_gap(part, list(state.nodes.values())):
                     return False
                 for name in joined_by(spec.task.container):
                     other = ServiceKey(*key.owner, name)
@@ -104,6 +106,11 @@ def _serves(there: Mapping[TaskId, Container], container: Container) -> bool:
     beside = container.assignment.beside.items()
     joined = [task for name, task in beside if keys.get(name, VOLUMES_FROM) != VOLUMES_FROM]
     return all(task in there and there[task].running for task in joined)
+
+
+def _joined_part(spec: ServiceSpec, service: Service) -> ServiceSpec:
+    """Only those replicas that the service joins: the others do not keep it available."""
+    return replace(spec, replicas=min(spec.replicas, service.spec.replicas))
 
 
 def _has_no_gap(spec: ServiceSpec, nodes: list[Node]) -> bool:
