@@ -10,7 +10,7 @@ from controlplane.reconcilers.replica_tasks import Place, has_succeeded, runs_on
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.shares import is_in_steps
-from controlplane.state.sidecars import missing_sidecar
+from controlplane.state.sidecars import arrivals, missing_sidecar
 from controlplane.state.tables import Release, Service, Task
 from orb.ids import Millis, ReplicaKey, ServiceKey
 from orb.lifecycle import NodeStatus, TaskState
@@ -108,14 +108,15 @@ def is_at_work(survey: Survey, service: Service) -> bool:
 
 
 def _last_progress(survey: Survey, service: Service) -> Millis:
-    """When a new task last became ready or completed, or any was lost with its node: until then,
-    the release may have had to wait for that."""
+    """When a new task last became ready, got a sidecar or completed, or any was lost with its node:
+    until then, the release may have had to wait for that."""
     tasks = list(_tasks(survey, service))
     new = [task for task in tasks if task.revision == service.revision]
     served = (task.served_since for task in new if task.served_since is not None)
     done = (task.since for task in new if has_succeeded(task))
     lost = (task.since for task in tasks if task.state is TaskState.LOST)
-    return max(service.rollout.began_at, service.since, *served, *done, *lost)
+    joined = (at for task in new if task.served_since for at in arrivals(survey.state, task))
+    return max(service.rollout.began_at, service.since, *served, *joined, *done, *lost)
 
 
 def _tasks(survey: Survey, service: Service) -> Iterator[Task]:

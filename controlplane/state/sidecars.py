@@ -6,7 +6,7 @@ from controlplane.state import colocation
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.tables import State, Task
 from orb.colocation import VOLUMES_FROM, joined_by
-from orb.ids import ReplicaKey
+from orb.ids import Millis, ReplicaKey
 from orb.lifecycle import Desired
 from orb.spec import TaskSpec
 
@@ -31,6 +31,14 @@ def missing_sidecar(state: State, task: Task) -> ReplicaKey | None:
         if any(map(_has_worked, [t for t in there if t.wanted] or there[-1:])):
             return key
     return None
+
+
+def arrivals(state: State, task: Task) -> Iterator[Millis]:
+    """When sidecars became ready beside the task; not those that fail, and may do so for ever."""
+    for key in sidecars_of(state, task.replica):
+        if key in state.replicas and not state.replicas[key].failures:
+            beside = (t for t in state.tasks_in(key) if task.id in t.beside)
+            yield from (t.served_since for t in beside if t.served_since is not None)
 
 
 def _has_worked(task: Task) -> bool:

@@ -283,3 +283,14 @@ def test_the_old_version_stays_if_a_canary_is_scaled_down(
     cluster.side = replace(cluster.side, replicas=left)
     cluster.release_in(10, 100)
     assert (cluster.misses(50), cluster.shares()) == (0, shares)
+
+
+@pytest.mark.parametrize("has_steps", [True, False])
+def test_a_release_is_not_late_while_its_sidecars_move_in_turn(*, has_steps: bool) -> None:
+    cluster = Canary().begin(WITH_DATA, replicas=6)
+    rollout = RolloutSpec(steps=(100,) * has_steps, bake_ms=Millis(0), deadline_ms=Millis(15_000))
+    update = replace(vpn().update, parallelism=0)
+    new = replace(vpn("vpn:v2"), replicas=6, rollout=rollout, update=update)
+    cluster.apply_app(new, cluster.side)
+    cluster.run(60, step_ms=1_000)
+    assert cluster.release()[:2] == (2, ReleaseStatus.DONE)
