@@ -22,6 +22,8 @@ def sidecars_of(state: State, key: ReplicaKey) -> Iterator[ReplicaKey]:
 def missing_sidecar(state: State, task: Task) -> ReplicaKey | None:
     """A sidecar that has worked in the replica, and has not arrived beside this task or is leaving
     it. Nothing waits for a sidecar that has ended by itself."""
+    if _has_all_global_ones(state, task):
+        return None
     for key in sidecars_of(state, task.replica):
         tasks = [t for t in state.tasks_in(key) if _is_inside(state.spec_of(t), task.replica)]
         here = [t for t in tasks if task.id in t.beside and t.desired is Desired.RUN]
@@ -31,6 +33,18 @@ def missing_sidecar(state: State, task: Task) -> ReplicaKey | None:
         if any(map(_has_worked, [t for t in there if t.wanted] or there[-1:])):
             return key
     return None
+
+
+def _has_all_global_ones(state: State, task: Task) -> bool:
+    """Whether each sidecar of a global task has worked beside it. Only its node is searched:
+    finding the replicas of its sidecars takes a look at all of them."""
+    key = task.replica.owner
+    ties = state.ties.get(key.owner)
+    if ties is None or task.node is None or not state.services[key].spec.is_global:
+        return False
+    beside = (t for t in state.tasks_at(task.node) if task.id in t.beside and t.wanted)
+    there = {t.replica.service for t in beside if t.served_since is not None}
+    return there.issuperset(ties.followers.get(key.service, ()))
 
 
 def arrivals(state: State, task: Task) -> Iterator[Millis]:

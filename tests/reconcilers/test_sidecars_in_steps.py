@@ -9,6 +9,7 @@ from controlplane.api.rollouts import rollouts
 from controlplane.rehearse.outcome import plan_of
 from controlplane.rehearse.play import play
 from controlplane.routing.derive import route_of
+from controlplane.state import colocation
 from controlplane.state.commands import ApplyApp, Steering, SteerRollout, UndoRelease
 from controlplane.state.tables import Task
 from orb.ids import AppKey, Millis, ServiceKey
@@ -294,3 +295,11 @@ def test_a_release_is_not_late_while_its_sidecars_move_in_turn(*, has_steps: boo
     cluster.apply_app(new, cluster.side)
     cluster.run(60, step_ms=1_000)
     assert cluster.release()[:2] == (2, ReleaseStatus.DONE)
+
+
+def test_a_route_does_not_search_all_nodes_for_each_global_sidecar(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = Canary().begin(SIDE, mode=Mode.GLOBAL)
+    monkeypatch.delattr(colocation, "followers")
+    assert (cluster.shares(), cluster.numbers()) == ({1: 100}, [1, 2, 3])
