@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import docker
@@ -9,7 +10,9 @@ import pytest
 
 from agent.runtime.containers.body import Owner
 from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.network_names import before_closed
 from agent.runtime.containers.networks import Networks
+from agent.runtime.zones import LABEL_ZONE
 from orb.container import Endpoint, Ipam, IpamPool, Networking, NetworkSpec
 from orb.spec import ContainerSpec, TaskSpec
 from tests.agent.builders import an_assignment
@@ -28,6 +31,7 @@ EXTERNAL: dict[str, dict[str, object]] = {
     "lan": {"Driver": "macvlan"},
     "lan6": {"Driver": "macvlan", "EnableIPv6": True},
     "vlan": {"Driver": "macvlan"},
+    "wifi": {"Driver": "ipvlan"},
 }
 
 
@@ -83,9 +87,7 @@ def added(*specs: NetworkSpec, endpoints: tuple[Endpoint, ...] = ()) -> list[dic
     "specs",
     [
         (FIXED, external("web")),
-        (FIXED, external("vlan")),
-        (DEFAULT, external("lan")),
-        (BACK, external("vlan")),
+        (FIXED, external("web"), external("wifi")),
     ],
 )
 def test_a_dead_end_does_not_get_the_default_route(specs: tuple[NetworkSpec, ...]) -> None:
@@ -93,7 +95,7 @@ def test_a_dead_end_does_not_get_the_default_route(specs: tuple[NetworkSpec, ...
 
 
 def test_the_other_networks_keep_the_names_of_their_interfaces() -> None:
-    (network,) = added(DEFAULT, external("lan"))
+    (network,) = added(FIXED, external("web"))
     assert network["Options"]["com.docker.network.container_iface_prefix"] == "out"
 
 
@@ -125,6 +127,27 @@ def test_other_containers_get_no_additional_network(specs: tuple[NetworkSpec, ..
     assert added(*specs) == []
 
 
+@pytest.mark.parametrize(
+    "specs",
+    [
+        (DEFAULT, external("lan")),
+        (BACK, external("vlan")),
+        (FIXED, external("wifi")),
+        (FIXED, external("vlan"), external("web")),
+        (DUAL, DEFAULT, external("lan")),
+    ],
+)
+def test_the_router_of_a_lan_is_not_bypassed(specs: tuple[NetworkSpec, ...]) -> None:
+    assert added(*specs) == []
+
+
+@pytest.mark.parametrize(("other", "first"), [("vlan", []), ("web", ["bridge"])])
+def test_a_named_network_is_not_moved_before_an_external_one(other: str, first: list[str]) -> None:
+    specs = (FIXED, NetworkSpec(name="shared", outside_name="wiki"), external(other))
+    assert before_closed("wiki", replace(specs[1], labels={LABEL_ZONE: "/wiki"}), specs) == "wiki"
+    assert [one["Driver"] for one in added(*specs)] == first
+
+
 def test_a_manifest_may_choose_the_default_route() -> None:
-    chosen = Endpoint(network="lan", gw_priority=1)
-    assert added(DEFAULT, external("lan"), endpoints=(chosen,)) == []
+    chosen = Endpoint(network="fixed", gw_priority=1)
+    assert added(FIXED, external("web"), endpoints=(chosen,)) == []

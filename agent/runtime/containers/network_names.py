@@ -36,8 +36,12 @@ def network_name(default: str, spec: NetworkSpec, *, is_closed_by_firewall: bool
 def before_closed(name: str, spec: NetworkSpec, beside: Sequence[NetworkSpec]) -> str:
     """The name of a network for a container that is also on one that the firewall closes. That one
     leads to no other network, so it must not have the default route. *beside* are all networks of
-    the container: an internal one comes first only if none leads outside."""
-    is_needed = all(each.internal for each in beside) if spec.internal else bool(spec.outside)
+    the container: an internal one comes first only if none leads outside. No network is moved
+    before one that may be a `macvlan` or `ipvlan` network: `way_out` knows the drivers."""
+    may_be_lan = any(each.external or each.driver not in {"", "bridge"} for each in beside)
+    is_needed = bool(spec.outside) and not may_be_lan
+    if spec.internal:
+        is_needed = all(each.internal for each in beside)
     return f"{FIRST}{name}" if is_needed and LABEL_ZONE in spec.labels else name
 
 

@@ -41,6 +41,7 @@ from agent.runtime.containers.observed import (
 )
 from agent.runtime.containers.open_ports import Openings
 from agent.runtime.containers.other_writers import OtherWriters
+from agent.runtime.containers.past_the_node import DefaultRoutes
 from agent.runtime.containers.streams import Command, tcp_answers
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
 from agent.runtime.containers.volumes import Volumes
@@ -95,7 +96,7 @@ class DockerRuntime:
         self._address = address
         self._containers = TaskContainers(self._engine, owner, self._images)
         self.callers = Callers(self._engine, owner, self._images, has.blocks.zones)
-        self._inspections = Inspections()
+        self._inspections, self._routes = Inspections(), DefaultRoutes(self._engine, owner.cluster)
         self._shown: dict[str, Running] = {}
         """The last inspection of each container; ended ones are not inspected again."""
 
@@ -393,5 +394,5 @@ class DockerRuntime:
         if running.has_network:
             running = replace(running, image_port=image.port_of(inspected["Config"]))
         reached, openings = self._networks.zones.reached, self._openings
-        running = reached(inspected, running)
+        running = reached(inspected, await self._routes.remarked(inspected, running))
         return reached(inspected, openings.look(inspected, running)) if openings else running

@@ -1,5 +1,5 @@
-"""Finds containers whose default route would be a dead end, and describes an additional network
-that takes it. Pure.
+"""Finds containers whose default route would be an internal network, and describes an additional
+network that takes it. Pure.
 
 The engine gives the default route to the first network by name, but prefers those with IPv6. Orb
 chooses neither the names of external networks nor who has IPv6.
@@ -14,6 +14,7 @@ from docker import types
 
 from agent.runtime.containers.cluster_networks import Network
 from agent.runtime.containers.network_names import LABEL_WALL
+from agent.runtime.containers.past_the_node import PAST_THE_NODE
 from agent.runtime.zones import LABEL_INTERNAL
 from orb.container import NetworkSpec
 
@@ -21,8 +22,6 @@ LABEL_WAY_OUT: Final = "orb.way-out"
 """Marks the additional network."""
 OPTIONS: Final = {"com.docker.network.container_iface_prefix": "out"}
 """Its interface is `out0`. Else it would take `eth0`, which programs such as Pi-hole listen on."""
-PAST_THE_NODE: Final = frozenset({"macvlan", "ipvlan"})
-"""Drivers whose packets do not pass the node, and so reach neither its DNS nor any service."""
 
 
 def way_out(service: str, networks: Sequence[Network]) -> NetworkSpec | None:
@@ -30,19 +29,15 @@ def way_out(service: str, networks: Sequence[Network]) -> NetworkSpec | None:
     has its own, so that it connects nobody else."""
     usable = [one for one in networks if not one.get("Internal")]
     with_gateway = [one for one in usable if one.get("Driver") in {"bridge", *PAST_THE_NODE}]
-    if not with_gateway:
+    with_gateway.sort(key=lambda one: (not one.get("EnableIPv6"), one["Name"]))
+    if not with_gateway or not _is_closed(with_gateway[0]) or all(map(_is_closed, usable)):
         return None
-    first = min(with_gateway, key=lambda one: (not one.get("EnableIPv6"), one["Name"]))
-    has_ipv6 = bool(first.get("EnableIPv6"))
-    if _is_closed(first):
-        is_needed = not all(map(_is_closed, usable))
-    else:  # with IPv6, the container would lose its IPv6 route to the outside
-        has_bridge = any(one["Driver"] == "bridge" for one in with_gateway)
-        is_needed = first["Driver"] in PAST_THE_NODE and has_bridge and not has_ipv6
+    if next((one["Driver"] for one in with_gateway if not _is_closed(one)), "") in PAST_THE_NODE:
+        return None  # a route through the node would bypass the router of that network
+    has_ipv6 = bool(with_gateway[0].get("EnableIPv6"))
     # Its name sorts late within the app: replicas prefer their addresses on the other networks.
     name, labels = f"zz.{service}.out", {LABEL_WAY_OUT: "yes"}
-    spec = NetworkSpec(name=name, driver_opts=OPTIONS, enable_ipv6=has_ipv6, labels=labels)
-    return spec if is_needed else None
+    return NetworkSpec(name=name, driver_opts=OPTIONS, enable_ipv6=has_ipv6, labels=labels)
 
 
 def _is_closed(network: Network) -> bool:
