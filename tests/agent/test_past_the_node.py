@@ -16,14 +16,16 @@ FIRST = {"GwPriority": 1}
 Endpoints = dict[str, dict[str, object]]
 
 
+def inspected(endpoints: Endpoints) -> dict[str, object]:
+    """A container with these settings on its networks."""
+    usual = {"IPAddress": "192.0.2.2", "Gateway": "192.0.2.1"}
+    there = {name: {"NetworkID": name, **usual, **more} for name, more in endpoints.items()}
+    return {"NetworkSettings": {"Networks": there}}
+
+
 def remark(endpoints: Endpoints, running: Running = RUNNING) -> str:
-    """The remark on a container with these settings on its networks."""
-    there = {
-        name: {"NetworkID": name, "IPAddress": "192.0.2.2", "Gateway": "192.0.2.1", **more}
-        for name, more in endpoints.items()
-    }
     routes = DefaultRoutes(Remembering(), "cluster")
-    return run(routes.remarked({"NetworkSettings": {"Networks": there}}, running)).remark
+    return run(routes.remarked(inspected(endpoints), running)).remark
 
 
 @pytest.mark.parametrize(
@@ -62,3 +64,19 @@ def test_no_remark_without_a_bridge_or_if_one_has_the_route(endpoints: Endpoints
 
 def test_another_remark_stays() -> None:
     assert remark({"web": {}, "lan": {}}, replace(RUNNING, remark="killed")) == "killed"
+
+
+@pytest.mark.parametrize(
+    ("names", "seen"),
+    [
+        ("lan web", "web"),
+        ("lan web-closed web wifi", "web"),
+        ("lan vlan", "lan vlan"),
+        ("lan web-closed", "lan web-closed"),
+        ("edge web-closed web", "edge web-closed web"),
+    ],
+)
+def test_the_node_reaches_a_container_through_its_bridge(names: str, seen: str) -> None:
+    routes = DefaultRoutes(Remembering(), "cluster")
+    found = run(routes.seen_from_node(inspected({name: {} for name in names.split()})))
+    assert found == inspected({name: {} for name in seen.split()})

@@ -1,5 +1,5 @@
-"""Reports containers that reach no service because a `macvlan` or `ipvlan` network has their
-default route.
+"""Handles containers on a bridge and on a `macvlan` or `ipvlan` network. They reach no service if
+that network has their default route.
 
 The route stays there: it may lead to the firewall of a VLAN or to a VPN. Routes to services could
 be added only after the start, when the program has already asked for their names.
@@ -42,6 +42,16 @@ class DefaultRoutes:
             f"To send its traffic through the node instead, {_remedy(there[name])}"
         )
         return replace(running, remark=remark)
+
+    async def seen_from_node(self, inspected: Mapping[str, Any]) -> Mapping[str, Any]:
+        """An inspected container with only its bridges, if it is also on a `macvlan` or `ipvlan`
+        network: a node does not reach its own containers there. Raises RuntimeFailure."""
+        drivers, there = await self._drivers_beside_bridge(inspected), _networks_of(inspected)
+        if PAST_THE_NODE.isdisjoint(drivers.values()):
+            return inspected
+        bridges = {name: there[name] for name, driver in drivers.items() if driver == "bridge"}
+        settings = {**inspected["NetworkSettings"], "Networks": bridges}
+        return {**inspected, "NetworkSettings": settings}
 
     async def _drivers_beside_bridge(self, inspected: Mapping[str, Any]) -> Mapping[str, str]:
         """The drivers of a container's networks by name, without internal ones; none unless it has

@@ -395,4 +395,5 @@ class DockerRuntime:
             running = replace(running, image_port=image.port_of(inspected["Config"]))
         reached, openings = self._networks.zones.reached, self._openings
         running = reached(inspected, await self._routes.remarked(inspected, running))
-        return reached(inspected, openings.look(inspected, running)) if openings else running
+        near = await self._routes.seen_from_node(inspected)
+        return reached(inspected, openings.look(near, running)) if openings else running
