@@ -10,7 +10,7 @@ import pytest
 
 from agent.runtime.containers.body import Owner
 from agent.runtime.containers.engine import Engine
-from agent.runtime.containers.network_names import before_closed
+from agent.runtime.containers.network_names import before_closed, before_declared
 from agent.runtime.containers.networks import Networks
 from agent.runtime.zones import LABEL_ZONE
 from orb.container import Endpoint, Ipam, IpamPool, Networking, NetworkSpec
@@ -151,3 +151,21 @@ def test_a_named_network_is_not_moved_before_an_external_one(other: str, first: 
 def test_a_manifest_may_choose_the_default_route() -> None:
     chosen = Endpoint(network="fixed", gw_priority=1)
     assert added(FIXED, external("web"), endpoints=(chosen,)) == []
+
+
+@pytest.mark.parametrize(
+    ("others", "name"),
+    [
+        ([NetworkSpec(name="cams", driver="macvlan")], "0-orb-shop.e1"),
+        ([NetworkSpec(name="cams", driver="macvlan"), external("web")], "0-orb-shop.e1"),
+        ([NetworkSpec(name="cams", driver="macvlan"), external("lan")], "orb-shop.e1"),
+        ([NetworkSpec(name="lan", driver="macvlan")], "orb-shop.e1"),
+        ([NetworkSpec(name="cams")], "orb-shop.e1"),
+    ],
+)
+def test_the_default_network_stays_before_a_macvlan_network_of_the_app(
+    others: list[NetworkSpec], name: str
+) -> None:
+    """Its route is the same with and without the container network."""
+    default = replace(DEFAULT, labels={LABEL_ZONE: "default/shop/default"})
+    assert before_declared("orb-shop.e1", default, [default, *others]) == name

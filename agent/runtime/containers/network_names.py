@@ -2,6 +2,7 @@
 
 import hashlib
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final
 
 import msgspec
@@ -43,6 +44,18 @@ def before_closed(name: str, spec: NetworkSpec, beside: Sequence[NetworkSpec]) -
     if spec.internal:
         is_needed = all(each.internal for each in beside)
     return f"{FIRST}{name}" if is_needed and LABEL_ZONE in spec.labels else name
+
+
+def before_declared(name: str, spec: NetworkSpec, beside: Sequence[NetworkSpec]) -> str:
+    """The name of the default network for a container that is also on a network of the app with
+    another driver, such as `macvlan`. Outside of the container network, the default network comes
+    first. In it, its name ends in a hexadecimal digest, which must not decide the default route."""
+    is_plain = replace(spec, labels={}) == NetworkSpec(name=DEFAULT_NETWORK)
+    declared = [one for one in beside if not one.outside and one.driver not in {"", "bridge"}]
+    may_lose = any(one.name < "g" for one in declared)
+    was_first = not any(one.outside and one.outside < name for one in beside)
+    is_needed = is_plain and LABEL_ZONE in spec.labels and may_lose and was_first
+    return f"{FIRST}{name}" if is_needed else name
 
 
 def part_name(name: str, part: int) -> str:

@@ -28,6 +28,7 @@ from agent.runtime.containers.network_names import (
     FIRST,
     LABEL_WALL,
     before_closed,
+    before_declared,
     bridge,
     network_name,
     part_name,
@@ -134,7 +135,7 @@ class Networks:
         app, said = (replica.environment, replica.app), wanted(container)
         specs = [in_zone(self.zones, *app, spec) for spec, _ in said]
         for spec, (_, endpoint) in zip(specs, said, strict=True):
-            name = await self._name_on_engine(*app, spec)
+            name = before_declared(await self._name_on_engine(*app, spec), spec, specs)
             if any(map(self._is_closed_by_firewall, specs)):
                 name = before_closed(name, spec, specs)
             identity = await self._prepared(name, spec, assignment.reserved)
