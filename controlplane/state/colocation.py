@@ -154,10 +154,12 @@ def joinable(
 
 def _is_outdated(state: State, done: Task, follower: Task) -> bool:
     """Whether another revision has replaced the completed task, so that its volumes may have old
-    data. That does not count for a replica that has had these volumes last."""
+    data. That does not count for a replica that has had these volumes last, or that returns to a
+    revision that has."""
     if done.revision == state.services[done.replica.owner].revision:
         return False
     placed = [task for task in state.tasks_in(follower.replica) if task.node is not None]
+    placed = [task for task in placed if task.revision == follower.revision] or placed
     if placed and done.id in placed[-1].beside:
         return False
     later = (task for task in state.tasks_in(done.replica) if task.id > done.id and task.node)

@@ -1,12 +1,15 @@
 """A service gets its volumes by `volumes_from` from one that has completed."""
 
 from dataclasses import replace
+from pathlib import Path
 
+from controlplane.state.commands import ApplyApp
 from controlplane.state.tables import Task
 from orb.lifecycle import TaskState
 from orb.spec import Dependency, Placement, RestartCondition, ServiceSpec
 from orb.work import Report
 from tests.factories import a_service_spec, a_task_spec, a_volume
+from tests.manifest.loading import loaded
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real, newest
 
@@ -58,3 +61,30 @@ def test_one_that_still_has_the_former_volume_may_start_with_it_again() -> None:
     cluster.run(20, step_ms=1_000)
     assert cluster.living() == ["db/1@n1 r1 RUNNING"]
     assert newest(cluster, "db/1").beside == old.beside
+
+
+def shop(folder: Path, volumes: str, node: str = "n1") -> ApplyApp:
+    text = f"""
+name: shop
+services:
+  data:
+    image: db:1
+    command: "true"
+    volumes: [{volumes}]
+    deploy: {{placement: {{constraints: ["node.hostname=={node}"]}}}}
+  db:
+    image: db:1
+    restart: always
+    volumes_from: [data]
+    deploy: {{update_config: {{order: stop-first, failure_action: pause}}}}
+volumes: {{x: , y: }}
+"""
+    return ApplyApp(environment="default", spec=loaded(folder, text).app)
+
+
+def test_a_paused_release_returns_it_to_the_volumes_of_its_old_version(tmp_path: Path) -> None:
+    cluster = Real(behaviour=lambda t: completes(t) or (failed(t) if t.revision == 2 else None))
+    for volumes, node in (("x:/d", "n1"), ("/cache", "n2")):
+        cluster.do(shop(tmp_path, volumes, node))
+        cluster.run(60, step_ms=1_000)
+    assert cluster.living() == ["db/1@n1 r1 RUNNING"]
