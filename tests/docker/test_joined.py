@@ -154,3 +154,18 @@ def test_a_container_has_the_mounts_of_another_that_has_ended_also_those_without
         assert (well, answer.split()) == (True, ["one", "two"])
 
     on(cluster, steps)
+
+
+@pytest.mark.usefixtures("engine")
+@pytest.mark.parametrize(("source", "keeps"), [("files", ("/db",)), ("files:ro", ())])
+def test_a_container_that_may_write_to_anonymous_volumes_of_another_keeps_data(
+    cluster: str, source: str, keeps: tuple[str, ...]
+) -> None:
+    mounts = tuple(Mount(kind=MountKind.ANONYMOUS, target=each) for each in ("/db", "/cache"))
+
+    async def steps(made: DockerRuntime) -> None:
+        await made.start(assignment(1, "files", mounts=mounts))
+        db = await made.start(assignment(2, "db", beside={"files": 1}, volumes_from=(source,)))
+        assert db.keeps == keeps
+
+    on(cluster, steps)

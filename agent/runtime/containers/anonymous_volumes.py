@@ -10,7 +10,7 @@ from typing import Any, Final
 from agent.runtime.containers.body import LABEL_REPLICA
 from orb.ids import ReplicaKey
 from orb.spec import Mount, MountKind
-from orb.volumes import keeps_data, nameless
+from orb.volumes import is_nameless, keeps_data, nameless
 from orb.work import Assignment
 
 _ENGINES_OWN: Final = re.compile("[0-9a-f]{64}")
@@ -53,8 +53,17 @@ def data_at(container: Container, folder: str) -> str:
 
 
 def kept_in(container: Container) -> tuple[str, ...]:
-    """The folders of a container with data in anonymous volumes."""
-    return tuple(sorted(str(mount["Destination"]) for mount in _nameless(container)))
+    """The folders of a container with data in anonymous volumes: its own, and those of others that
+    it may write to by `volumes_from`."""
+    mounts = (*_nameless(container), *_of_others(container))
+    return tuple(sorted({str(mount["Destination"]) for mount in mounts}))
+
+
+def _of_others(container: Container) -> Iterator[Mapping[str, Any]]:
+    if (container.get("HostConfig") or {}).get("VolumesFrom"):
+        for mount in container.get("Mounts") or ():
+            if mount.get("RW") and is_nameless(mount.get("Name") or ""):
+                yield mount
 
 
 def replica_of(container: Container) -> ReplicaKey | None:
