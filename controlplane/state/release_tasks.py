@@ -1,10 +1,10 @@
 """Which unchanged tasks a release replaces, and which changed ones it keeps.
 
-`depends_on: restart` replaces tasks. A completed task that runs once is not repeated because of a
-changed stored secret.
+`depends_on: restart` replaces tasks, and so do other anonymous volumes by `volumes_from`. A
+completed task that runs once is not repeated because of a changed stored secret.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from controlplane.state import diffs, externals, indexes
@@ -12,12 +12,14 @@ from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.tables import Service, State, Task
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import Desired, TaskState
-from orb.spec import AppSpec, ServiceSpec
+from orb.spec import AppSpec, MountKind, RestartCondition, ServiceSpec
 
 STAYS_FINISHED_RULES: Final = 2
 """Since these rules, a changed stored secret does not repeat completed work."""
 OUTLIVES_OLD_RULES: Final = 3
 """Since these rules, that also holds while a former task of the replica has not ended yet."""
+TAKES_VOLUMES_RULES: Final = 3
+"""Since these rules, a service restarts if it gets other anonymous volumes by `volumes_from`."""
 
 
 def that_stay(state: State, old: Service, spec: ServiceSpec, release: AppSpec) -> tuple[Task, ...]:
@@ -86,6 +88,13 @@ def _has_succeeded(task: Task) -> bool:
     )
 
 
+def restarted(
+    before: AppSpec | None, spec: AppSpec, named: Iterable[str], rules: int
+) -> tuple[str, ...]:
+    """The services that a release gives new tasks without a change, beginning with the *named*."""
+    return with_dependents(before, spec, (*named, *with_other_volumes(before, spec, rules)))
+
+
 def with_dependents(
     before: AppSpec | None, spec: AppSpec, restarts: Iterable[str]
 ) -> tuple[str, ...]:
@@ -108,3 +117,41 @@ def with_dependents(
                 renewed[service.name] = found[service.name] = None
                 waiting.append(service.name)
     return (*named, *sorted(found))
+
+
+def with_other_volumes(before: AppSpec | None, spec: AppSpec, rules: int) -> tuple[str, ...]:
+    """The unchanged services that get other anonymous volumes by `volumes_from` of one that may
+    end. They only follow a container that runs, and only named volumes and binds are part of their
+    own spec."""
+    if before is None or rules < TAKES_VOLUMES_RULES:
+        return ()
+    old, new = diffs.by_name(before), diffs.by_name(spec)
+    kept = [one for one in spec.services if one.name in old]
+    givers = {one.name for one in kept if _may_end(one) and _differ(old[one.name], one)}
+    users = (one for one in kept if givers and not givers.isdisjoint(_sources(new, one)))
+    return tuple(one.name for one in users if one.task.runs_as(old[one.name].task))
+
+
+def _may_end(spec: ServiceSpec) -> bool:
+    ends = spec.is_job or spec.may_finish or spec.restart.condition is not RestartCondition.ANY
+    return ends and bool(spec.replicas or spec.is_global)
+
+
+def _differ(*specs: ServiceSpec) -> bool:
+    """Whether the two versions have anonymous volumes at different paths."""
+    mounts = (spec.task.container.mounts for spec in specs)
+    old, new = ({m.target for m in each if m.kind is MountKind.ANONYMOUS} for each in mounts)
+    return old != new
+
+
+def _sources(services: Mapping[str, ServiceSpec], user: ServiceSpec) -> set[str]:
+    """The services whose mounts it has, directly or through others."""
+    found: set[str] = set()
+    waiting = [user]
+    while waiting:
+        for text in waiting.pop().task.container.volumes_from:
+            name = text.partition(":")[0]
+            if name in services and name not in found:
+                found.add(name)
+                waiting.append(services[name])
+    return found

@@ -35,7 +35,6 @@ from controlplane.state.former_revisions import (
     revisions_like,
 )
 from controlplane.state.records import Rollout
-from controlplane.state.release_tasks import with_dependents
 from controlplane.state.shares import carried_over, is_in_steps, step_count
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import (
@@ -103,7 +102,7 @@ def release(
     number = _next_number(state, key, spec)
     before = None if old is None else state.releases[key][old.release]
     earlier = None if before is None else before.spec
-    restarts = with_dependents(earlier, spec, origin.restarts)
+    restarts = release_tasks.restarted(earlier, spec, origin.restarts, state.rules)
     if origin.is_side_effect:
         restarts = release_tasks.without_finished(state, key, restarts)
     origin = replace(origin, restarts=restarts)

@@ -272,8 +272,8 @@ _VOLUMES: Final = (
     "To replace an anonymous volume by a named one whose data is on another node, use two",
     "releases: remove the first, then add the second.",
     "",
-    "A service with `volumes_from` of one that completes at once can keep the former volumes until",
-    "its next start. If a release changes these volumes, restart that service too.",
+    "A service with `volumes_from` gets new tasks when the manifest changes these volumes. If only",
+    "a new image of the other service adds or removes a `VOLUME`, restart it yourself.",
 )
 
 

@@ -3,7 +3,10 @@
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from controlplane.state.commands import ApplyApp
+from controlplane.state.release_tasks import with_other_volumes
 from controlplane.state.tables import Task
 from orb.lifecycle import TaskState
 from orb.spec import Dependency, Placement, RestartCondition, ServiceSpec
@@ -88,3 +91,23 @@ def test_a_paused_release_returns_it_to_the_volumes_of_its_old_version(tmp_path:
         cluster.do(shop(tmp_path, volumes, node))
         cluster.run(60, step_ms=1_000)
     assert cluster.living() == ["db/1@n1 r1 RUNNING"]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "revision"),
+    [("x:/d", "y:/d", 2), ("/d", "/e", 2), ("/d", "/d, /e", 2), ("/d, /e", "/e, /d", 1)],
+)
+def test_it_gets_a_new_task_with_other_volumes(
+    tmp_path: Path, before: str, after: str, revision: int
+) -> None:
+    cluster = Real(behaviour=completes)
+    for volumes in (before, after):
+        cluster.do(shop(tmp_path, volumes))
+        cluster.run(40, step_ms=1_000)
+    joined = [cluster.state.tasks[each].revision for each in newest(cluster, "db/1").beside]
+    assert (cluster.living(), joined) == ([f"db/1@n1 r{revision} RUNNING"], [revision])
+
+
+def test_earlier_rules_leave_its_task(tmp_path: Path) -> None:
+    before, after = (shop(tmp_path, volumes).spec for volumes in ("/d", "/e"))
+    assert [with_other_volumes(before, after, rules) for rules in (2, 3)] == [(), ("db",)]
