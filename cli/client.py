@@ -297,13 +297,17 @@ class Client:
         self, environment: str, name: str, content: bytes
     ) -> tuple[str, ...] | None:
         """Store a secret; returns the resulting releases, or None if nothing changed."""
-        request = pb.SetSecretRequest(
-            environment=environment,
-            name=name,
-            content=content,
-        )
+        changed, lines = await self.store_secret(environment, name, content)
+        return lines if changed else None
+
+    async def store_secret(
+        self, environment: str, name: str, content: bytes
+    ) -> tuple[bool, tuple[str, ...]]:
+        """Like `set_secret`; returns whether anything changed, and a line for each resulting
+        release, or else for each app that still has a former content."""
+        request = pb.SetSecretRequest(environment=environment, name=name, content=content)
         reply = await self._change("SetSecret", request, pb.SetSecretReply)
-        return tuple(reply.changes) if reply.changed else None
+        return reply.changed, tuple(reply.changes)
 
     async def remove_secret(self, environment: str, name: str) -> None:
         """Delete a stored secret. Raises NotFound, Conflict."""

@@ -119,15 +119,15 @@ def set_(scope: Scope, *, name: str, file: Path | None, from_env: str | None) ->
         )
     environment = scope.environment
 
-    async def work(client: "Client") -> tuple[str, ...] | None:
-        return await client.set_secret(environment, name, content)
+    async def work(client: "Client") -> tuple[bool, tuple[str, ...]]:
+        return await client.store_secret(environment, name, content)
 
-    made = scope.run(work)
-    if made is None:
+    changed, lines = scope.run(work)
+    if not changed and not lines:
         click.echo(f"{name}: nothing to change")
         return
-    click.echo(f"{name} is stored in {environment}")
-    for line in made:
+    click.echo(f"{name} {'is' if changed else 'was already'} stored in {environment}")
+    for line in lines:
         click.echo(f"  {in_scope(line)}")
 
 

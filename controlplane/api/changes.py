@@ -10,6 +10,7 @@ from controlplane.api.checks import (
     notes_on_data_elsewhere,
     notes_on_same_project,
 )
+from controlplane.api.former_secrets import still_restored
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.look import Look
 from controlplane.api.reading import only_at_the_leader
@@ -207,6 +208,8 @@ class Changes:
                 answer = self._proposer.propose(command, author=author, trace=span.traceparent)
                 more = done(await answer)
                 changes, rolled = [*changes, *more.details], more.number
+        if not applied.changed:
+            changes = [*still_restored(look.state, environment, request.name)]
         return pb.SetSecretReply(changed=applied.changed, changes=changes)
 
     async def remove_secret(

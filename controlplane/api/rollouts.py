@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from controlplane.api.former_secrets import before_new_secrets
 from controlplane.api.look import Filter, Look, option_for, reported
 from controlplane.api.replicas import NO_REASON, StateReason, state_reason
 from controlplane.api.services import Count, count_of, has_done_its_work
@@ -97,8 +98,10 @@ def _ways_on(look: Look, release: Release) -> str:
     """The commands that continue or undo a release that was paused because of failures."""
     if release.status is not ReleaseStatus.PAUSED:
         return ""
-    name = release.app.app + option_for(look.state, release.app.environment)
-    return f"; `orbctl rollout resume {name}` tries again, `orbctl undo {name}` goes back"
+    app, option = release.app.app, option_for(look.state, release.app.environment)
+    good = before_new_secrets(look.state, release)
+    undo = f"orbctl undo {app}{'' if good is None else f' {good.number} --with-secrets'}{option}"
+    return f"; `orbctl rollout resume {app}{option}` tries again, `{undo}` goes back"
 
 
 _WORDS: Final = {ReleaseStatus.PAUSED: "is paused", ReleaseStatus.FAILED: "has failed"}

@@ -93,6 +93,30 @@ def test_a_stored_secret_rolls_its_users_and_stays_while_it_is_used(tmp_path: Pa
         assert b"better" not in told.SerializeToString()
 
 
+def test_the_stored_content_again_names_the_way_out_of_an_undo(tmp_path: Path) -> None:
+    async def story(served: Serving) -> list[tuple[bool, list[str]]]:
+        control = served.control("user:ann")
+        await control.SetSecret(pb.SetSecretRequest(name="pass", content=b"old"), timeout=10)
+        spec = to_message(a_shop(), types_pb2.AppSpec)
+        await control.Apply(pb.ApplyRequest(spec=spec, contents=[b"one"]), timeout=10)
+        request = pb.SetSecretRequest(name="pass", content=b"new")
+        await control.SetSecret(request, timeout=10)
+        shop, replies = types_pb2.AppKey(environment="default", app="shop"), []
+        for undo in (
+            pb.UndoRequest(app=shop, release=1, with_secrets=True),
+            pb.UndoRequest(app=shop, release=3),
+        ):
+            await control.Undo(undo, timeout=10)
+            replies.append(await control.SetSecret(request, timeout=10))
+        return [(reply.changed, [*reply.changes]) for reply in replies]
+
+    how = "`orbctl undo shop 3` or the next apply gives it the stored one"
+    assert serve(tmp_path, story) == [
+        (False, [f"shop still has a former content: {how}"]),
+        (False, []),
+    ]
+
+
 def test_a_changed_secret_reaches_all_apps_in_parts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -12,17 +12,31 @@ from controlplane.api.rollouts import rollouts, under_way
 from controlplane.api.services import services
 from controlplane.api.status import status
 from controlplane.state import releases
+from controlplane.state.commands import ApplyApp, RollBack, SetSecret
 from controlplane.state.records import Rollout
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Event, State, Task
 from orb.cluster import ServiceView
+from orb.contents import FileKind
 from orb.errors import InvalidInput, NotFound
 from orb.ids import AppKey, Millis
 from orb.lifecycle import Desired, ReleaseStatus, TaskState
 from orb.spec import Mode, RestartCondition, RestartPolicy
 from orb.traffic import RolloutSpec
 from tests.api.looks import a_look
-from tests.factories import NOW, a_service, a_service_spec, a_state_with, a_task, an_app_spec
+from tests.factories import (
+    NOW,
+    a_grant,
+    a_service,
+    a_service_spec,
+    a_state_with,
+    a_task,
+    a_volume,
+    an_app_spec,
+    an_app_with_files,
+    with_files,
+)
+from tests.reconcilers.settling import Toy
 
 ALL = Filter()
 SHOP = AppKey("default", "shop")
@@ -189,6 +203,22 @@ def test_commands_for_a_release_name_its_environment() -> None:
     assert line == (
         "shop in staging: release 2 is paused: web/1 failed; `orbctl rollout resume shop "
         "-e staging` tries again, `orbctl undo shop -e staging` goes back"
+    )
+
+
+def test_after_a_pause_for_a_secret_the_way_back_restores_it() -> None:
+    toy = Toy()
+    grant = a_grant("pass", b"", kind=FileKind.SECRET)
+    db = with_files(a_service_spec("db", replicas=1, mounts=(a_volume("data"),)), grant)
+    toy.do(SetSecret(environment="default", name="pass", content=b"old"))
+    toy.do(ApplyApp(environment="default", spec=an_app_with_files(db, external=("pass",))))
+    toy.run(60)
+    toy.do(SetSecret(environment="default", name="pass", content=b"wrong"))
+    toy.do(RollBack(app=SHOP, number=2, cause="db/1 failed", service="db"))
+    (line,) = under_way(a_look(toy.state), ALL)
+    assert line == (
+        "shop: release 2 is paused: db/1 failed; `orbctl rollout resume shop` tries again, "
+        "`orbctl undo shop 1 --with-secrets` goes back"
     )
 
 

@@ -42,9 +42,16 @@ def test_a_secret_is_never_an_argument_and_has_one_source(
 def test_a_secret_that_is_so_already_is_nothing_to_change(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
-    cluster.changed = False
+    cluster.changed, cluster.changes = False, ()
     result = orbctl("secret", "set", "db_pass", given="x")
     assert result.stdout == "db_pass: nothing to change\n"
+
+
+def test_apps_with_a_former_content_are_named(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.changed, cluster.changes = False, ("shop still has a former content",)
+    assert orbctl("secret", "set", "db_pass", given="x").stdout == (
+        "db_pass was already stored in default\n  shop still has a former content\n"
+    )
 
 
 def test_a_secret_is_forgotten_if_that_is_confirmed(orbctl: Orbctl, cluster: FakeCluster) -> None:

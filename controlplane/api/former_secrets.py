@@ -1,0 +1,29 @@
+"""Advice for apps that run with another content of a secret than the stored one."""
+
+from collections.abc import Iterator
+
+from controlplane.state import diffs, externals
+from controlplane.state.former_revisions import last_done
+from controlplane.state.tables import Release, State
+
+
+def still_restored(state: State, environment: str, name: str) -> Iterator[str]:
+    """A line for each app that an undo has returned to a former content of the stored secret."""
+    stored = state.secrets.get((environment, name))
+    for key, app in state.apps.items():
+        if stored is None or key.environment != environment:
+            continue
+        spec = state.releases[key][app.release].spec
+        is_former = externals.with_content(spec, name, stored.digest) != spec
+        if is_former and externals.users(spec, name):
+            how = f"`orbctl undo {key.app} {app.release}` or the next apply"
+            yield f"{key.app} still has a former content: {how} gives it the stored one"
+
+
+def before_new_secrets(state: State, release: Release) -> Release | None:
+    """The last good release, if only stored secrets have changed since: a plain undo keeps them."""
+    good = last_done(state, release.app, release.number)
+    if good is None or diffs.same(good.spec, release.spec):
+        return None
+    now = externals.as_stored(state, release.app.environment, good.spec)
+    return good if diffs.same(now, release.spec) else None
