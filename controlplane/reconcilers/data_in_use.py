@@ -14,7 +14,7 @@ from controlplane.state.former_revisions import (
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey
 from orb.lifecycle import Desired, NodeStatus
-from orb.spec import TaskSpec
+from orb.spec import Protocol, PublishMode, TaskSpec
 
 
 def data_in_use(survey: Survey, service: Service) -> str | None:
@@ -34,8 +34,8 @@ def data_in_use(survey: Survey, service: Service) -> str | None:
 
 def is_kept_outside(survey: Survey, service: Service, ring: Services) -> bool:
     """Whether a task that was not yet told to stop has data of the service, and belongs to none of
-    the services in *ring*, which exchange theirs. One that takes over data of these does not
-    count: each would wait for the other."""
+    the services in *ring*, which exchange theirs. One that takes over data or ports of these
+    does not count: each would wait for the other."""
     wanted = frozenset((*volumes_of(service.spec.task), *folders_of(service.spec)))
     if not wanted:
         return False
@@ -50,16 +50,25 @@ def is_kept_outside(survey: Survey, service: Service, ring: Services) -> bool:
 
 
 def _takes_from(survey: Survey, holder: ServiceKey, ring: Services) -> bool:
-    """Whether the service gets data that those in *ring* give up. In another app, any service
-    counts: one that is removed stays until the others run."""
+    """Whether the service gets data or ports that those in *ring* give up. In another app, the data
+    of any service counts: one that is removed stays until the others run."""
     state, app = survey.state, holder.owner
     old = [(one, each) for one in ring.values() for each in state.revisions_of_service[one.key]]
     left = {data for one, revision in old for data in survey.left_data(one, revision)}
+    service = state.services.get(holder)
+    had = (_ports(state.specs[one.key, revision]) - _ports(one.spec.task) for one, revision in old)
+    if service is not None and any(ports & _ports(service.spec.task) for ports in had):
+        return True
     if app == next(iter(ring)).owner:
-        service = state.services.get(holder)
         return service is not None and not left.isdisjoint(data_of(service.spec.task))
     left &= {name for one, revision in old for name in _own_names(state.specs[one.key, revision])}
     return any(survey.takes(other, left) for other in survey.data_users(app, sorted(left)))
+
+
+def _ports(spec: TaskSpec) -> set[tuple[int, Protocol]]:
+    """The ports of its node that a task takes."""
+    own = (port for port in spec.ports if port.mode is PublishMode.HOST)
+    return {(port.published, port.protocol) for port in own if port.published}
 
 
 def waits_for_givers(survey: Survey, service: Service) -> bool:

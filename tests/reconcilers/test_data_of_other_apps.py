@@ -7,10 +7,20 @@ import pytest
 from controlplane.state.commands import ApplyApp
 from controlplane.state.tables import Task
 from orb.lifecycle import TaskState
-from orb.spec import Dependency, Mount, MountKind, Placement, ServiceSpec, VolumeSpec
+from orb.spec import (
+    Dependency,
+    Mount,
+    MountKind,
+    Placement,
+    Port,
+    PublishMode,
+    ServiceSpec,
+    VolumeSpec,
+)
 from orb.work import Report
 from tests.factories import a_service_spec, an_app_spec
 from tests.reconcilers.settling import Toy, runs_well
+from tests.reconcilers.test_joiners import Real
 
 VOLUME = VolumeSpec(name="data", outside_name="pgdata")
 PGDATA = Mount(kind=MountKind.VOLUME, target="/data", source="data", volume=VOLUME)
@@ -155,3 +165,16 @@ def test_they_stop_if_the_other_app_waits_for_one_of_their_volumes() -> None:
     toy.behaviour = runs_well
     toy.run(120)
     assert serving(toy) == ["a r2", "b r2", "late r2", "new r2"]
+
+
+def test_they_stop_if_a_service_with_one_of_their_volumes_waits_for_their_port() -> None:
+    def at(port: int, spec: ServiceSpec) -> ServiceSpec:
+        ports = (Port(target=80, published=port, mode=PublishMode.HOST),)
+        return replace(spec, task=replace(spec.task, ports=ports))
+
+    toy = Real(nodes=1)
+    apply_all(toy, "shop", at(81, using("a", "x")), using("b", "y"), using("c", "z"))
+    toy.run(30)
+    apply_all(toy, "shop", using("a", "y"), using("b", "x", "z"), at(81, using("c", "w")))
+    toy.run(60)
+    assert serving(toy) == ["a r2", "b r2", "c r2"]
