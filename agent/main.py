@@ -132,9 +132,7 @@ def _change_cluster(config: AgentConfig) -> int:
 
 
 async def _end_tasks(config: AgentConfig) -> int:
-    clock = SystemClock()
-    made = make(config, clock, Reporter(), _cluster(config.certs), _certificates(config))
-    runtime = await _runtime(config, clock, "127.0.0.1", made)
+    runtime, _ = await _runtime(config, SystemClock(), "127.0.0.1", Reporter())
     try:
         here = await runtime.list()
         await asyncio.gather(*(runtime.stop(one.task, "", one.stop_grace_ms) for one in here))
@@ -164,10 +162,8 @@ async def _serve(config: AgentConfig) -> Collection[str]:
     manager = ServiceManager(os.environ)
     _stop_on_signals(manager)
     address = config.address or _own_address(config)
-    reporter = Reporter()
-    made = make(config, clock, reporter, _cluster(config.certs), _certificates(config))
-    ip = ip_of(address)
-    runtime = await _runtime(config, clock, ip, made)
+    ip, reporter = ip_of(address), Reporter()
+    runtime, made = await _runtime(config, clock, ip, reporter)
     parts = _parts(config, clock, runtime, address, made, reporter)
     agent = Agent(replace(parts, remark=missing_address(ip)))
     remember(config.data, runtime.name)
@@ -248,26 +244,30 @@ def _forward(
     return partial(forward_to, config.otlp_endpoint, runtime, node, config.data, clock)
 
 
-async def _runtime(config: AgentConfig, clock: Clock, address: str, made: Made) -> Runtime:
-    """The configured runtime; its dependencies are imported only here."""
-    match config.runtime:
-        case RuntimeKind.DOCKER:
-            return _docker(config, address, made)
-        case RuntimeKind.PROCESS:
-            return _process(config, address, made)
-        case RuntimeKind.FAKE:
-            from agent.runtime.fake import FakeRuntime  # noqa: PLC0415 - loaded only if it is used
+async def _runtime(
+    config: AgentConfig, clock: Clock, address: str, reporter: Reporter
+) -> tuple[Runtime, Made]:
+    """The configured runtime and its network; its dependencies are imported only here."""
+    network = partial(make, config, clock, reporter, _cluster(config.certs), _certificates(config))
+    made = network()
+    if config.runtime is RuntimeKind.DOCKER:
+        return _docker(config, address, made), made
+    if config.runtime is RuntimeKind.FAKE:
+        from agent.runtime.fake import FakeRuntime  # noqa: PLC0415 - loaded only if it is used
 
-            return FakeRuntime(clock, directory=config.data)
-        case RuntimeKind.AUTO:
-            return await _docker_or_process(config, address, made)
+        return FakeRuntime(clock, directory=config.data), made
+    if config.runtime is RuntimeKind.AUTO:
+        if (docker := await _docker_if_used(config, address, made)) is not None:
+            return docker, made
+        made = network()  # the first one would keep asking the missing engine
+    return _process(config, address, made), made
 
 
-async def _docker_or_process(config: AgentConfig, address: str, made: Made) -> Runtime:
-    """The runtime that ran tasks here before; else Docker if an engine answers, else processes."""
+async def _docker_if_used(config: AgentConfig, address: str, made: Made) -> Runtime | None:
+    """Docker if it ran tasks here before, or if no processes did and an engine answers."""
     left = previous_runtime(config.data)
     if left is RuntimeKind.PROCESS:
-        return _process(config, address, made)
+        return None
     runtime = _docker(config, address, made)
     try:
         async with asyncio.timeout(KNOWN_DOCKER_SECONDS if left else AUTO_DOCKER_SECONDS):
@@ -279,7 +279,7 @@ async def _docker_or_process(config: AgentConfig, address: str, made: Made) -> R
             return runtime
         log.warning("no Docker Engine answers: tasks run as processes", why=str(failure))
         await runtime.close()
-        return _process(config, address, made)
+        return None
     return runtime
 
 

@@ -1,0 +1,40 @@
+"""What the network of a node knows of the runtime that the agent chooses."""
+
+from pathlib import Path
+
+import pytest
+
+from agent import main
+from agent.config import read_config
+from agent.reporter import Reporter
+from orb.clock import SystemClock
+from orb.tls import Authority, Identity
+
+
+@pytest.mark.parametrize(
+    ("wish", "before", "expected"),
+    [
+        ("auto", "", ("process", False, 0)),
+        ("process", "", ("process", False, 0)),
+        ("auto", "docker", ("docker", True, 1)),
+        ("docker", "", ("docker", True, 1)),
+    ],
+)
+async def test_only_a_node_with_containers_prepares_a_network_for_them(
+    tmp_path: Path, wish: str, before: str, expected: tuple[str, bool, int]
+) -> None:
+    Authority.create("test").issue(Identity("node", "n1"), tmp_path / "certs")
+    (tmp_path / "runtime").write_text(before)
+    options = [
+        *("--name", "n1", "--servers", "127.0.0.1:9", "--runtime", wish),
+        *("--certs", str(tmp_path / "certs"), "--data", str(tmp_path)),
+        *("--docker-host", f"unix://{tmp_path}/no-engine.sock"),
+    ]
+
+    runtime, made = await main._runtime(
+        read_config(options, {}), SystemClock(), "127.0.0.1", Reporter()
+    )
+    await runtime.close()
+
+    assert made.services is not None
+    assert (runtime.name, made.services.has_containers, made.blocks.wanted) == expected
