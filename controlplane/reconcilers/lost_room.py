@@ -10,7 +10,13 @@ from typing import Final
 
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.fitting import Planned, allowed_nodes, would_fit
-from controlplane.reconcilers.replica_tasks import Place, creation, needs_no_more, next_try_at
+from controlplane.reconcilers.replica_tasks import (
+    Place,
+    came_since,
+    creation,
+    needs_no_more,
+    next_try_at,
+)
 from controlplane.reconcilers.returning import cannot_start, has_finished_with, was_scaled_away
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
@@ -54,14 +60,16 @@ def _as_before(survey: Survey, place: Place) -> Place | None:
             return None
     revision = survey.retained_revision(service)
     placed = [task for task in place.ended if task.node]
-    if revision is None or not placed or max(placed, key=lambda t: t.id).revision != revision:
+    last = max(placed, key=lambda task: task.id, default=None)
+    if revision is None or last is None or last.revision != revision:
         return None
     if needs_no_more(service.spec.task, state.specs[service.key, revision]):
         return None
     old = replace(place, stays_at=revision)
     if place.has_left(revision) or has_finished_with(state, place, revision, now):
         return None
-    if cannot_start(placed) or now < next_try_at(old) or was_scaled_away(state, place):
+    is_gone = was_scaled_away(state, place) and not came_since(service, last, now)
+    if cannot_start(placed) or now < next_try_at(old) or is_gone:
         return None
     may_start = survey.may_start(service, place.replica) and not starts_no_tasks(survey, service)
     return old if may_start else None

@@ -5,8 +5,10 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import ApplyApp, RegisterNode
-from orb.lifecycle import Availability, ReleaseStatus
-from orb.spec import Priority, ServiceSpec
+from controlplane.state.tables import Task
+from orb.lifecycle import Availability, ReleaseStatus, TaskState
+from orb.spec import Condition, Dependency, Priority, ServiceSpec
+from orb.work import Report
 from tests.factories import (
     a_service_spec,
     a_task_spec,
@@ -198,3 +200,38 @@ def test_a_sidecar_keeps_its_waiting_task_while_the_service_that_it_joins_has_no
     cluster.run(10, STEP_MS)
 
     assert (waiting.node, newest(cluster, "side/1")) == (None, waiting)
+
+
+def test_a_replica_that_was_added_as_the_old_version_during_the_release_returns() -> None:
+    def app(cpus: int, image: str, replicas: int) -> list[ServiceSpec]:
+        needed = (Dependency(service="db", condition=Condition.HEALTHY),)
+        return [
+            sized("web", cpus, update=STOP_FIRST, replicas=replicas, depends_on=needed),
+            a_service_spec("db", replicas=1, image=image, needs=some_resources(cpus=1)),
+            sized("x", 20, on="n1"),
+            sized("y", 20, on="n2"),
+        ]
+
+    def db_starts_slowly(task: Task) -> Report | None:
+        if (task.replica.service, task.revision) != ("db", 2):
+            return None
+        return Report(task=task.id, state=TaskState.RUNNING, ready=is_ready, container_id="c")
+
+    cluster, is_ready = Real(nodes=2, stops_slowly=True), False
+    cluster.behaviour = db_starts_slowly
+    for version in (app(40, "db:1", 1), app(50, "db:2", 1), app(50, "db:2", 2)):
+        cluster.apply_app(*version)
+        cluster.run(10, STEP_MS)
+    for name in ("n3", "n4"):
+        cluster.do(RegisterNode(facts=some_facts(name, cpus=64, memory_gib=64)))
+    is_ready = True
+    for _ in range(400):
+        if newest(cluster, "web/2").wanted:
+            cluster.run(1, 100)
+    assert "web/2@n2 r1 STOP RUNNING" in cluster.living()
+
+    cluster.set_availability("n4", Availability.CORDONED)
+    cluster.run(30, STEP_MS)
+
+    returned = newest(cluster, "web/2")
+    assert (returned.revision, returned.ready) == (1, True)
