@@ -274,7 +274,7 @@ class NodeMeshing:
             self._stuck = ""
             self._reached = wanted
             self._version = version if self._is_told else 0
-            zones.mtu = state.mtu
+            zones.mtu, zones.ranges = state.mtu, tuple(map(str, plan.ranges))
             zones.is_on = bool(self._table.way)
         else:
             self._stuck = state.obstacle or state.failure

@@ -242,7 +242,7 @@ class ServiceNetwork:
         with contextlib.suppress(OSError):
             found = resolvers_in(Path("/etc/resolv.conf").read_text(errors="replace"), own)
         others = [address for address in found if not address.startswith("127.")]
-        return Resolver(own, tuple(others[:FALLBACKS_MAX]))
+        return Resolver(own, tuple(others[:FALLBACKS_MAX]), self._wanted)
 
     async def _route(self, network: str) -> bool:
         """Make every address of the network local. Returns whether they are."""

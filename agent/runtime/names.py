@@ -14,6 +14,8 @@ class Resolver:
     address: str
     others: tuple[str, ...] = ()
     """Fallback resolvers while it does not answer; they do not know services."""
+    network: str = ""
+    """The network of services, which contains *address*."""
 
 
 @dataclass(frozen=True, slots=True)

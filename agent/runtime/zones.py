@@ -82,6 +82,8 @@ class Zones:
         """Why this engine's networks cannot be part of it; empty: they can."""
         self.node = ""
         """The name of the node."""
+        self.ranges: tuple[str, ...] = ()
+        """The addresses of the container network on all nodes."""
         self.mtu = 0
         """The MTU of their interfaces; 0: the default."""
         self.changed: Callable[[], None] = lambda: None

@@ -1,4 +1,5 @@
-"""A task says so if a `macvlan` or `ipvlan` network keeps it from all services."""
+"""A task says so if a `macvlan` or `ipvlan` network keeps it from all services, and the
+agent cannot add routes."""
 
 from dataclasses import replace
 
@@ -20,12 +21,12 @@ def inspected(endpoints: Endpoints) -> dict[str, object]:
     """A container with these settings on its networks."""
     usual = {"IPAddress": "192.0.2.2", "Gateway": "192.0.2.1"}
     there = {name: {"NetworkID": name, **usual, **more} for name, more in endpoints.items()}
-    return {"NetworkSettings": {"Networks": there}}
+    return {"Id": "c", "State": {"Pid": 0}, "NetworkSettings": {"Networks": there}}
 
 
 def remark(endpoints: Endpoints, running: Running = RUNNING) -> str:
     routes = DefaultRoutes(Remembering(), "cluster")
-    return run(routes.remarked(inspected(endpoints), running)).remark
+    return run(routes.with_routes(inspected(endpoints), running)).remark
 
 
 @pytest.mark.parametrize(

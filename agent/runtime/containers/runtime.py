@@ -80,8 +80,7 @@ class DockerRuntime:
         around: Surroundings | None = None,
     ) -> None:
         """Without *places* it rejects tasks with configs or secrets. *resolving*: their DNS."""
-        self._places = places
-        self._resolving = resolving
+        self._places, self._resolving = places, resolving
         self._engine, self._owner = Engine(host), owner
         has = around or Surroundings()
         self._free_at = has.free_at
@@ -96,7 +95,8 @@ class DockerRuntime:
         self._address = address
         self._containers = TaskContainers(self._engine, owner, self._images)
         self.callers = Callers(self._engine, owner, self._images, has.blocks.zones)
-        self._inspections, self._routes = Inspections(), DefaultRoutes(self._engine, owner.cluster)
+        self._inspections = Inspections()
+        self._routes = DefaultRoutes(self._engine, owner.cluster, resolving, has.blocks.zones)
         self._shown: dict[str, Running] = {}
         """The last inspection of each container; ended ones are not inspected again."""
 
@@ -137,7 +137,8 @@ class DockerRuntime:
         return await self._inspect(identity, assignment.task)
 
     async def _run_hooks(self, identity: str, assignment: Assignment) -> None:
-        """Run the commands after the start; again if the first run was interrupted."""
+        """Add routes and run the commands after the start; again if that was interrupted."""
+        await self._routes.after_start(identity, assignment.spec.container)
         async with self._or_removed(identity, assignment):
             await after_start(self._engine, identity, assignment.spec.container.post_start)
 
@@ -394,6 +395,6 @@ class DockerRuntime:
         if running.has_network:
             running = replace(running, image_port=image.port_of(inspected["Config"]))
         reached, openings = self._networks.zones.reached, self._openings
-        running = reached(inspected, await self._routes.remarked(inspected, running))
+        running = reached(inspected, await self._routes.with_routes(inspected, running))
         near = await self._routes.seen_from_node(inspected)
         return reached(inspected, openings.look(near, running)) if openings else running
