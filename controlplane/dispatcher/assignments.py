@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from controlplane.reconcilers.suitability import Suitability
-from controlplane.state import bound_paths, colocation, environments, homes
+from controlplane.state import borrowed_folders, bound_paths, colocation, environments, homes
 from controlplane.state.bound_paths import NODES_TRIED_MAX
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName, ServiceKey, TaskId
@@ -125,7 +125,7 @@ def is_news(state: State, node: NodeName, report: Report) -> bool:
     task = state.tasks.get(report.task)
     if task is None or task.node != node or task.ended:
         return False
-    if report.state is TaskState.RUNNING and homes.has_new_folders(state, task, report.keeps):
+    if report.state is TaskState.RUNNING and borrowed_folders.is_news(state, task, report.keeps):
         return True
     return not (
         task.state is report.state

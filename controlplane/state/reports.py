@@ -1,6 +1,6 @@
 """Applies the reports of agents to tasks and their replicas."""
 
-from controlplane.state import events, finishing, homes, indexes, last_uses, replicas
+from controlplane.state import borrowed_folders, events, finishing, indexes, last_uses, replicas
 from controlplane.state.commands import (
     TASKS_PER_COMMAND_MAX,
     Answer,
@@ -28,8 +28,9 @@ def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
         if before is None or before.node != command.node or not _is_news(before, one):
             continue
         after = finishing.judged(state, stamp, _seen(before, one, stamp), unseen=one.unseen)
-        is_noted = after.state is TaskState.RUNNING and homes.note_kept(state, after, one.keeps)
-        last_uses.note(state, after, one.keeps)
+        runs = after.state is TaskState.RUNNING
+        is_noted = runs and borrowed_folders.note(state, after, one.keeps)
+        last_uses.note(state, after, borrowed_folders.own(state, after, one.keeps))
         if after.state is before.state and after == before:
             taken += is_noted
             continue
