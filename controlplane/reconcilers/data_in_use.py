@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from controlplane.reconcilers.data_moves import Services
+from controlplane.reconcilers.fitting import fits_after
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.former_revisions import (
     data_of,
@@ -56,13 +57,24 @@ def _takes_from(survey: Survey, holder: ServiceKey, ring: Services) -> bool:
     old = [(one, each) for one in ring.values() for each in state.revisions_of_service[one.key]]
     left = {data for one, revision in old for data in survey.left_data(one, revision)}
     service = state.services.get(holder)
-    had = (_ports(state.specs[one.key, revision]) - _ports(one.spec.task) for one, revision in old)
-    if service is not None and any(ports & _ports(service.spec.task) for ports in had):
+    if service is not None and _waits_for_ports(survey, service, ring):
         return True
     if app == next(iter(ring)).owner:
         return service is not None and not left.isdisjoint(data_of(service.spec.task))
     left &= {name for one, revision in old for name in _own_names(state.specs[one.key, revision])}
     return any(survey.takes(other, left) for other in survey.data_users(app, sorted(left)))
+
+
+def _waits_for_ports(survey: Survey, service: Service, ring: Services) -> bool:
+    """Whether the service gets a port that those in *ring* give up, and then finds a node.
+    Otherwise its old tasks stay, and the others would stop in vain."""
+    state, wanted = survey.state, _ports(service.spec.task)
+    old = ((one, each) for one in ring.values() for each in state.revisions_of_service[one.key])
+    had = (_ports(state.specs[one.key, revision]) - _ports(one.spec.task) for one, revision in old)
+    if not any(ports & wanted for ports in had):
+        return False
+    going = [place for key in ring for place in survey.kept.get(key, ())]
+    return all(fits_after(survey, place, going) for place in survey.kept.get(service.key, ()))
 
 
 def _ports(spec: TaskSpec) -> set[tuple[int, Protocol]]:

@@ -79,6 +79,12 @@ def finds_node(survey: Survey, place: Place) -> bool:
     return survey.finds_node[key]
 
 
+def fits_after(survey: Survey, place: Place, others: Iterable[Place]) -> bool:
+    """Whether a node could run a task of the newest revision once the *others* have stopped too."""
+    going = _tasks_of([place, *others])
+    return not _Successor(survey, place, place.service.revision, going).objection
+
+
 def prevents_return(survey: Survey, place: Place) -> bool:
     """Whether a replica that has served would get a node for its waiting task, but none for one of
     the newest revision. The node with its data counts although it is away. While a release rolls

@@ -167,14 +167,18 @@ def test_they_stop_if_the_other_app_waits_for_one_of_their_volumes() -> None:
     assert serving(toy) == ["a r2", "b r2", "late r2", "new r2"]
 
 
-def test_they_stop_if_a_service_with_one_of_their_volumes_waits_for_their_port() -> None:
-    def at(port: int, spec: ServiceSpec) -> ServiceSpec:
-        ports = (Port(target=80, published=port, mode=PublishMode.HOST),)
-        return replace(spec, task=replace(spec.task, ports=ports))
+@pytest.mark.parametrize(("node", "revision"), [("n1", 2), ("absent", 1)])
+def test_they_stop_if_a_service_with_one_of_their_volumes_only_waits_for_their_port(
+    node: str, revision: int
+) -> None:
+    def at(node: str, spec: ServiceSpec) -> ServiceSpec:
+        ports = (Port(target=80, published=81, mode=PublishMode.HOST),)
+        placement = Placement(constraints=(f"node.hostname=={node}",))
+        return replace(spec, task=replace(spec.task, ports=ports, placement=placement))
 
     toy = Real(nodes=1)
-    apply_all(toy, "shop", at(81, using("a", "x")), using("b", "y"), using("c", "z"))
+    apply_all(toy, "shop", at("n1", using("a", "x")), using("b", "y"), using("c", "z"))
     toy.run(30)
-    apply_all(toy, "shop", using("a", "y"), using("b", "x", "z"), at(81, using("c", "w")))
+    apply_all(toy, "shop", using("a", "y"), using("b", "x", "z"), at(node, using("c", "w")))
     toy.run(60)
-    assert serving(toy) == ["a r2", "b r2", "c r2"]
+    assert serving(toy) == [f"{name} r{revision}" for name in "abc"]
