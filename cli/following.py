@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
@@ -30,6 +31,8 @@ LOOKS_WAITING_MAX: Final = 16
 _KINDS: Final = ("releases", "services", "replicas", "rollouts")
 
 _FAILING: Final = frozenset({"failed", "lost", "pending"})
+_FOR_SECRET: Final = re.compile(r"secret \S+ changed")
+"""The reason of a release that `secret set` has made."""
 
 
 async def follow(client: "Client", known: ReleaseState, screen: Screen) -> ReleaseState:
@@ -196,12 +199,22 @@ async def _paused(client: "Client", known: ReleaseState) -> OrbError:
     what = f"release {known.number} of {known.app} is paused"
     remedy = (
         f"continue with `orbctl rollout resume {known.app}`, or return to the previous "
-        f"release with `orbctl undo {known.app}`"
+        f"release with `orbctl undo {known.app}{_to_former_secrets(known)}`"
     )
     if release is not None and (person := paused_by(release)):
         return StillGoing(f"{what} by {plain(person)}", remedy=remedy)
     lines = [f"{what}: {why}", *await last_log_lines(client, known)]
     return Failed("\n  ".join(lines), remedy=remedy)
+
+
+def _to_former_secrets(known: ReleaseState) -> str:
+    """The arguments for `undo` if only stored secrets have changed since the last good release: a
+    plain one keeps them."""
+    views = [view for view in known.releases or () if view.number <= known.number]
+    good = max((view.number for view in views if view.status == "done"), default=0)
+    since = [view.reason for view in views if view.number > good]
+    is_secret = good and since and all(map(_FOR_SECRET.fullmatch, since))
+    return f" {good} --with-secrets" if is_secret else ""
 
 
 async def check_current_state(client: "Client", known: ReleaseState) -> None:
