@@ -10,9 +10,15 @@ from controlplane.reconcilers.replica_tasks import (
     has_completed,
     has_succeeded,
     is_over,
+    runs_once,
 )
 from controlplane.reconcilers.single_sidecars import single_sidecar
-from controlplane.state.former_revisions import PROVEN_FIRST_RULES, earlier_spec
+from controlplane.state.former_revisions import (
+    PROVEN_FIRST_RULES,
+    data_of,
+    earlier_spec,
+    good_revisions,
+)
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Service, State, Task
 from orb.ids import Millis
@@ -32,6 +38,8 @@ def returns_to(
     """
     if has_finished_with(state, place, revision, now):
         return False
+    if _has_left_withdrawn(state, place) and not has_data(state, place.service, revision):
+        return True
     gone = [task for task in place.ended if task.revision == revision]
     is_plain = status is ReleaseStatus.ROLLING and not is_in_steps(place.service)
     if gone and (is_plain or has_completed(place, now)) and was_scaled_away(state, place):
@@ -49,6 +57,30 @@ def returns_to(
             return is_beside or not place.wanted
         return may_return and place.ended[-1] is not last  # they take turns until one can start
     return is_beside or may_return
+
+
+def is_withdrawn(state: State, service: Service, task: Task) -> bool:
+    """Whether the task is of a canary that the steps of the newest revision have replaced. Work
+    that runs once is left alone."""
+    if task.revision not in service.rollout.withdrawn or not is_in_steps(service):
+        return False
+    return not runs_once(service.spec) and task.revision not in good_revisions(state, service)
+
+
+def has_data(state: State, service: Service, revision: int) -> bool:
+    """Whether the service has data that may no longer suit its older *revision*."""
+    specs = (service.spec.task, state.specs[service.key, revision])
+    return service.is_stateful or any(map(data_of, specs))
+
+
+def _has_left_withdrawn(state: State, place: Place) -> bool:
+    """Whether the last task was withdrawn, and no step has stopped it for the newest revision."""
+    if place.wanted or not place.service.rollout.withdrawn:
+        return False
+    last = max((*place.stopping, *place.ended), key=lambda task: task.id, default=None)
+    if last is None or _has_moved(last, place.service):
+        return False
+    return is_withdrawn(state, place.service, last)
 
 
 def has_finished_with(state: State, place: Place, revision: int, now: Millis) -> bool:

@@ -23,11 +23,13 @@ from controlplane.reconcilers.replica_tasks import (
     replacements,
     stopped,
 )
+from controlplane.reconcilers.returning import is_withdrawn
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.steps import size, wanted_new
 from controlplane.reconcilers.surplus_tasks import is_joined, may_replace
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import directed
+from controlplane.reconcilers.withdrawn import to_replace
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import PROVEN_FIRST_RULES, has_been_good, is_outgoing
 from controlplane.state.records import Cause
@@ -44,13 +46,29 @@ def rollout(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     if never_ready:
         yield StopTasks(tasks=never_ready, reason="it never became ready: the old version returns")
     yield from _left_by_completed(survey)
+    chosen = list(_chosen(survey))
+    withdrawn = list(one_per_node(survey, _withdrawn(survey, chosen)))
+    chosen += (place for place in withdrawn if not place.stays_at)
     updates = replacements(
         survey.state,
         Cause.UPDATE,
-        ((place, f"update to release {place.service.revision}") for place in _chosen(survey)),
+        ((place, f"update to release {place.service.revision}") for place in chosen),
         names_successor=survey.state.rules >= PROVEN_FIRST_RULES,
     )
     yield from directed(survey, updates)
+    back = ((one, f"back to release {one.stays_at}") for one in withdrawn if one.stays_at)
+    yield from directed(survey, replacements(survey.state, Cause.UPDATE, back))
+
+
+def _withdrawn(survey: Survey, chosen: Sequence[Place]) -> Iterator[Place]:
+    """The replicas that leave a withdrawn canary now. A step takes its own first."""
+    busy = {place.service.key for place in chosen}
+    for key, places in survey.kept.items():
+        service = survey.state.services[key]
+        if not service.rollout.withdrawn or key in busy:
+            continue
+        if not service.stops_first or survey.now >= _pause_until(survey, service):
+            yield from to_replace(survey, service, places)
 
 
 def _chosen(survey: Survey) -> Iterator[Place]:
@@ -85,11 +103,17 @@ def _due(survey: Survey, stuck: list[Place]) -> Iterator[Place]:
 
 def _in_turn(survey: Survey, service: Service, places: Sequence[Place]) -> list[Place]:
     """The replicas in the order of their updates. If a step replaces old tasks because of their
-    sidecars, the highest numbers come first: scaling down then leaves the old version."""
+    sidecars, the highest numbers come first: scaling down then leaves the old version. Those of a
+    withdrawn canary come before others that serve as well."""
     singles = (single_sidecar(survey.state, one.replica.key, survey.now) for one in places)
     if is_in_steps(service) and not service.stops_first and any(singles):
         places = places[::-1]
-    return sorted(places, key=lambda place: _serves(survey, place))
+
+    def turn(place: Place) -> tuple[bool, ...]:
+        is_good = not all(is_withdrawn(survey.state, service, task) for task in place.wanted)
+        return *_serves(survey, place), is_good
+
+    return sorted(places, key=turn)
 
 
 def _waits_in_vain(survey: Survey, place: Place) -> bool:

@@ -12,6 +12,7 @@ from controlplane.reconcilers.replica_tasks import (
     stopped,
     stops_first,
 )
+from controlplane.reconcilers.returning import is_withdrawn
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.sweep import PROVE_MS
@@ -37,7 +38,7 @@ ARRIVE_MS: Final = Millis(5 * 60_000)
 PLACED_MS: Final = Millis(5_000)
 """How long a rebalanced task may wait for a node; there was room when it was created."""
 
-Rank = tuple[bool, bool, bool, bool]
+Rank = tuple[int, bool, bool, bool]
 """The preference for a task; see `rank_of`."""
 
 
@@ -73,7 +74,9 @@ def keeps_both(survey: Survey, place: Place) -> bool:
         return True
     others = (each for each in survey.kept.get(service.key, ()) if each.replica.key != key)
     is_last = all(task.revision == service.revision for each in others for task in each.wanted)
-    return is_last and not is_at_last_step(service)
+    old = [task for task in place.wanted if task.revision != service.revision]
+    is_leaving = bool(old) and all(is_withdrawn(survey.state, service, task) for task in old)
+    return is_last and not is_at_last_step(service) and not is_leaving
 
 
 def surplus_tasks(survey: Survey, place: Place) -> Iterator[tuple[Task, str]]:
@@ -229,12 +232,13 @@ def may_replace(survey: Survey, task: Task) -> bool:
 
 
 def rank_of(survey: Survey, place: Place, task: Task) -> Rank:
-    """Prefers the newest revision (unless its release has failed), then the node with the data of
-    the replica or of those that join it, then tasks whose joined containers stay, then those that
-    may stay on their node."""
+    """Prefers the newest revision (unless its release has failed) and any to a withdrawn one, then
+    the node with the data of the replica or of those that join it, then tasks whose joined
+    containers stay, then those that may stay on their node."""
     is_new = survey.is_held(place.service) or task.revision == place.service.revision
     is_home = task.node is None or survey.data_home(task.replica) in {None, task.node}
-    return is_new, is_home, follows(survey, task), not survey.is_leaving(task)
+    version = -1 if is_withdrawn(survey.state, place.service, task) else int(is_new)
+    return version, is_home, follows(survey, task), not survey.is_leaving(task)
 
 
 def follows(survey: Survey, task: Task) -> bool:

@@ -109,6 +109,8 @@ class Rollout:
     """Steps below this one end as soon as they are reached, because a person approved them."""
     judged: str = ""
     """Why the last step was accepted."""
+    withdrawn: tuple[int, ...] = ()
+    """Earlier revisions that were replaced before they had passed their steps."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

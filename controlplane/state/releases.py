@@ -35,7 +35,7 @@ from controlplane.state.former_revisions import (
     revisions_like,
 )
 from controlplane.state.records import Rollout
-from controlplane.state.shares import carried_over, is_in_steps, step_count
+from controlplane.state.shares import carried_over, is_in_steps, step_count, withdrawn_with
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import (
     RELEASES_PER_APP_MAX,
@@ -348,6 +348,7 @@ def _put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: O
     else:
         running = None if restarts else _running_revision(state, key, spec)
         has_run = old is not None and not (state.rules >= NOT_FROM_ZERO_RULES and is_off(old.spec))
+        withdrawn = withdrawn_with(state, old, running or made.number)
         service = Service(key=key, spec=spec, release=0, revision=0, created_at=stamp.now)
         service = service if old is None else with_former_folders(old, spec, state.rules)
         service = changed(
@@ -359,15 +360,13 @@ def _put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: O
             trace=stamp.trace,
             since=stamp.now,
             was_failing=replicas.are_failing(state, stamp, key),
-            rollout=Rollout(began_at=stamp.now),
+            rollout=Rollout(began_at=stamp.now, withdrawn=withdrawn),
             may_finish=finishes,
         )
         comes_back = running is not None or bool(origin.restores)
         if not has_run or (comes_back and has_been_good(state, key, spec)):
             # there is nothing to compare it with, or it was good before
-            service = changed(
-                service, rollout=Rollout(step=step_count(service), began_at=stamp.now)
-            )
+            service = changed(service, rollout=replace(service.rollout, step=step_count(service)))
         indexes.put_service(state, service_addresses.settle(state, service, made.spec))
         replicas.forgive(state, key)
     if old is not None and old.spec.is_global is not spec.is_global:

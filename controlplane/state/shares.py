@@ -2,12 +2,16 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
+from typing import Final
 
 from controlplane.state.records import Rollout
 from controlplane.state.tables import Service, State
 from orb.ids import Millis, ReplicaKey
 from orb.spec import ServiceSpec
 from orb.traffic import WHOLE
+
+WITHDRAWS_RULES: Final = 3
+"""Since these rules, a service records the revisions that were replaced during their steps."""
 
 
 def steps_of(service: Service) -> tuple[int, ...]:
@@ -40,7 +44,16 @@ def carried_over(old: Service, spec: ServiceSpec, now: Millis) -> Rollout:
     if not is_in_steps(old):
         return replace(old.rollout, step=len(steps))
     weight = steps_of(old)[old.rollout.step]
-    return Rollout(step=sum(each < weight for each in steps), began_at=now)
+    step = sum(each < weight for each in steps)
+    return Rollout(step=step, began_at=now, withdrawn=old.rollout.withdrawn)
+
+
+def withdrawn_with(state: State, old: Service | None, revision: int) -> tuple[int, ...]:
+    """The stored revisions that have not passed their steps when *revision* replaces *old*."""
+    if old is None or state.rules < WITHDRAWS_RULES:
+        return ()
+    found = {*old.rollout.withdrawn, *([old.revision] if is_in_steps(old) else ())} - {revision}
+    return tuple(sorted(found.intersection(state.revisions_of_service.get(old.key, ()))))
 
 
 def weight_of(service: Service) -> int:

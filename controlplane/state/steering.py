@@ -17,7 +17,6 @@ from controlplane.state.commands import (
     SteerRollout,
 )
 from controlplane.state.former_revisions import PAUSES_SERVICES_RULES
-from controlplane.state.records import Rollout
 from controlplane.state.releases import Blame
 from controlplane.state.shares import is_in_steps, share_of, step_count, weight_of
 from controlplane.state.stamp import Stamp
@@ -112,11 +111,8 @@ def advance(state: State, stamp: Stamp, command: AdvanceRollout) -> Answer:
         is_next = command.step == old.step + 1 and old.reached_at is not None
         if not is_next:
             return Refused(f"{service.key.service} is at step {old.step}, and it is not over")
-        rollout = Rollout(
-            step=command.step,
-            began_at=stamp.now,
-            approved=old.approved,
-            judged=command.judged,
+        rollout = replace(
+            old, step=command.step, began_at=stamp.now, reached_at=None, judged=command.judged
         )
     changed = replace(service, rollout=rollout)
     indexes.put_service(state, changed)
