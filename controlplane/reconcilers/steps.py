@@ -6,7 +6,7 @@ from typing import Final
 from controlplane.reconcilers.failing import has_failed_with_newest
 from controlplane.reconcilers.gate import judge
 from controlplane.reconcilers.replica_tasks import Place, has_completed
-from controlplane.reconcilers.single_sidecars import single_sidecar, why_no_canary
+from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import AdvanceRollout
 from controlplane.state.former_revisions import good_revisions
@@ -72,12 +72,19 @@ def _why_over(survey: Survey, service: Service) -> str:
     if not size(survey, service):
         return "it has no replicas"
     is_alone, is_last = not _has_old(survey, service), is_at_last_step(service)
-    is_first_seen = is_last and bool(why_no_canary(survey.state, service, survey.now))
-    if is_alone and not is_first_seen and (rollout.approved if spec.approve else not is_last):
+    may_skip = rollout.approved if spec.approve else not is_last
+    if is_alone and may_skip and not (is_last and _moves_sidecars(survey, service)):
         return "nothing of an older version runs"
     if spec.approve:
         return ""
     return _why_observed(survey, service, spec, rollout.reached_at)
+
+
+def _moves_sidecars(survey: Survey, service: Service) -> bool:
+    """Whether old tasks have stopped only because their sidecars cannot run twice."""
+    keys = (replica.key for replica in survey.state.replicas_in(service.key))
+    singles = (single_sidecar(survey.state, key, survey.now) for key in keys)
+    return not service.stops_first and any(singles)
 
 
 def _why_observed(survey: Survey, service: Service, spec: RolloutSpec, reached_at: Millis) -> str:

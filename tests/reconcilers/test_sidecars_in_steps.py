@@ -177,6 +177,17 @@ def test_a_person_learns_that_there_is_no_canary_and_approves_the_last_step() ->
     assert cluster.release()[:2] == (2, ReleaseStatus.DONE)
 
 
+@SINGLES
+def test_the_last_step_waits_for_approval_although_no_old_task_is_left(side: ServiceSpec) -> None:
+    cluster = Canary().begin(side, replicas=2)
+    cluster.release_in(10, 100)
+    for status in (ReleaseStatus.ROLLING, ReleaseStatus.ROLLING, ReleaseStatus.DONE):
+        cluster.run(50, step_ms=1_000)
+        assert cluster.release()[:2] == (2, status)
+        if status is ReleaseStatus.ROLLING:
+            cluster.steer(Steering.PROMOTE)
+
+
 def test_steps_without_a_canary_are_not_watched() -> None:
     cluster = Canary().begin(WITH_DATA, replicas=1)
     cluster.release_in(10, 50, 100, approve=False)
