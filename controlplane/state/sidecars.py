@@ -51,8 +51,9 @@ def arrivals(state: State, task: Task) -> Iterator[Millis]:
     """When sidecars became ready beside the task; not those that fail, and may do so for ever."""
     for key in sidecars_of(state, task.replica):
         if key in state.replicas and not state.replicas[key].failures:
-            beside = (t for t in state.tasks_in(key) if task.id in t.beside)
-            yield from (t.served_since for t in beside if t.served_since is not None)
+            beside = [t for t in state.tasks_in(key) if task.id in t.beside]
+            if not any(t.ended and t.desired is Desired.RUN for t in beside):  # of any revision
+                yield from (t.served_since for t in beside if t.served_since is not None)
 
 
 def _has_worked(task: Task) -> bool:

@@ -314,3 +314,24 @@ def test_a_route_does_not_search_all_nodes_for_each_global_sidecar(
     cluster = Canary().begin(SIDE, mode=Mode.GLOBAL)
     monkeypatch.delattr(colocation, "followers")
     assert (cluster.shares(), cluster.numbers()) == ({1: 100}, [1, 2, 3])
+
+
+def test_an_old_sidecar_that_keeps_crashing_is_no_progress() -> None:
+    """A replica does not record the failures of an older revision."""
+    cluster = Canary().begin(SIDE)
+
+    def behave(task: Task) -> Report:
+        if (task.replica.name, task.revision) == ("vpn/3", 2):
+            return Report(task=task.id, state=TaskState.RUNNING)
+        is_worn = task.served_since is not None and cluster.now - task.served_since > 10_000
+        is_copy = task.created_at > cluster.state.services[VPN].since
+        crashes = is_worn and is_copy and (task.replica.name, task.revision) == ("side/2", 1)
+        return failed(task) if crashes else cluster.behave(task)
+
+    cluster.behaviour = behave
+    side = replace(changed(cluster.side), rollout=RolloutSpec(steps=(10, 100), approve=True))
+    rollout = RolloutSpec(deadline_ms=Millis(120_000))
+    cluster.apply_app(replace(vpn("vpn:v2"), replicas=3, rollout=rollout), side)
+    cluster.run(300, step_ms=2_000)
+    why = "vpn/3 is not ready: no progress within the deadline"
+    assert cluster.state.releases[SHOP][2].message == why
