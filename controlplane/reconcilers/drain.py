@@ -16,6 +16,7 @@ from controlplane.reconcilers.replica_tasks import (
     runs_once,
     stops_first,
 )
+from controlplane.reconcilers.surplus_tasks import lasting_parts
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
@@ -61,7 +62,7 @@ def _chosen(survey: Survey) -> Iterator[Place]:
         service = survey.state.services[key]
         if service.spec.is_global or not _may_have_to_move(survey, service):
             continue
-        places = [part for place in kept for part in survey.parts(place)]
+        places = [part for place in kept for part in lasting_parts(survey, place)]
         leaving = [p for p in places if any(survey.is_leaving(task) for task in p.wanted)]
         if leaving and not starts_no_tasks(survey, service):
             yield from islice(_to_move(survey, leaving), _room(survey, places, service))

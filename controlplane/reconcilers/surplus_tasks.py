@@ -79,6 +79,15 @@ def keeps_both(survey: Survey, place: Place) -> bool:
     return is_last and not is_at_last_step(service) and not is_leaving
 
 
+def lasting_parts(survey: Survey, place: Place) -> Iterator[Place]:
+    """The parts of the replica, without an old one that only waits for its sidecar to move. Another
+    task of that one would be surplus at once."""
+    new = (task for task in place.wanted if task.revision == place.service.revision)
+    is_ready = survey.has_both(place.service) and any(may_replace(survey, task) for task in new)
+    is_replaced = is_ready and not keeps_both(survey, place)
+    return (part for part in survey.parts(place) if not (is_replaced and part.stays_at))
+
+
 def surplus_tasks(survey: Survey, place: Place) -> Iterator[tuple[Task, str]]:
     """The tasks that should stop, with the reasons, even if others have joined their containers."""
     if not keeps_both(survey, place):

@@ -335,3 +335,16 @@ def test_an_old_sidecar_that_keeps_crashing_is_no_progress() -> None:
     cluster.run(300, step_ms=2_000)
     why = "vpn/3 is not ready: no progress within the deadline"
     assert cluster.state.releases[SHOP][2].message == why
+
+
+@pytest.mark.parametrize("side", [STOPS_FIRST, RUNS_ONCE])
+def test_a_drain_does_not_move_an_old_task_that_its_sidecar_is_about_to_leave(
+    side: ServiceSpec,
+) -> None:
+    cluster = Canary().begin(side)
+    node = newest(cluster, "vpn/3").node or ""
+    cluster.release_in(10, 100)
+    cluster.run(2, step_ms=1_000)
+    cluster.set_availability(node, Availability.DRAINING)
+    cluster.run(30, step_ms=1_000)
+    assert cluster.pairs() == ["1 r1+", "2 r1+", "3 r2+"]
