@@ -8,6 +8,7 @@ import socket
 import struct
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address, IPv4Network
+from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -17,6 +18,8 @@ METRIC: Final = 4_210
 """Marks the route to services. It is high, so that a later route of the container itself wins."""
 METRIC_OF_CONTAINERS: Final = METRIC + 1
 """Marks the routes to the container network."""
+ROUTES_MAX: Final = 1_000
+"""A longer table is not read: that of a BGP router would block the agent at each inspection."""
 ANSWER_SECONDS: Final = 1.0
 _TABLE: Final = Path("/proc/thread-self/net/route")
 _HEADER: Final = struct.Struct("=IHHII")
@@ -46,8 +49,13 @@ def have_routes(
     bridges: Sequence[Bridge], services: IPv4Network | None, containers: Sequence[IPv4Network]
 ) -> bool:
     """Add the missing routes through the first of *bridges*, unless one of them has the default
-    route. Return whether services have a route now. Raises OSError."""
-    found = list(_routes_in(_TABLE.read_text()))
+    route. Return whether services have a route now; a table with more than ROUTES_MAX routes is
+    left as it is, and is assumed to have one. Raises OSError."""
+    with _TABLE.open() as table:
+        lines = list(islice(table, 1, ROUTES_MAX + 2))  # the first line has the headings
+    if len(lines) > ROUTES_MAX:
+        return True
+    found = list(_routes_in(lines))
     gateways = {bridge.gateway for bridge in bridges}
     defaults = [route for route in found if not route.target.prefixlen]
     if defaults and min(defaults, key=lambda route: route.metric).gateway in gateways:
@@ -75,8 +83,8 @@ def missing(
             yield Route(network, gateway, METRIC_OF_CONTAINERS)
 
 
-def _routes_in(text: str) -> Iterator[Route]:
-    for line in text.splitlines()[1:]:
+def _routes_in(lines: Sequence[str]) -> Iterator[Route]:
+    for line in lines:
         words = line.split()
         target, gateway, mask = (struct.pack("=I", int(words[at], 16)) for at in (1, 2, 7))
         prefix = int.from_bytes(mask).bit_count()
