@@ -28,7 +28,14 @@ from orb.manifest.service_volumes import with_own_volumes
 from orb.manifest.shared_namespaces import with_others
 from orb.manifest.variables import read_labels
 from orb.manifest.x_orb import read_block
-from orb.spec import IDLE_RESERVATION, NAME_LENGTH_MAX, AppSpec, ServiceSpec, VolumeSpec
+from orb.spec import (
+    IDLE_RESERVATION,
+    NAME_LENGTH_MAX,
+    REPLICAS_MAX,
+    AppSpec,
+    ServiceSpec,
+    VolumeSpec,
+)
 from orb.volumes import own_data
 
 ALL_PROFILES: Final = "*"
@@ -202,8 +209,13 @@ def _refuse_missing_dependency(service: str, other: str, names: set[str], contex
 def note_own_data(app: AppSpec, context: Context) -> None:
     """Note where replicas of a service write to different volumes of one name."""
     for service in app.services:
-        if service.replicas > 1 and not service.is_job and (said := own_data(service)):
+        if _most_replicas(service) > 1 and not service.is_job and (said := own_data(service)):
             context.problems.note(context.place(("services", service.name)), said)
+
+
+def _most_replicas(service: ServiceSpec) -> int:
+    autoscale = service.autoscale
+    return service.replicas if autoscale is None else autoscale.bounded(REPLICAS_MAX)
 
 
 def warn_of_shared_addresses(app: AppSpec, context: Context) -> None:

@@ -130,3 +130,24 @@ def test_what_cannot_be_is_refused(tmp_path: Path, body: str, expected: str) -> 
 
     assert expected in found
     assert found.startswith("compose.yaml:")
+
+
+@pytest.mark.parametrize(
+    ("replicas", "limits", "count"),
+    [
+        (1, "max: 4", 1),
+        (1, "max: 1, schedule: {cron: '0 8 * * *', max: 2}", 1),
+        (1, "min: 0, max: 1", 0),
+        (2, "max: 1", 0),
+    ],
+)
+def test_replicas_that_would_be_added_with_other_data_are_told_of(
+    tmp_path: Path, replicas: int, limits: str, count: int
+) -> None:
+    text = (
+        f"services: {{web: {{image: i, scale: {replicas}, expose: [80], volumes: ['data:/d'],\n"
+        f"  x-orb: {{autoscale: {{{limits}}}}}}}}}\n"
+        "volumes: {data: }\n"
+    )
+    notes = [note.message for note in loaded(tmp_path, text).notes]
+    assert sum("do not share the data in data" in note for note in notes) == count
