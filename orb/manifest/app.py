@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from orb.colocation import VOLUMES_FROM, joined_by
 from orb.manifest import x_orb_shapes
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place, did_you_mean, excerpt
@@ -216,6 +217,21 @@ def note_own_data(app: AppSpec, context: Context) -> None:
 def _most_replicas(service: ServiceSpec) -> int:
     autoscale = service.autoscale
     return service.replicas if autoscale is None else autoscale.bounded(REPLICAS_MAX)
+
+
+def warn_of_missing_sidecars(app: AppSpec, context: Context) -> None:
+    """Warn where autoscaling can give a service more replicas than its sidecar has."""
+    most = {one.name: _most_replicas(one) for one in app.services if one.autoscale}
+    for sidecar in app.services:
+        if sidecar.is_job or sidecar.is_global or not _most_replicas(sidecar):
+            continue
+        least = max(1, sidecar.autoscale.bounded(0)) if sidecar.autoscale else sidecar.replicas
+        for name, key in joined_by(sidecar.task.container).items():
+            if key != VOLUMES_FROM and most.get(name, 0) > least:
+                message = f"replicas that autoscaling adds to {name} may run without {sidecar.name}"
+                remedy = "If each replica needs it, give both the same fixed number of replicas."
+                place = context.place(("services", sidecar.name, key))
+                context.problems.warn(place, message, remedy)
 
 
 def warn_of_shared_addresses(app: AppSpec, context: Context) -> None:

@@ -15,6 +15,7 @@ from orb.manifest.app import (
     note_defaults,
     note_own_data,
     read_app,
+    warn_of_missing_sidecars,
     warn_of_shared_addresses,
     warn_of_unreachable,
 )
@@ -367,6 +368,7 @@ def _checked(app: AppSpec, context: Context) -> AppSpec:
     for finding in findings(app):
         context.problems.error(context.place(finding.steps), finding.message, finding.remedy)
     note_own_data(app, context)
+    warn_of_missing_sidecars(app, context)
     warn_of_shared_addresses(app, context)
     warn_of_unreachable(app, context)
     before = context.problems.of(Severity.NOTE)

@@ -151,3 +151,26 @@ def test_replicas_that_would_be_added_with_other_data_are_told_of(
     )
     notes = [note.message for note in loaded(tmp_path, text).notes]
     assert sum("do not share the data in data" in note for note in notes) == count
+
+
+@pytest.mark.parametrize(
+    ("most", "sidecar", "count"),
+    [
+        (3, "network_mode: 'service:web'", 1),
+        (3, "pid: 'service:web', scale: 2", 1),
+        (3, "network_mode: 'service:web', x-orb: {autoscale: {max: 3}}", 1),
+        (3, "network_mode: 'service:web', scale: 3", 0),
+        (3, "network_mode: 'service:web', scale: 0", 0),
+        (3, "volumes_from: [web]", 0),
+        (1, "network_mode: 'service:web'", 0),
+    ],
+)
+def test_replicas_that_would_be_added_without_their_sidecar_are_warned_of(
+    tmp_path: Path, most: int, sidecar: str, count: int
+) -> None:
+    text = (
+        f"services:\n  web: {{image: i, x-orb: {{autoscale: {{max: {most}}}}}}}\n"
+        f"  side: {{image: i, {sidecar}}}\n"
+    )
+    said = "replicas that autoscaling adds to web may run without side"
+    assert sum(said in one.message for one in loaded(tmp_path, text).warnings) == count
