@@ -1,6 +1,7 @@
 """Manages the traffic of a node: applies routes and reports the result to the servers."""
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -309,16 +310,15 @@ class NodeNetwork:
 
     async def _count(self) -> None:
         """Periodically prepare a report of the traffic."""
+        found: Mapping[tuple[str, str], int] = {}
         had_sessions = False
         while True:
             await self._parts.clock.sleep(COUNT_SECONDS)
             sessions: dict[tuple[ServiceKey, int], int] = {}
             if self._log.is_empty and not (had_sessions or may_stop(self._layout)):
                 continue
-            try:
+            with contextlib.suppress(ProxyFailure):  # the last numbers are closer than none
                 found = await self._parts.proxy.sessions()
-            except ProxyFailure:
-                found = {}
             for (backend, server), count in found.items():
                 if (
                     count

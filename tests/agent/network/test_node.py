@@ -1,12 +1,14 @@
 import asyncio
+import os
 import socket
 from collections.abc import Awaitable, Callable
+from unittest.mock import AsyncMock
 
-from agent.network.base import IdleKernel
+from agent.network.base import IdleKernel, ProxyFailure
 from agent.network.datagrams import Datagrams
 from agent.network.fake import FakeCertificates, FakeProxy, FakeServices
 from agent.network.layout import Layout, Place
-from agent.network.node import NetworkParts, NodeNetwork
+from agent.network.node import COUNT_SECONDS, NetworkParts, NodeNetwork
 from agent.network.problems import NO_LUA
 from agent.network.store import MemoryRoutes
 from orb.ids import ServiceKey, TaskId
@@ -32,6 +34,8 @@ class SlowKernel(IdleKernel):
 class Bench:
     """The traffic of a node, and what it does it with."""
 
+    log_socket = ""
+
     def __init__(self) -> None:
         self.proxy = FakeProxy()
         self.store = MemoryRoutes()
@@ -54,6 +58,7 @@ class Bench:
                 addresses=lambda: self.addresses,
                 wake=self._wake,
                 kernel=self.kernel,
+                log_socket=self.log_socket,
             )
         )
 
@@ -407,4 +412,26 @@ def test_routes_are_in_force_after_an_error_that_nobody_expects() -> None:
             assert bench.network.news() == Seen(version=7, settled=7)
             running.cancel()
 
+    with_bench(story)
+
+
+def test_open_connections_stay_counted_while_the_proxy_does_not_answer(monkeypatch) -> None:
+    async def story(bench: Bench) -> None:
+        bench.network.take(
+            a_message(7, a_route("web", a_target(1), listens=PUBLISHED, on_demand=True))
+        )
+        await asyncio.sleep(0.01)
+        assert bench.proxy.layout is not None
+        backend = next(iter(bench.proxy.layout.backends))
+        answers = [{(backend, "t1"): 1000}, ProxyFailure("no answer"), {(backend, "t1"): 3}, {}]
+        monkeypatch.setattr(bench.proxy, "sessions", AsyncMock(side_effect=answers))
+
+        reported = []
+        for _ in answers:
+            await asyncio.sleep(COUNT_SECONDS)
+            reported.append([(one.service, one.sessions) for one in bench.network.traffic()])
+
+        assert reported == [[(WEB, 1000)], [(WEB, 1000)], [(WEB, 3)], []]
+
+    monkeypatch.setattr(Bench, "log_socket", f"orb-test-{os.getpid()}")
     with_bench(story)
