@@ -73,7 +73,7 @@ def keeps_both(survey: Survey, place: Place) -> bool:
     if survey.is_held(service) or single_sidecar(survey.state, key, survey.now) is None:
         return True
     others = (each for each in survey.kept.get(service.key, ()) if each.replica.key != key)
-    is_last = all(task.revision == service.revision for each in others for task in each.wanted)
+    is_last = not any(_outlasts(survey, each, key) for each in others)
     old = [task for task in place.wanted if task.revision != service.revision]
     is_leaving = bool(old) and all(is_withdrawn(survey.state, service, task) for task in old)
     return is_last and not is_at_last_step(service) and not is_leaving
@@ -86,6 +86,16 @@ def lasting_parts(survey: Survey, place: Place) -> Iterator[Place]:
     is_ready = survey.has_both(place.service) and any(may_replace(survey, task) for task in new)
     is_replaced = is_ready and not keeps_both(survey, place)
     return (part for part in survey.parts(place) if not (is_replaced and part.stays_at))
+
+
+def _outlasts(survey: Survey, other: Place, key: ReplicaKey) -> bool:
+    """Whether another replica has an old task that does not stop together with that of *key*. Of
+    several that would give up theirs, the lowest number is the last."""
+    are_new = [task.revision == other.service.revision for task in other.wanted]
+    if all(are_new):
+        return False
+    is_later = other.replica.key.number < key.number or not any(are_new)
+    return is_later or single_sidecar(survey.state, other.replica.key, survey.now) is None
 
 
 def surplus_tasks(survey: Survey, place: Place) -> Iterator[tuple[Task, str]]:

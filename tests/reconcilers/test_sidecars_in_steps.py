@@ -204,6 +204,21 @@ def test_the_last_old_task_stays_if_its_sidecar_begins_to_stop_first() -> None:
     assert (cluster.misses(30), cluster.shares()) == (0, {1: 90, 2: 10})
 
 
+def test_one_old_task_stays_if_all_replicas_have_both_versions() -> None:
+    cluster = Canary().begin(SIDE, replicas=2)
+    cluster.release_in(60, 80, 100)
+    cluster.run(20, step_ms=1_000)
+    cluster.side = replace(STOPS_FIRST, replicas=2)
+    cluster.release_in(60, 80, 100)
+    assert (cluster.misses(30), cluster.shares()) == (0, {1: 40, 2: 60})
+    cluster.steer(Steering.PROMOTE)
+    assert (cluster.misses(30), cluster.shares()) == (0, {1: 20, 2: 80})
+    cluster.steer(Steering.FINISH)
+    cluster.run(60, step_ms=1_000)
+    assert cluster.pairs() == ["1 r2+", "2 r2+"]
+    assert cluster.release()[1] is ReleaseStatus.DONE
+
+
 def test_the_last_old_replicas_do_not_get_all_requests() -> None:
     cluster = Canary().begin(WITH_DATA, replicas=4)
     cluster.release_in(100)
