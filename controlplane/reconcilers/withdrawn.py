@@ -24,7 +24,7 @@ def to_replace(survey: Survey, service: Service, places: Sequence[Place]) -> lis
         for place in places
         if place.wanted and all(is_withdrawn(state, service, task) for task in place.wanted)
     ]
-    stays_at = _target(survey, service) if found else None
+    stays_at = _target(survey, service, places) if found else None
     if stays_at is None:
         return []
     targets = (replace(place, stays_at=stays_at) for place in found)
@@ -35,7 +35,7 @@ def to_replace(survey: Survey, service: Service, places: Sequence[Place]) -> lis
     return down or due[: _may_stop(survey, service, places)]
 
 
-def _target(survey: Survey, service: Service) -> int | None:
+def _target(survey: Survey, service: Service, places: Sequence[Place]) -> int | None:
     """The older revision to return to, or 0 for the newest; None if the replicas stay as they are.
     The newest must have reached its step first."""
     release, good = survey.release_of(service), survey.retained_revision(service)
@@ -46,6 +46,9 @@ def _target(survey: Survey, service: Service) -> int | None:
         return None  # its first step chooses replicas in the next pass
     if not has_data(survey.state, service, good):
         return good
+    old = (task for place in places for task in place.wanted if task.revision != service.revision)
+    if all(is_withdrawn(survey.state, service, task) for task in old):
+        return None  # the newest would get all requests before its first step has passed
     is_reached = service.opened == service.revision and service.rollout.reached_at is not None
     return 0 if is_reached and status is ReleaseStatus.ROLLING else None
 

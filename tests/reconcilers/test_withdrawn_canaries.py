@@ -77,6 +77,16 @@ def test_replicas_with_data_get_the_newest_version() -> None:
     assert cluster.pairs() == ["1 r3+", "2 r3+", "3 r3+", "4 r1+"]
 
 
+def test_the_newest_version_keeps_its_steps_if_all_replicas_with_data_are_withdrawn() -> None:
+    cluster = Replaced().at_second_step(has_data=True)
+    cluster.steer(Steering.PROMOTE)
+    while cluster.shares() != {2: 100}:
+        cluster.run(1, step_ms=1_000)
+    cluster.ship("vpn:v3")
+    cluster.run(60, step_ms=1_000)
+    assert cluster.shares() == {2: 90, 3: 10}
+
+
 def test_a_version_that_has_passed_its_steps_is_not_withdrawn() -> None:
     cluster = Replaced().at_second_step(stops_first=True)
     cluster.steer(Steering.FINISH)
