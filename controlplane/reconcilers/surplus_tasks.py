@@ -251,12 +251,13 @@ def may_replace(survey: Survey, task: Task) -> bool:
 
 
 def rank_of(survey: Survey, place: Place, task: Task) -> Rank:
-    """Prefers the newest revision (unless its release has failed) and any to a withdrawn one, then
-    the node with the data of the replica or of those that join it, then tasks whose joined
-    containers stay, then those that may stay on their node."""
+    """Prefers the newest revision (unless its release has failed) and any to a withdrawn one (if a
+    good one can return), then the node with the data of the replica or of those that join it, then
+    tasks whose joined containers stay, then those that may stay on their node."""
     is_new = survey.is_held(place.service) or task.revision == place.service.revision
     is_home = task.node is None or survey.data_home(task.replica) in {None, task.node}
-    version = -1 if is_withdrawn(survey.state, place.service, task) else int(is_new)
+    is_out = is_withdrawn(survey.state, place.service, task)
+    version = -1 if is_out and survey.retained_revision(place.service) else int(is_new)
     return version, is_home, follows(survey, task), not survey.is_leaving(task)
 
 

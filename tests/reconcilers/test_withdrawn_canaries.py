@@ -87,6 +87,23 @@ def test_the_newest_version_keeps_its_steps_if_all_replicas_with_data_are_withdr
     assert cluster.shares() == {2: 90, 3: 10}
 
 
+def test_a_failed_version_does_not_replace_a_withdrawn_one_if_none_was_good() -> None:
+    cluster = Canary()
+    cluster.broken, cluster.needs_side, cluster.routed_at = set(), False, 0
+    crashing = {(1, 1), (1, 2)}
+    cluster.behaviour = lambda task: (
+        failed(task) if (task.revision, task.replica.number) in crashing else cluster.behave(task)
+    )
+    rollout = replace(STEPS, steps=(75, 100))
+    for image in ("vpn:v1", "vpn:v2", "vpn:v3"):
+        cluster.apply_app(replace(vpn(image), replicas=2, rollout=rollout))
+        cluster.run(40, step_ms=2_000)
+    crashing.add((3, 1))
+    cluster.run(60, step_ms=2_000)
+    assert cluster.release()[:2] == (3, ReleaseStatus.FAILED)
+    assert cluster.pairs() == ["1 r2", "2 r2"]
+
+
 def test_a_version_that_has_passed_its_steps_is_not_withdrawn() -> None:
     cluster = Replaced().at_second_step(stops_first=True)
     cluster.steer(Steering.FINISH)
