@@ -13,10 +13,12 @@ from orb.spec import TaskSpec
 
 def sidecars_of(state: State, key: ReplicaKey) -> Iterator[ReplicaKey]:
     """The sidecars that each task of the replica gets: no jobs, and none that a release removes."""
-    for each in colocation.followers(state, key):
-        spec = state.services[each.owner].spec
-        if _is_inside(spec.task, key) and not spec.is_job and not is_outgoing(state, each.owner):
-            yield each
+    return (each for each in colocation.followers(state, key) if _is_sidecar(state, each, key))
+
+
+def _is_sidecar(state: State, follower: ReplicaKey, key: ReplicaKey) -> bool:
+    spec = state.services[follower.owner].spec
+    return _is_inside(spec.task, key) and not spec.is_job and not is_outgoing(state, follower.owner)
 
 
 def missing_sidecar(state: State, task: Task) -> ReplicaKey | None:
@@ -49,11 +51,21 @@ def _has_all_global_ones(state: State, task: Task) -> bool:
 
 def arrivals(state: State, task: Task) -> Iterator[Millis]:
     """When sidecars became ready beside the task; not those that fail, and may do so for ever."""
-    for key in sidecars_of(state, task.replica):
+    for key in _sidecars_at(state, task):
         if key in state.replicas and not state.replicas[key].failures:
             beside = [t for t in state.tasks_in(key) if task.id in t.beside]
             if not any(t.ended and t.desired is Desired.RUN for t in beside):  # of any revision
                 yield from (t.served_since for t in beside if t.served_since is not None)
+
+
+def _sidecars_at(state: State, task: Task) -> Iterator[ReplicaKey]:
+    """The sidecars of the task's replica. For a global service only those that are beside the task,
+    which spares a look at all nodes."""
+    if task.node is None or not state.services[task.replica.owner].spec.is_global:
+        return sidecars_of(state, task.replica)
+    beside = (t.replica for t in state.tasks_at(task.node) if task.id in t.beside)
+    known = (key for key in beside if key.owner in state.services)
+    return (key for key in known if _is_sidecar(state, key, task.replica))
 
 
 def _has_worked(task: Task) -> bool:

@@ -11,6 +11,7 @@ from controlplane.rehearse.play import play
 from controlplane.routing.derive import route_of
 from controlplane.state import colocation
 from controlplane.state.commands import ApplyApp, Steering, SteerRollout, UndoRelease
+from controlplane.state.sidecars import arrivals
 from controlplane.state.tables import Task
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
@@ -363,3 +364,14 @@ def test_a_drain_does_not_move_an_old_task_that_its_sidecar_is_about_to_leave(
     cluster.set_availability(node, Availability.DRAINING)
     cluster.run(30, step_ms=1_000)
     assert cluster.pairs() == ["1 r1+", "2 r1+", "3 r2+"]
+
+
+def test_a_deadline_does_not_search_all_nodes_for_each_global_sidecar(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    state = Canary().begin(SIDE, mode=Mode.GLOBAL).state
+    monkeypatch.delattr(colocation, "followers")
+    tasks = state.tasks.values()
+    expected = {task.beside[0]: [task.served_since] for task in tasks if task.beside}
+    found = {task.id: list(arrivals(state, task)) for task in tasks if not task.beside}
+    assert (len(found), found) == (3, expected)
