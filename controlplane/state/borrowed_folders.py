@@ -9,9 +9,10 @@ from dataclasses import replace
 from posixpath import normpath
 from typing import Final
 
-from controlplane.state import homes, indexes
+from controlplane.state import colocation, homes, indexes, last_uses
 from controlplane.state.former_folders import unnamed
 from controlplane.state.tables import Service, State, Task
+from orb.lifecycle import Desired, TaskState
 
 BORROWS_RULES: Final = 3
 """Since these rules, the unnamed volumes of another service do not give a replica a home."""
@@ -40,6 +41,22 @@ def note(state: State, task: Task, folders: Folders) -> bool:
     return homes.note_kept(state, task, own(state, task, folders)) or service is not None
 
 
+def note_completed(state: State, task: Task) -> None:
+    """Give an owner whose node was removed a new home, though it was not seen running there."""
+    service, replica = state.services.get(task.replica.owner), state.replicas.get(task.replica)
+    if service is None or replica is None or state.rules < BORROWS_RULES:
+        return
+    if not _has_completed(task) or task.revision != service.revision or service.spec.is_global:
+        return
+    is_removed = replica.home is not None and replica.home not in state.nodes
+    if is_removed and unnamed(service) and colocation.followers(state, replica.key):
+        indexes.put_replica(state, replace(replica, home=task.node))
+
+
+def _has_completed(task: Task) -> bool:
+    return task.state is TaskState.STOPPED and task.desired is Desired.RUN
+
+
 def _with_borrowed(state: State, task: Task, folders: Folders) -> Service | None:
     """The service with the folders that the task has of others; None if that changes nothing."""
     service = state.services.get(task.replica.owner)
@@ -64,10 +81,19 @@ def _borrowed(state: State, task: Task, folders: Folders) -> tuple[str, ...]:
         other = None if joined is None else state.services.get(joined.replica.owner)
         if joined is None or other is None or joined.revision != other.revision:
             theirs.update(service.borrows)  # the other service may no longer list them
-        if other is not None and not _has_left_data_unseen(state, other):
-            theirs.update(unnamed(other), other.borrows)
+        if joined is not None and other is not None and not _has_left_data_unseen(state, other):
+            theirs.update(_known_of(state, other, joined), other.borrows)
     theirs -= {normpath(mount.target) for mount in container.mounts}
     return tuple(folder for folder in folders if folder in theirs)
+
+
+def _known_of(state: State, service: Service, task: Task) -> tuple[str, ...]:
+    """The folders with unnamed volumes of a task. One that has completed may never have reported
+    them, so that its service still lists those of a former version."""
+    if not _has_completed(task):
+        return unnamed(service)
+    known = last_uses.known_folders(state, service, state.spec_of(task))
+    return tuple(folder for folder in unnamed(service) if folder in known)
 
 
 def _has_left_data_unseen(state: State, service: Service) -> bool:

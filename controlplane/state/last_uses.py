@@ -113,6 +113,12 @@ def node_of(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
     return _most(node for _, node in _found(state, key, spec))
 
 
+def known_folders(state: State, service: Service, spec: TaskSpec) -> set[str]:
+    """The folders where *spec* has unnamed volumes: by the manifest, or by a replica's last use."""
+    declared = (_declared(state, one.key, spec) for one in state.replicas_in(service.key))
+    return set(_mounted(spec)).union(*declared)
+
+
 def correct_homes(state: State, before: Iterable[Service]) -> None:
     """Move homes that have none of the data that a release gives to replicas, if another node has
     some. *before* are the services of the app as they were."""

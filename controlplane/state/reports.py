@@ -36,6 +36,7 @@ def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
             continue
         indexes.put_task(state, after)
         replicas.note(state, stamp, before, after, is_to_blame=not one.unseen)
+        borrowed_folders.note_completed(state, after)
         replicas.note_paths(state, after, one)
         taken += 1
         if after.ready and not before.ready:

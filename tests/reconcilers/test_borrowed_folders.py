@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.dispatcher.assignments import is_news
+from controlplane.state.commands import RemoveNode
 from controlplane.state.tables import Task
 from orb.ids import NodeName, ServiceKey
 from orb.lifecycle import Availability, TaskState
@@ -82,3 +83,49 @@ def test_it_stays_with_its_data_whichever_owners_were_seen_running(seen: tuple[i
     cluster.apply_app(replace(data, task=a_task_spec(image="app:v2")), web("data", 2))
     cluster.run(40, step_ms=1_000)
     assert {task.node for task in cluster.state.tasks.values()} == {"n1", "n2"}
+
+
+def completing(image: str, *mounts: Mount) -> ServiceSpec:
+    spec = a_service_spec("data", replicas=1, task=a_task_spec(image=image, mounts=mounts))
+    return replace(spec, restart=replace(spec.restart, condition=RestartCondition.NONE))
+
+
+def is_seen_only_at_first(task: Task) -> Report:
+    report, is_seen = has_the_folder(task), task.revision == 1
+    if task.replica.owner == WEB or (is_seen and task.state is not TaskState.RUNNING):
+        return report
+    return replace(report, state=TaskState.STOPPED, ready=False, exit_code=0)
+
+
+def test_it_stays_with_data_that_the_owner_has_left_unseen_after_its_node_was_removed() -> None:
+    volume = Mount(kind=MountKind.ANONYMOUS, target="/d")
+    cluster = Real(behaviour=is_seen_only_at_first)
+    cluster.apply_app(completing("app:v1", volume), web("data"))
+    cluster.run(20, step_ms=1_000)
+    cluster.silent.append("n1")
+    cluster.run(20, step_ms=10_000)
+    cluster.do(RemoveNode(node=NodeName("n1")))
+    cluster.apply_app(completing("app:v2", volume), web("data"))
+    cluster.run(40, step_ms=1_000)
+    assert cluster.living() == ["web/1@n2 r1 RUNNING"]
+
+    cluster.set_availability("n2", Availability.DRAINING)
+    cluster.apply_app(completing("app:v3", volume), web("data"))
+    cluster.run(40, step_ms=1_000)
+    assert "n3" not in {task.node for task in cluster.state.tasks.values()}
+
+
+@pytest.mark.parametrize(("volumes", "home"), [(1, None), (0, "n1")])
+def test_a_folder_that_the_owner_has_dropped_unseen_is_its_own(
+    volumes: int, home: str | None
+) -> None:
+    volume = Mount(kind=MountKind.ANONYMOUS, target="/d")
+    cluster, user = Real(behaviour=is_seen_only_at_first), web("data")
+    cluster.apply_app(completing("app:v1", volume), user)
+    cluster.run(20, step_ms=1_000)
+    container = replace(user.task.container, image="web:v2")
+    user = replace(user, task=replace(user.task, container=container))
+    cluster.apply_app(completing("app:v2", *[volume] * volumes), user)
+    cluster.run(40, step_ms=1_000)
+    task = newest(cluster, "web/1")
+    assert (task.revision, cluster.state.replicas[task.replica].home) == (2, home)
