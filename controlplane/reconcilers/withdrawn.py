@@ -9,7 +9,13 @@ from dataclasses import replace
 
 from controlplane.reconcilers.dependencies import is_opening
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
-from controlplane.reconcilers.replica_tasks import Place, is_over, next_try_at, stops_first
+from controlplane.reconcilers.replica_tasks import (
+    Place,
+    ended_by_itself,
+    is_over,
+    next_try_at,
+    stops_first,
+)
 from controlplane.reconcilers.returning import has_data, has_finished_with, is_withdrawn
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.tables import Service
@@ -32,7 +38,15 @@ def to_replace(survey: Survey, service: Service, places: Sequence[Place]) -> lis
     if not service.stops_first:
         return due
     down = [place for place in due if not any(task.ready for task in place.wanted)]
+    if any(_could_not_return(place, stays_at) for place in places):
+        return down  # the others would get the newest revision too, outside of its steps
     return down or due[: _may_stop(survey, service, places)]
+
+
+def _could_not_return(place: Place, revision: int) -> bool:
+    """Whether a task of the older *revision* has failed to start during this release."""
+    tried = (t for t in place.ended if t.revision == revision and t.since >= place.service.since)
+    return any(ended_by_itself(task) and task.served_since is None for task in tried)
 
 
 def _target(survey: Survey, service: Service, places: Sequence[Place]) -> int | None:
@@ -63,7 +77,7 @@ def _may_try(survey: Survey, place: Place) -> bool:
 
 
 def _may_stop(survey: Survey, service: Service, places: Sequence[Place]) -> int:
-    """How many replicas that serve may stop now: within `parallelism`, and never the last one."""
+    """How many replicas that serve may stop now: within `parallelism`, but not the last old one."""
     down = sum(
         not any(map(survey.is_proven, place.wanted))
         for place in places
@@ -72,7 +86,8 @@ def _may_stop(survey: Survey, service: Service, places: Sequence[Place]) -> int:
     replicas = survey.state.replicas_in(service.key)
     kept = (one.key for one in replicas if survey.keeps(service, one))
     tasks = ([task for task in survey.state.tasks_in(key) if task.wanted] for key in kept)
-    serving = sum(any(map(survey.is_proven, some)) for some in tasks)
+    old = ([task for task in some if task.revision != service.revision] for some in tasks)
+    serving = sum(any(map(survey.is_proven, some)) for some in old)
     parallelism = service.spec.update.parallelism
     return max(0, min(serving - 1, parallelism - down if parallelism else serving))
 

@@ -104,6 +104,39 @@ def test_a_failed_version_does_not_replace_a_withdrawn_one_if_none_was_good() ->
     assert cluster.pairs() == ["1 r2", "2 r2"]
 
 
+def test_replicas_that_stop_first_stay_once_the_last_good_version_fails_to_start() -> None:
+    cluster = Replaced().at_second_step(stops_first=True)
+    cluster.steer(Steering.PROMOTE)
+    while cluster.shares() != {2: 100}:
+        cluster.run(1, step_ms=1_000)
+    cluster.behaviour = lambda task: (
+        failed(task) if (task.replica.owner, task.revision) == (VPN, 1) else cluster.behave(task)
+    )
+    cluster.ship("vpn:v3")
+    cluster.run(100, step_ms=1_000)
+    assert cluster.pairs() == ["1 r3+", "2 r2+", "3 r2+", "4 r3+"]
+    assert cluster.shares() == {2: 90, 3: 10}
+
+
+def test_the_last_replica_that_serves_beside_the_newest_version_does_not_stop() -> None:
+    cluster = Replaced().at_second_step(stops_first=True)
+    cluster.steer(Steering.PROMOTE)
+    while cluster.shares() != {2: 100}:
+        cluster.run(1, step_ms=1_000)
+
+    def returns_slowly(task: Task) -> Report:
+        is_starting = task.revision == 1 and cluster.now - task.created_at < 15_000
+        return replace(cluster.behave(task), ready=False) if is_starting else cluster.behave(task)
+
+    cluster.behaviour, spec = returns_slowly, vpn("vpn:v3")
+    update = replace(spec.update, order=cluster.order, parallelism=0)
+    cluster.apply_app(replace(spec, replicas=4, update=update, rollout=STEPS), cluster.side)
+    for _ in range(60):
+        cluster.run(1, step_ms=1_000)
+        assert cluster.shares().get(3, 0) <= 10
+    assert cluster.pairs() == ["1 r1+", "2 r1+", "3 r1+", "4 r3+"]
+
+
 def test_a_version_that_has_passed_its_steps_is_not_withdrawn() -> None:
     cluster = Replaced().at_second_step(stops_first=True)
     cluster.steer(Steering.FINISH)
