@@ -110,7 +110,7 @@ fuzz: $(VENV)/.tools ## Mutate manifests for SECONDS=60; what breaks the loader 
 sim: $(VENV)/.tools ## One run of the cluster in a bottle: make sim SEED=7 NODES=100
 	@$(BIN)/python -m tests.simulation --seed $(SEED) --nodes $(NODES)
 
-sim-mixed: $(VENV)/.tools ## Worlds that combine any features and faults: make sim-mixed WORLDS=200 SEED=1 (a second each)
+sim-mixed: $(VENV)/.tools ## Worlds that combine any features and faults: make sim-mixed WORLDS=200 SEED=1 (about 10 s each)
 	@$(BIN)/python -m tests.simulation --seed $(SEED) --mixed $(WORLDS)
 
 sim-raft: $(VENV)/.tools ## Simulated runs of agreement: make sim-raft RUNS=10000 SEED=1 (an hour)
