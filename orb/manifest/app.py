@@ -2,18 +2,20 @@
 
 import os
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from orb.errors import InvalidInput
 from orb.manifest import x_orb_shapes
 from orb.manifest.context import Context
-from orb.manifest.diagnostics import Place, did_you_mean, excerpt
+from orb.manifest.diagnostics import Place, Problems, did_you_mean, excerpt
 from orb.manifest.grants import read_declared
+from orb.manifest.interpolate import Substitution
 from orb.manifest.mounts import written_paths
 from orb.manifest.networks import read_external, read_network_specs, with_links
-from orb.manifest.nodes import Entry, MapNode, Node, is_null, looks_like_service
+from orb.manifest.nodes import Entry, MapNode, Node, Scalar, is_null, looks_like_service
 from orb.manifest.other_keys import (
     TOP,
     VOLUME,
@@ -290,6 +292,32 @@ def note_defaults(app: AppSpec, context: Context) -> None:
             f"each replica of {shown} reserves {cpus:g} CPU and {memory >> 20}M",
             "Change this under `deploy.resources.reservations`.",
         )
+
+
+def written_name(
+    documents: Sequence[MapNode], variables: Mapping[str, str], problems: Problems
+) -> str:
+    """The name of the app in the last file that has one; empty if none has.
+
+    A name that variables leave empty is an error: the app that is named after the folder may be
+    production. COMPOSE_PROJECT_NAME stands for that name anyway.
+    """
+    for document in reversed(documents):
+        for key in ("name", "application"):
+            entry = document.entries.get(key)
+            if entry is not None and isinstance(entry.node, Scalar) and entry.node.text:
+                substitution = Substitution(variables)
+                try:
+                    found = substitution.text(entry.node.text, entry.node.place)
+                except InvalidInput:
+                    # It is reported when variables are inserted into the whole file.
+                    return entry.node.text
+                if not found and "COMPOSE_PROJECT_NAME" not in substitution.blank:
+                    message = f"`{key}` is empty once its variables are inserted"
+                    remedy = "Set them, or write a default: `${APP:-shop}`."
+                    problems.error(entry.node.place, message, remedy)
+                return (as_name(found) if key == "name" else "") or found
+    return ""
 
 
 def as_name(text: str) -> str:

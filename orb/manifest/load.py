@@ -7,9 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from orb.errors import InvalidInput
 from orb.manifest.app import (
-    as_name,
     check_dependencies,
     name_of_folder,
     note_confining_sidecars,
@@ -19,6 +17,7 @@ from orb.manifest.app import (
     warn_of_missing_sidecars,
     warn_of_shared_addresses,
     warn_of_unreachable,
+    written_name,
 )
 from orb.manifest.assemble import Assembly, Origin, folder_of, services_in
 from orb.manifest.build_spec import BuildSpec
@@ -48,9 +47,8 @@ from orb.manifest.files import (
     overrides,
     overrides_of_others,
 )
-from orb.manifest.interpolate import Substitution
 from orb.manifest.merge import once, without_directives
-from orb.manifest.nodes import MapNode, Node, Scalar
+from orb.manifest.nodes import MapNode, Node
 from orb.manifest.pre_start import with_jobs
 from orb.manifest.proxy_suggestions import Suggestion, note_proxied
 from orb.spec import DEFAULT_ENVIRONMENT, AppSpec
@@ -133,13 +131,13 @@ def load(
     variables = _variables(folders, target_environment, environment, files, problems)
     assembly = Assembly(files, problems)
     documents = _documents(assembly, manifests)
-    written = _written_name(documents, variables)
-    chosen = project_name or variables.get("COMPOSE_PROJECT_NAME") or written
-    name = chosen or name_of_folder(folder) or FALLBACK_NAME
+    asked = project_name or variables.get("COMPOSE_PROJECT_NAME")
+    written = written_name(documents, variables, Problems() if asked else problems)
+    name = asked or written or name_of_folder(folder) or FALLBACK_NAME
     assembly.name = written or name
     variables = {**variables, "COMPOSE_PROJECT_NAME": name}
     origin = Origin(folder, variables, (manifests[0].absolute(),))
-    named_after = None if chosen else folder.absolute()
+    named_after = None if asked or written else folder.absolute()
     _warn_of_link(named_after, manifests[0], environment, problems)
     root = _assembled(assembly, documents, origin, name, named_after)
     given, scopes = Given(problems, files), assembly.scopes
@@ -323,20 +321,6 @@ def _is_current(folder: Path) -> bool:
         return folder.samefile(Path())
     except OSError:
         return True
-
-
-def _written_name(documents: Sequence[MapNode], variables: Mapping[str, str]) -> str:
-    for document in reversed(documents):
-        for key in ("name", "application"):
-            entry = document.entries.get(key)
-            if entry is not None and isinstance(entry.node, Scalar) and entry.node.text:
-                try:
-                    found = Substitution(variables).text(entry.node.text, entry.node.place)
-                except InvalidInput:
-                    # It is reported when variables are inserted into the whole file.
-                    return entry.node.text
-                return (as_name(found) if key == "name" else "") or found
-    return ""
 
 
 def _assembled(

@@ -34,6 +34,20 @@ def test_a_variable_of_the_shell_that_is_not_set_does_not_stand_for_what_is_here
     assert [call for call in CHANGES if cluster.asked(call)] == []
 
 
+@pytest.mark.parametrize("words", ["down -y", "up -d", "undo -d", "restart -d", "scale web=0 -d"])
+@pytest.mark.parametrize("variables", ["", "PREVIEW="])
+def test_a_name_that_variables_leave_empty_does_not_stand_for_the_folder(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, words: str, variables: str
+) -> None:
+    cluster.services = [a_service_view(app="project")]
+    (home / "project/compose.yaml").write_text("name: ${PREVIEW}\nservices: {web: {image: i}}\n")
+    (home / "project/.env").write_text(variables)
+    result = orbctl(*words.split())
+    assert result.exit_code == 2
+    assert "`name` is empty once its variables are inserted" in result.stderr
+    assert [call for call in CHANGES if cluster.asked(call)] == []
+
+
 def test_an_empty_name_narrows_no_list(orbctl: Orbctl, cluster: FakeCluster) -> None:
     cluster.services = [a_service_view(), a_service_view("db")]
     assert orbctl("get", "services", "").stdout == orbctl("get", "services").stdout

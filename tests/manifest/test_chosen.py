@@ -84,3 +84,12 @@ def test_an_override_that_is_named_after_another_manifest_is_not_ignored_in_sile
     assert warnings("staging") == warnings("prod", manifest, override) == []
     Path(f"{stem}.prod.yaml").write_text(override.read_text())
     assert warnings("prod") == []
+
+
+def test_an_empty_name_is_no_error_if_the_project_name_replaces_it(tmp_path: Path) -> None:
+    (folder := tmp_path / "shop").mkdir()
+    (folder / "compose.yaml").write_text("name: ${APP}\n" + TEXT)
+    assert load([folder], environment={}, project_name="test").app.name == "test"
+    assert load([folder], environment={"COMPOSE_PROJECT_NAME": "test"}).app.name == "test"
+    (folder / "compose.yaml").write_text("name: ${COMPOSE_PROJECT_NAME}\n" + TEXT)
+    assert load([folder], environment={}).app.name == "shop"
