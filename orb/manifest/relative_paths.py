@@ -81,43 +81,32 @@ class Anchor:
             return self._source(node)
         here = Entry(node.place, text_scalar(node.place, DEFAULT_CONTEXT))
         entries = {**node.entries, "context": node.entries.get("context", here)}
-        for name in ("context", "additional_contexts"):
+        entries["context"] = self._entry(entries["context"], self._source)
+        for name in ("additional_contexts", "ssh"):
             if name in entries:
-                entries[name] = self._entry(entries[name], self._sources)
-        if "ssh" in entries:
-            entries["ssh"] = self._entry(entries["ssh"], self._ssh_keys)
+                entries[name] = self._entry(entries[name], self._named_sources)
         return replace(node, entries=entries)
 
-    def _ssh_keys(self, node: Node) -> Node:
-        """A name without a path, such as `default`, means the agent of ssh."""
+    def _named_sources(self, node: Node) -> Node:
+        """A map of sources, or `name=source`. A name alone, such as `default`, means the agent of
+        ssh."""
         if isinstance(node, MapNode):
             moved = {
-                name: self._entry(entry, self._file) if getattr(entry.node, "text", "") else entry
+                name: self._entry(entry, self._source) if getattr(entry.node, "text", "") else entry
                 for name, entry in node.entries.items()
             }
             return replace(node, entries=moved)
-        has_path = isinstance(node, Scalar) and node.text.partition("=")[2]
-        return self._source(node) if has_path else node
-
-    def _sources(self, node: Node) -> Node:
-        """One source, or several by name."""
-        if isinstance(node, MapNode):
-            moved = {
-                name: Entry(entry.key_place, self._source(entry.node))
-                for name, entry in node.entries.items()
-            }
-            return replace(node, entries=moved)
-        return self._source(node)
+        name, _, where = getattr(node, "text", "").partition("=")
+        return text_scalar(node.place, f"{name}={self._located(where)}") if where else node
 
     def _source(self, node: Node) -> Node:
-        """A path on this machine is rewritten. An address that a builder fetches stays, and so does
-        a prefix `name=`."""
         if not isinstance(node, Scalar) or is_null(node):
             return node
-        name, equals, where = node.text.rpartition("=")
-        if is_fetched(node.text) or is_fetched(where) or _is_whole(where):
-            return node
-        return text_scalar(node.place, name + equals + self._moved(where))
+        return text_scalar(node.place, self._located(node.text))
+
+    def _located(self, source: str) -> str:
+        """A path on this machine is rewritten. An address that a builder fetches stays."""
+        return source if is_fetched(source) or _is_whole(source) else self._moved(source)
 
     def _entry(self, entry: Entry, change: _Change) -> Entry:
         node = entry.node

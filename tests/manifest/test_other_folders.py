@@ -74,3 +74,17 @@ def test_a_step_before_the_start_has_the_files_and_variables_of_its_own_folder(
     container = job.task.container
     assert [mount.source for mount in container.mounts] == [str(tmp_path / "db/data")]
     assert container.environment == {"A": "1", "WORD": "inner"}
+
+
+def test_an_equals_sign_is_part_of_a_path_or_address(tmp_path: Path) -> None:
+    (tmp_path / "part").mkdir()
+    (tmp_path / "part/compose.yaml").write_text(
+        "services:\n  api:\n    build:\n      context: v=1\n"
+        "      additional_contexts: [a=v=2, 'b=https://example.com/b.tar?v=3']\n"
+    )
+    (tmp_path / "compose.yaml").write_text("include: [part/compose.yaml]\n")
+    build = load([tmp_path], environment={}).builds["api"]
+    assert (build.context, build.additional_contexts) == (
+        f"{tmp_path}/part/v=1",
+        {"a": f"{tmp_path}/part/v=2", "b": "https://example.com/b.tar?v=3"},
+    )
