@@ -237,7 +237,8 @@ def _manifests(
     problems.raise_errors()
     was_found = len(found) == 1 and tuple(found) != tuple(paths)
     for other in other_manifests(found[0]) if was_found else ():
-        message = f"this file is ignored, as in Compose, because {found[0].name} exists too"
+        how = "unlike" if found[0].name == "docker-compose.yaml" else "as"
+        message = f"this file is ignored, {how} in Compose, because {found[0].name} exists too"
         problems.warn(Place(str(other)), message, "Keep one of them, or name one with -f.")
     more = overrides(found[0], target_environment, found=was_found)
     for other in compose_overrides(found[0])[1:] if was_found else ():

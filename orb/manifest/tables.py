@@ -174,6 +174,7 @@ _DIFFERENCES: Final = (
     "",
     "* A `build` without `context` that is extended from another folder uses that folder, not the",
     "  folder of the app.",
+    "* `docker-compose.yaml` takes precedence over `docker-compose.yml`; a warning says so.",
     "* A file that is listed twice in `env_file` is read twice, so its last position counts.",
     "* A volume with `:ro,rw` is read-only.",
     "* An override cannot repeat single ports of a range. Replace the list with `!override`.",

@@ -93,3 +93,11 @@ def test_an_empty_name_is_no_error_if_the_project_name_replaces_it(tmp_path: Pat
     assert load([folder], environment={"COMPOSE_PROJECT_NAME": "test"}).app.name == "test"
     (folder / "compose.yaml").write_text("name: ${COMPOSE_PROJECT_NAME}\n" + TEXT)
     assert load([folder], environment={}).app.name == "shop"
+
+
+def test_it_is_said_that_compose_reads_the_other_of_two_manifests(tmp_path: Path) -> None:
+    for name in ("docker-compose.yml", "docker-compose.yaml"):
+        (tmp_path / name).write_text(TEXT)
+    assert [each.message for each in load([tmp_path], environment={}).warnings] == [
+        "this file is ignored, unlike in Compose, because docker-compose.yaml exists too"
+    ]
