@@ -5,6 +5,7 @@ import os
 import re
 import tomllib
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -62,7 +63,7 @@ def resolve(chosen: str | None, environ: Mapping[str, str], standing_in: Path) -
     here = _of_folder(known, standing_in)
     if here is not None:
         return here
-    _refuse_moved_cluster(known, standing_in)
+    _refuse_local_cluster(known, standing_in, environ)
     current = current_name(environ)
     if current:
         return load(current, environ)
@@ -191,9 +192,12 @@ def _of_folder(known: list[Context], standing_in: Path) -> Context | None:
     return max(bound, key=lambda each: len(str(each[0])), default=(None, None))[1]
 
 
-def _refuse_moved_cluster(known: list[Context], standing_in: Path) -> None:
-    """Raises NotFound if the current folder has a moved or copied local cluster: commands for it
-    must not reach the current context, which may be production."""
+def _refuse_local_cluster(
+    known: list[Context], standing_in: Path, environ: Mapping[str, str]
+) -> None:
+    """Raises NotFound if the current folder has a moved or copied local cluster, and InvalidInput
+    if it has one whose context is damaged: commands for it must not reach the current context,
+    which may be production."""
     from cli import devplan
 
     directory = devplan.directory_of(None, standing_in)
@@ -203,6 +207,8 @@ def _refuse_moved_cluster(known: list[Context], standing_in: Path) -> None:
         name = devplan.load(directory).context
     except OrbError:  # another version, or damaged: `orbctl dev` reports it
         return
+    with suppress(NotFound):  # the user has removed it
+        load(name, environ)
     old = next((each.folder for each in known if each.name == name and each.folder), None)
     if old is not None:
         raise NotFound(

@@ -16,7 +16,7 @@ import pytest
 from click.testing import CliRunner
 
 from agent.config import read_config as read_agent
-from cli import devplan
+from cli import contexts, devplan
 from cli.contexts import Context, resolve, save, use
 from cli.dev_logs import Tail
 from cli.dev_supervisor import LOG_BYTES_MAX, how_it_ended, limit_log_size, write_configs
@@ -159,6 +159,18 @@ def test_what_is_meant_for_a_local_cluster_that_was_moved_reaches_no_other_one(h
         resolve(None, os.environ, home / "moved")
     prepare(devplan.load(home / "moved/.orb/dev"))
     assert resolve(None, os.environ, home / "moved").folder == home / "moved"
+
+
+def test_a_local_cluster_with_a_damaged_context_is_not_replaced_by_another_one(home: Path) -> None:
+    prepare(plan := a_plan(home / "shop/.orb/dev"))
+    save(Context(name="prod", servers=("127.0.0.1:1",), certificates=home))
+    use("prod")
+    (contexts.home() / "contexts" / f"{plan.context}.toml").write_text("")
+    with pytest.raises(InvalidInput, match="cannot be read"):
+        resolve(None, os.environ, home / "shop")
+    assert resolve(None, os.environ, home).name == "prod"
+    prepare(plan)
+    assert resolve(None, os.environ, home / "shop").name == plan.context
 
 
 def test_a_local_cluster_leaves_the_context_of_one_that_took_its_name(home: Path) -> None:
