@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, cast
 
 import click
 
-from cli.apply import announce, release_option, report_and_wait, wait_for_release
+from cli.apply import announce, release_option, report_and_wait, wait_for_release, warn_of_rollback
 from cli.completion import complete_name
 from cli.formatting import count
 from cli.naming import (
@@ -13,6 +13,7 @@ from cli.naming import (
     find_service,
     from_here,
     refuse_other_project,
+    refuse_service_of_here,
     split_scale,
 )
 from cli.other_tools import usual
@@ -147,6 +148,7 @@ def wait(scope: Scope, *, name: str, timeout: float) -> None:
                 f"there is no app {app!r} in the environment {environment!r}",
                 remedy="`orbctl get services` shows the apps",
             )
+        warn_of_rollback(found[0])
         newest = AppliedRelease(app=app, release=found[0].number, changed=False)
         await wait_for_release(client, environment, newest, timeout)
 
@@ -176,6 +178,7 @@ def delete(scope: Scope, *, app: str, yes: bool, detach: bool, timeout: float) -
     services, replicas = scope.run(
         lambda client: _count_services_and_replicas(client, environment, app)
     )
+    refuse_service_of_here(app, environment, "`orbctl scale {}=0` stops the service")
     confirm(
         f"This stops {app} in {environment}: {count(services, 'service')} with "
         f"{count(replicas, 'replica')}. It deletes the app's releases and keeps its named "

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from cli.client import Client
+    from orb.cluster import ReleaseView
     from orb.manifest import Loaded
 
 
@@ -336,6 +337,17 @@ def announce(applied: AppliedRelease, environment: str) -> None:
         click.echo(f"{app}: release {applied.release}")
     for line in applied.changes:
         click.echo(f"  {in_scope(discreet(plain(line)))}")
+
+
+def warn_of_rollback(current: "ReleaseView") -> None:
+    """Warn if the current release is an automatic rollback: who waits for it may take its success
+    for that of their own release."""
+    if current.automatic:
+        note(
+            f"warning: release {current.number - 1} of {current.app} failed; release "
+            f"{current.number} is only the return to release {current.restores}\n"
+            f"  → `orbctl rollout history {current.app}` shows why"
+        )
 
 
 async def wait_for_release(

@@ -96,7 +96,7 @@ async def find_app(
     views = await client.services(Query(kind="services", environment=environment))
     apps = sorted({view.app for view in views})
     if name in apps:
-        _refuse_service_of_here(name, environment)
+        refuse_service_of_here(name, environment, "write {} for the service")
         return Target(name)
     if not name:
         here = _of_this_folder(apps, environment)
@@ -181,9 +181,10 @@ async def find_service(client: "Client", environment: str, name: str) -> "Servic
     )
 
 
-def _refuse_service_of_here(name: str, environment: str) -> None:
+def refuse_service_of_here(name: str, environment: str, for_service: str) -> None:
     """Raises InvalidInput if the name is both an app and a service of the manifest here: the whole
-    app would be restarted or undone."""
+    app would be restarted, undone or deleted. *for_service* is the remedy, with `{}` for its full
+    name."""
     try:
         here = _of_manifest(environment)
     except OrbError:  # without a readable manifest, the name means the app
@@ -192,7 +193,7 @@ def _refuse_service_of_here(name: str, environment: str) -> None:
         raise InvalidInput(
             f"{name!r} may be the app {name}, or the service {name} of {here.app}, whose manifest "
             "is here",
-            remedy=f"write {here.app}.{name} for the service; for the app, leave this folder",
+            remedy=for_service.format(f"{here.app}.{name}") + "; for the app, leave this folder",
         )
 
 

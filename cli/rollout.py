@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 import click
 
-from cli.apply import release_option, report_and_wait, wait_for_release
+from cli.apply import release_option, report_and_wait, wait_for_release, warn_of_rollback
 from cli.apply_release import wait_for_paused_release
 from cli.columns import view_table
 from cli.completion import complete_name
@@ -63,6 +63,7 @@ def status(scope: Scope, *, name: str, once: bool, output: str, timeout: float) 
             for line in view_table("rollouts", views, now()):
                 click.echo(in_scope(line))
         release = await _current(client, environment, app)
+        warn_of_rollback(release)
         applied = AppliedRelease(app=app, release=release.number, changed=False)
         if once or output != "table":
             from cli.following import check_current_state, current_state

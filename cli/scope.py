@@ -4,7 +4,6 @@ import functools
 import os
 import sys
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec, TypeVar
@@ -16,6 +15,7 @@ from cli.completion import completes
 from cli.contexts import Context, all_contexts, resolve
 from cli.formatting import parse_duration
 from cli.queries import Declined
+from cli.screen import note
 from cli.suggestions import OPTIONS
 from orb.config_kinds import NAME
 from orb.errors import InvalidInput, OrbError, Unavailable
@@ -96,10 +96,13 @@ class Scope:
 
     @property
     def offline_environment(self) -> str:
-        """Like `environment`, but works without a known cluster."""
-        with suppress(OrbError):
+        """Like `environment`, but works without a known cluster; warns if one was named."""
+        try:
             return self.environment
-        return self.environment_name or DEFAULT_ENVIRONMENT
+        except OrbError as error:
+            if self.context_name is not None or os.environ.get("ORB_CONTEXT"):
+                note(f"warning: {error.message}\n  → using the environment {DEFAULT_ENVIRONMENT}")
+            return DEFAULT_ENVIRONMENT
 
     def confirm(self, consequence: str, *, yes: bool) -> None:
         """Like `confirm`, before the first request: the question names the cluster too."""

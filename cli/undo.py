@@ -74,7 +74,7 @@ def undo(
     `undo shop web` returns only the service web to its previous version, even if other services
     were released later; `undo shop web 3` returns it to release 3. The number of replicas stays.
     """
-    names, number = _parse_arguments(words)
+    names, number = _unambiguous_arguments(scope, words)
     environment = scope.environment
 
     async def plan(client: "Client") -> None:
@@ -217,6 +217,21 @@ def _ask_if_just_undone(target: _Target, *, yes: bool) -> None:
             "with the version before it. This would go back further.",
             yes=yes,
         )
+
+
+def _unambiguous_arguments(
+    scope: Scope, words: tuple[str, ...]
+) -> tuple[tuple[str, ...], int | None]:
+    """Like `_parse_arguments`, but refuses a single number that is the name of an app, such as the
+    preview of a pull request: another app would return to the release with that number."""
+    if len(words) == 1 and is_number(word := words[0]):
+        query = Query(kind="services", environment=scope.environment, app=word)
+        if scope.run(lambda client: client.services(query)):
+            raise InvalidInput(
+                f"{word!r} may be the app {word}, or release {word} of another app",
+                remedy="name the app and the release: `orbctl undo APP RELEASE`",
+            )
+    return _parse_arguments(words)
 
 
 def _parse_arguments(words: tuple[str, ...]) -> tuple[tuple[str, ...], int | None]:

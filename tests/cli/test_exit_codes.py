@@ -115,3 +115,20 @@ def test_detached_it_says_that_an_app_which_is_as_asked_does_not_run(
     assert orbctl("apply", "-d").exit_code == 1
     cluster.rollouts = [a_service_that("starting")]
     assert orbctl("apply", "-d").exit_code == 0
+
+
+@pytest.mark.parametrize("words", ["wait", "rollout status", "rollout status -o json"])
+def test_who_comes_after_a_rollback_is_told_that_a_release_has_failed(
+    orbctl: Orbctl, cluster: FakeCluster, words: str
+) -> None:
+    it_is_done(cluster)
+    assert orbctl(*words.split()).stderr == ""
+    cluster.releases = [a_release_view(3, automatic=True, restores=1)]
+    result = orbctl(*words.split())
+    assert (result.exit_code, result.stderr) == (
+        0,
+        (
+            "warning: release 2 of shop failed; release 3 is only the return to release 1\n"
+            "  → `orbctl rollout history shop` shows why\n"
+        ),
+    )

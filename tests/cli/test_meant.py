@@ -107,7 +107,9 @@ def test_a_variable_that_is_not_set_here_does_not_hide_whose_manifest_it_is(
     assert [one.service.app for one in cluster.asked("Scale")] == ["shop"]
 
 
-@pytest.mark.parametrize("words", [("undo",), ("rollout", "restart"), ("rollout", "pause")])
+@pytest.mark.parametrize(
+    "words", [("undo",), ("rollout", "restart"), ("rollout", "pause"), ("down", "-y")]
+)
 def test_a_service_that_is_declared_here_is_not_taken_for_an_app_of_that_name(
     orbctl: Orbctl, cluster: FakeCluster, home: Path, words: tuple[str, ...]
 ) -> None:
@@ -117,6 +119,19 @@ def test_a_service_that_is_declared_here_is_not_taken_for_an_app_of_that_name(
     assert result.exit_code == 2
     assert "'web' may be the app web, or the service web of shop" in result.stderr
     assert [call for call in CHANGES if cluster.asked(call)] == []
+
+
+def test_the_name_of_an_app_is_not_taken_for_a_release_of_the_app_here(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path
+) -> None:
+    cluster.services = [a_service_view(), a_service_view(app="12")]
+    (home / "project/compose.yaml").write_text("name: shop\nservices: {web: {image: i}}\n")
+    result = orbctl("undo", "12", "-d")
+    assert (result.exit_code, cluster.asked("Undo")) == (2, [])
+    assert "'12' may be the app 12, or release 12 of another app" in result.stderr
+    for words in ("11", "12 1", "shop 12"):
+        assert orbctl("undo", *words.split(), "-d").exit_code == 0
+    assert [one.app.app for one in cluster.asked("Undo")] == ["shop", "12", "shop"]
 
 
 def test_an_undo_needs_no_file_of_secrets(orbctl: Orbctl, cluster: FakeCluster, home: Path) -> None:
@@ -184,3 +199,13 @@ def test_a_restart_says_that_the_name_of_an_app_does_not_mean_its_service(
     cluster.services = [a_service_view(name="shop"), a_service_view(name="db")]
     assert orbctl("restart", "-d", "shop").stderr == said
     assert orbctl("restart", "-d", "shop.shop").stderr == ""
+
+
+def test_config_says_that_it_does_not_know_the_environment_of_a_missing_context(
+    orbctl: Orbctl, home: Path
+) -> None:
+    (home / "project/compose.yaml").write_text("services: {web: {image: i}}\n")
+    result = orbctl("config", "--services", "--context", "prdo")
+    assert (result.exit_code, result.stdout) == (0, "web\n")
+    assert result.stderr.startswith("warning: there is no context 'prdo'")
+    assert "warning" not in orbctl("config", "--context", "prdo", "-e", "prod").stderr
