@@ -132,7 +132,8 @@ def _secret(item: Node, context: Context) -> BuildSecret | None:
     if path:
         return BuildSecret(name=name, source=source, path=str(context.path(path)))
     if variable:
-        value = context.variables.get(variable)
+        place = declared.entries["environment"].node.place
+        value = context.scopes.get(place, context.variables).get(variable)
         return BuildSecret(name=name, source=source, variable=variable, value=value)
     what = f"the secret {excerpt(source)} is not on this machine: a build cannot read it"
     context.problems.warn(item.place, what, "Give it a `file` or `environment`.")

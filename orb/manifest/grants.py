@@ -236,6 +236,9 @@ def _grant(kind: FileKind, item: Node, context: Context) -> Grant | None:
     if not name:
         if isinstance(item, MapNode):
             context.problems.error(item.place, f"a {kind.word} needs a `source`")
+        elif name is not None:
+            message = f"the name of a {kind.word} is empty: the container gets none"
+            context.problems.warn(item.place, message)
         return None
     digest = _digest((kind, name), item.place, context)
     if digest is None:

@@ -120,6 +120,8 @@ def _file(
             context.problems.error(item.place, f"an item of {what} needs a `path`")
     else:
         text = values.text(item, what)
+    if text == "" and required:
+        context.problems.warn(item.place, f"a path of {what} is empty: no file is read")
     if not text:
         return {}
     path = context.path(text)

@@ -101,3 +101,18 @@ def test_it_is_said_that_compose_reads_the_other_of_two_manifests(tmp_path: Path
     assert [each.message for each in load([tmp_path], environment={}).warnings] == [
         "this file is ignored, unlike in Compose, because docker-compose.yaml exists too"
     ]
+
+
+@pytest.mark.parametrize(
+    ("setting", "warnings"),
+    [
+        ("env_file: $X", ["a path of `env_file` is empty: no file is read"]),
+        ("env_file: [{path: $X, required: false}]", []),
+        ("secrets: [$X]", ["the name of a secret is empty: the container gets none"]),
+    ],
+)
+def test_an_empty_variable_does_not_remove_a_file_in_silence(
+    tmp_path: Path, setting: str, warnings: list[str]
+) -> None:
+    (tmp_path / "compose.yaml").write_text(f"services: {{web: {{image: i, {setting}}}}}\n")
+    assert [each.message for each in load([tmp_path], environment={"X": ""}).warnings] == warnings

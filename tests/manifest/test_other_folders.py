@@ -88,3 +88,14 @@ def test_an_equals_sign_is_part_of_a_path_or_address(tmp_path: Path) -> None:
         f"{tmp_path}/part/v=1",
         {"a": f"{tmp_path}/part/v=2", "b": "https://example.com/b.tar?v=3"},
     )
+
+
+def test_a_secret_of_a_build_has_the_variables_of_its_own_folder(tmp_path: Path) -> None:
+    write(
+        tmp_path,
+        api__compose="services: {api: {build: {secrets: [s]}}}\nsecrets: {s: {environment: T}}\n",
+        compose="include: [api/compose.yaml]\n",
+    )
+    (tmp_path / "api/.env").write_text("T=abc\n")
+    (secret,) = load([tmp_path], environment={}).builds["api"].secrets
+    assert secret.value == "abc"
