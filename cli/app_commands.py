@@ -130,9 +130,16 @@ async def _by_app(
 
 @click.command()
 @click.argument("name", metavar="[APP]", default="", shell_complete=complete_name)
+@click.option(
+    "--release",
+    "number",
+    type=click.IntRange(min=1),
+    metavar="NUMBER",
+    help="Wait for this release, even if there is a newer one. `apply -d` prints its number.",
+)
 @timeout_option
 @with_scope
-def wait(scope: Scope, *, name: str, timeout: float) -> None:
+def wait(scope: Scope, *, name: str, number: int | None, timeout: float) -> None:
     """Wait until the newest release of an app is done; exits as `apply` does.
 
     Without a name it uses the app of the manifest in this folder, or the only app.
@@ -141,16 +148,23 @@ def wait(scope: Scope, *, name: str, timeout: float) -> None:
 
     async def work(client: "Client") -> None:
         app = (await find_app(client, environment, name)).app
-        query = Query(kind="releases", environment=environment, app=app, limit=1)
+        query = Query(kind="releases", environment=environment, app=app)
         found = cast("tuple[ReleaseView, ...]", await client.get(query))
         if not found:
             raise NotFound(
                 f"there is no app {app!r} in the environment {environment!r}",
                 remedy="`orbctl get services` shows the apps",
             )
-        warn_of_rollback(found[0])
-        newest = AppliedRelease(app=app, release=found[0].number, changed=False)
-        await wait_for_release(client, environment, newest, timeout)
+        if number is None:
+            warn_of_rollback(found[0])
+        elif all(view.number != number for view in found):
+            raise NotFound(
+                f"{number} is not among the newest releases of {app}, {found[-1].number} to "
+                f"{found[0].number}",
+                remedy=f"`orbctl rollout history {app}` lists them",
+            )
+        awaited = AppliedRelease(app=app, release=number or found[0].number, changed=False)
+        await wait_for_release(client, environment, awaited, timeout)
 
     scope.run(work)
 

@@ -346,7 +346,7 @@ def warn_of_rollback(current: "ReleaseView") -> None:
         note(
             f"warning: release {current.number - 1} of {current.app} failed; release "
             f"{current.number} is only the return to release {current.restores}\n"
-            f"  → `orbctl rollout history {current.app}` shows why"
+            f"  → `orbctl wait {current.app} --release {current.number - 1}` shows why, and fails"
         )
 
 

@@ -129,6 +129,24 @@ def test_who_comes_after_a_rollback_is_told_that_a_release_has_failed(
         0,
         (
             "warning: release 2 of shop failed; release 3 is only the return to release 1\n"
-            "  → `orbctl rollout history shop` shows why\n"
+            "  → `orbctl wait shop --release 2` shows why, and fails\n"
         ),
     )
+
+
+def test_waiting_for_a_release_by_its_number_fails_after_its_rollback(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    it_is_done(cluster)
+    cluster.releases = [
+        a_release_view(3, automatic=True, restores=1),
+        a_release_view(2, status="failed", current=False, message="web/1 did not get ready"),
+        a_release_view(1, current=False),
+    ]
+    results = [orbctl("wait", "--release", number) for number in "1234"]
+    assert [(one.exit_code, one.stderr.partition("\n")[0]) for one in results] == [
+        (0, ""),
+        (1, "error: release 2 of shop failed: web/1 did not get ready"),
+        (0, ""),
+        (1, "error: 4 is not among the newest releases of shop, 1 to 3"),
+    ]
