@@ -185,11 +185,11 @@ class Runner:
         )
         await self._tools.runtime.prepare(self._assignment)
 
-    def must_end_before(self, younger: Assignment) -> bool:
-        """Whether this older task blocks the volumes of the younger one, which may not share
-        them."""
-        is_older, keeps = self.task < younger.task, with_facts(self._report, self._container).keeps
-        return is_older and must_end_before(self._assignment, self._wanted, younger, keeps)
+    def must_end_before(self, other: Assignment) -> bool:
+        """Whether this task blocks the volumes of the other one, which may not share them."""
+        is_first = self.task < other.task or self._wanted is None  # servers may be restored
+        keeps = with_facts(self._report, self._container).keeps
+        return is_first and must_end_before(self._assignment, self._wanted, other, keeps)
 
     @property
     def may_use_volumes(self) -> bool:

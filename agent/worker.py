@@ -19,7 +19,7 @@ from orb.colocation import VOLUMES_FROM, joined_by
 from orb.concurrency import run_until_set
 from orb.ids import ReplicaKey, TaskId
 from orb.logs import Logger
-from orb.work import Assignment
+from orb.work import Assignment, written_paths
 
 LOOK_EVERY_MS: Final = 10_000
 """The longest time between two listings, because events may get lost."""
@@ -144,14 +144,15 @@ class Worker:
     async def _are_volumes_free(self, assignment: Assignment) -> bool:
         """Whether no older task can use the replica's volumes. A node that returns from a partition
         still runs tasks that were replaced meanwhile: they must end before their successors get the
-        same volumes. Someone may also have just restarted an ended container by hand, so the
-        runtime is asked."""
+        same volumes. So must younger tasks that restored servers do not know. Someone may also have
+        just restarted an ended container by hand, so the runtime is asked."""
         older = [each for each in self._runners.values() if each.must_end_before(assignment)]
         if any(runner.may_use_volumes for runner in older):
             return False
         tasks = {each.task for each in older}
-        if assignment.spec.named_volumes:  # the volumes of the others are unknown
-            tasks |= {task for task in self._unassigned if task < assignment.task}
+        if assignment.spec.named_volumes or written_paths(assignment.spec):
+            # The mounts of these containers are unknown.
+            tasks |= {one for one in self._unassigned if one < assignment.task or self._knows_all}
         if tasks & self._being_removed:
             return False
         here = await self._runtime.list() if tasks else ()

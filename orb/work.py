@@ -8,7 +8,8 @@ from typing import Final
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.resources import Resources
-from orb.spec import Port, TaskSpec
+from orb.spec import MountKind, Port, TaskSpec
+from orb.volumes import OF_THE_SYSTEM
 
 HEARTBEAT_EVERY_MS: Final = 1_000
 MESSAGE_CHARACTERS_MAX: Final = 1_000
@@ -58,8 +59,11 @@ def must_end_before(
     purpose. Volumes with an explicit name are the same in all apps.
 
     If the older one *keeps* data in anonymous volumes, the younger one would start without them.
+    The servers order the users of a bound path, but only those that they still know.
     """
     volumes, is_to_go = younger.spec.named_volumes, wanted is not Desired.RUN
+    if wanted is None and {*written_paths(older.spec)} & {*written_paths(younger.spec)}:
+        return True
     if older.replica == younger.replica:
         return bool(volumes or (is_to_go and keeps))
     if not is_to_go:
@@ -68,6 +72,17 @@ def must_end_before(
     if is_of_one_app and not {*volumes}.isdisjoint(older.spec.named_volumes):
         return True
     return not _written_names(younger.spec).isdisjoint(_written_names(older.spec))
+
+
+def written_paths(spec: TaskSpec) -> tuple[str, ...]:
+    """The node paths where a task may keep data; not those of the system."""
+    return tuple(
+        mount.source
+        for mount in spec.container.mounts
+        if mount.kind is MountKind.BIND
+        and not mount.read_only
+        and not f"{mount.source}/".startswith(OF_THE_SYSTEM)
+    )
 
 
 def _written_names(spec: TaskSpec) -> frozenset[str]:

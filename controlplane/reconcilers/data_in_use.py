@@ -5,17 +5,12 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.fitting import fits_after
 from controlplane.reconcilers.survey import Survey
-from controlplane.state.former_revisions import (
-    data_of,
-    folders_of,
-    own_name,
-    volumes_of,
-    written_paths,
-)
+from controlplane.state.former_revisions import data_of, folders_of, own_name, volumes_of
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey
 from orb.lifecycle import Desired, NodeStatus
 from orb.spec import Protocol, PublishMode, TaskSpec
+from orb.work import written_paths
 
 
 def data_in_use(survey: Survey, service: Service) -> str | None:

@@ -15,7 +15,7 @@ from controlplane.state.tables import RELEASES_PER_APP_MAX, Release, Service, St
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import Desired, ReleaseStatus
 from orb.spec import AppSpec, Mount, MountKind, PublishMode, ServiceSpec, TaskSpec, UpdateOrder
-from orb.volumes import OF_THE_SYSTEM
+from orb.work import written_paths
 
 HELD: Final = frozenset({ReleaseStatus.FAILED, ReleaseStatus.PAUSED})
 """The statuses in which a release replaces no more tasks, so that older revisions stay."""
@@ -345,14 +345,3 @@ def volumes_of(spec: TaskSpec) -> tuple[str, ...]:
 def own_name(mount: Mount) -> str:
     """The volume as `name: pgdata` if its name does not depend on the app; else empty."""
     return f"name: {mount.own_name}" if mount.own_name else ""
-
-
-def written_paths(spec: TaskSpec) -> tuple[str, ...]:
-    """The node paths where a task may keep data; not those of the system."""
-    return tuple(
-        mount.source
-        for mount in spec.container.mounts
-        if mount.kind is MountKind.BIND
-        and not mount.read_only
-        and not f"{mount.source}/".startswith(OF_THE_SYSTEM)
-    )

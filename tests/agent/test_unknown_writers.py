@@ -1,0 +1,78 @@
+"""A task that the servers no longer know ends before another one gets its data."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from orb.ids import TaskId
+from orb.spec import Mount, MountKind
+from orb.work import Assignment
+from tests.agent.builders import an_assignment
+from tests.agent.test_worker import Bench, stopped
+from tests.factories import a_replica_key, a_task_spec, a_volume
+from tests.virtual_time import run
+
+BIND = Mount(kind=MountKind.BIND, source="/srv/db", target="/data")
+
+
+def a_task(number: int, mount: Mount, replica: str = "db/1") -> Assignment:
+    """One that needs its whole grace period of 10 s to end."""
+    spec = a_task_spec(image="fake/stubborn", mounts=(mount,))
+    return replace(an_assignment(number, spec=spec), replica=a_replica_key(replica))
+
+
+def running(first: Assignment, then: list[Assignment], *, is_kept: bool = True) -> list[list[int]]:
+    """The tasks that run 5 s and 15 s after the assignments have changed. Unless the *first* task
+    *is kept*, the agent has lost its record and finds only its container."""
+
+    async def story() -> list[list[int]]:
+        bench, found = Bench(), []
+        if not is_kept:
+            await bench.runtime.start(first)
+        async with bench.working() as worker:
+            if is_kept:
+                worker.take([first])
+            await asyncio.sleep(1)
+            worker.take(then)
+            for seconds in (5, 10):
+                await asyncio.sleep(seconds)
+                found.append(sorted(task for task, runs in await bench.here() if runs))
+        return found
+
+    return run(story())
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+@pytest.mark.parametrize("replica", ["db/1", "postgres/1"])
+@pytest.mark.parametrize("mount", [a_volume(), BIND])
+def test_a_task_of_restored_servers_waits_for_its_successor(
+    mount: Mount, replica: str, *, is_kept: bool
+) -> None:
+    assert running(a_task(9, mount, replica), [a_task(1, mount)], is_kept=is_kept) == [[9], [1]]
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+def test_the_replacement_of_a_lost_task_waits_for_its_bound_folder(*, is_kept: bool) -> None:
+    assert running(a_task(1, BIND), [a_task(2, BIND)], is_kept=is_kept) == [[1], [2]]
+
+
+@pytest.mark.parametrize(
+    "other", [replace(BIND, read_only=True), replace(BIND, source="/srv/other")]
+)
+def test_a_task_that_does_not_write_to_that_folder_starts_at_once(other: Mount) -> None:
+    assert running(a_task(1, BIND), [a_task(2, other)]) == [[1, 2], [2]]
+
+
+def test_a_socket_of_the_system_is_no_data() -> None:
+    socket = replace(BIND, source="/var/run/docker.sock")
+
+    assert running(a_task(1, socket), [a_task(2, socket)]) == [[1, 2], [2]]
+
+
+def test_the_servers_decide_the_order_of_known_tasks_with_a_bound_folder() -> None:
+    old = a_task(1, BIND)
+    new = replace(old, task=TaskId(2))
+
+    assert running(old, [old, new]) == [[1, 2], [1, 2]]
+    assert running(old, [stopped(old), new]) == [[1, 2], [2]]
