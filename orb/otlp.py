@@ -54,6 +54,9 @@ class Collector(Protocol):
     """A connection to a collector. Its methods raise Unavailable, or InvalidInput for data that it
     rejects for good."""
 
+    waited_s: float
+    """The time spent waiting for its answers so far, in seconds."""
+
     async def metrics(
         self, source: Attributes, tables: Iterable[Table], since: Millis, now: Millis
     ) -> None:
@@ -78,6 +81,7 @@ class _Connected:
     def __init__(self, endpoint: str) -> None:
         import grpc
 
+        self.waited_s = 0.0
         parts = urlsplit(endpoint if "://" in endpoint else f"http://{endpoint}")
         if parts.scheme == "https":
             tls = grpc.ssl_channel_credentials()
@@ -123,6 +127,8 @@ class _Connected:
     async def _send(self, send: Callable[..., object], request: object) -> None:
         import grpc
 
+        loop = asyncio.get_running_loop()
+        began = loop.time()
         try:
             await send(request, timeout=SEND_S)  # type: ignore[misc]  # on this channel it waits
         except grpc.aio.AioRpcError as error:
@@ -131,6 +137,8 @@ class _Connected:
             kind = InvalidInput if code in FINAL else passing
             why = f"the OpenTelemetry collector answers {code}: {error.details()}"
             raise kind(why) from None
+        finally:
+            self.waited_s += loop.time() - began
 
 
 def requests(

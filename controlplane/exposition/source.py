@@ -20,7 +20,8 @@ from orb.otlp import Collector, connect
 
 SEND_EVERY_S: Final = 30.0
 PAUSE_PER_SENDING: Final = 20
-"""The pause between two transmissions is at least this multiple of the last one's duration."""
+"""The pause between two transmissions is at least this multiple of the work for the last one.
+Waiting for the collector is no work."""
 
 log = Logger("monitoring")
 
@@ -72,7 +73,7 @@ async def send_metrics(
     who = {"service.name": "orb-server", "service.instance.id": name}
     try:
         while True:
-            started = clock.monotonic()
+            started = clock.monotonic() - collector.waited_s
             try:
                 tables = await source.tables(with_instruments=False)
                 await collector.metrics(who, tables, source.since, clock.now())
@@ -84,7 +85,7 @@ async def send_metrics(
                 log.failure("the metrics of this moment are not sent", error)
             else:
                 is_told = False
-            took = clock.monotonic() - started
+            took = clock.monotonic() - collector.waited_s - started
             await clock.sleep(max(SEND_EVERY_S, took * PAUSE_PER_SENDING))
     finally:
         await collector.close()

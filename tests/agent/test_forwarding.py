@@ -180,6 +180,8 @@ class Files(FakeRuntime):
 class Kept:
     """A collector that keeps what it takes; first it answers with *errors*."""
 
+    waited_s = 0.0
+
     def __init__(self, *errors: Exception) -> None:
         self.errors = list(errors)
         self.lines: dict[str, list[str]] = {}

@@ -2,6 +2,9 @@
 
 import asyncio
 from pathlib import Path
+from typing import Any
+
+import pytest
 
 from controlplane.exposition.source import send_metrics
 from orb.clock import SystemClock
@@ -10,6 +13,7 @@ from orb.metric_tables import Distribution, Family, Kind, Table
 from orb.otlp import POINTS_MAX, Written, connect
 from tests.receiver import Receiver, pairs, receiving
 from tests.serving import Serving, serve, until
+from tests.virtual_time import LoopClock, run
 
 
 def test_metrics_keep_their_names_labels_and_kinds() -> None:
@@ -80,6 +84,53 @@ def test_a_server_sends_what_prometheus_reads(tmp_path: Path) -> None:
     assert ({"status": "ready"}, 0) in receiver.points["orb_nodes"]
     who = pairs(receiver.metrics[0].resource_metrics[0].resource)
     assert who == {"service.name": "orb-server", "service.instance.id": "s1"}
+
+
+class Slow:
+    """A source without metrics, and a collector whose messages take time to encode and to send."""
+
+    since, waited_s = Millis(0), 0.0
+
+    def __init__(self, work_s: float, wait_s: float) -> None:
+        self._work_s, self._wait_s = work_s, wait_s
+        self.times: list[float] = []
+
+    async def tables(self, **_: object) -> list[Table]:
+        return []
+
+    async def metrics(self, *_: object) -> None:
+        self.times.append(asyncio.get_running_loop().time())
+        await asyncio.sleep(self._work_s + self._wait_s)
+        self.waited_s += self._wait_s
+
+    async def close(self) -> None:
+        pass
+
+
+@pytest.mark.parametrize(("work_s", "wait_s", "every_s"), [(0, 0, 30), (0, 8, 38), (2, 8, 50)])
+def test_only_the_work_of_the_server_makes_it_send_less_often(
+    work_s: float, wait_s: float, every_s: float
+) -> None:
+    slow: Any = Slow(work_s, wait_s)
+
+    async def story() -> None:
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(2.5 * every_s):
+                await send_metrics("http://collector", "s1", slow, LoopClock(), lambda _: slow)
+
+    run(story())
+    assert [round(at - slow.times[0]) for at in slow.times] == [0, every_s, 2 * every_s]
+
+
+def test_the_wait_for_a_collector_is_measured() -> None:
+    async def story() -> float:
+        async with receiving() as receiver:
+            collector = connect(receiver.address)
+            await collector.metrics({}, [], Millis(1), Millis(2))
+            await collector.close()
+            return collector.waited_s
+
+    assert asyncio.run(story()) > 0
 
 
 def test_lines_come_with_who_wrote_them() -> None:
