@@ -58,7 +58,13 @@ class Servers:
                     remedy=f"replace it with `orbctl server replace {name} {name}=HOST`",
                 )
             if peer == theirs[0] or client == theirs[1]:
-                raise Conflict(f"that is the address of server {member.name}")
+                raise Conflict(
+                    f"that is the address of server {member.name}",
+                    remedy=(
+                        f"if {name} takes its place, run `orbctl server remove {member.name}`, "
+                        f"then `orbctl server add {name}=HOST`"
+                    ),
+                )
         await self._members.add_learner(name, peer, client)
         log.info("a server was added", name=name, peer=peer, client=client, by=author)
         return pb.AddServerReply(changed=True)

@@ -100,6 +100,16 @@ def test_a_server_whose_name_or_address_is_taken_or_wrong_is_refused(
         added(request_)
 
 
+def test_a_server_at_the_address_of_another_one_is_told_how_to_take_its_place() -> None:
+    with pytest.raises(Conflict) as refused:
+        added(adding("s4", "b:7400", "b:7401"))
+
+    assert (refused.value.message, refused.value.remedy) == (
+        "that is the address of server s2",
+        "if s4 takes its place, run `orbctl server remove s2`, then `orbctl server add s4=HOST`",
+    )
+
+
 def test_a_learner_is_promoted_and_a_voter_left_as_it_is() -> None:
     async def story() -> tuple[list[bool], list[tuple[str, ...]]]:
         members = FakeMembers()
