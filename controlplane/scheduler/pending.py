@@ -5,6 +5,7 @@ from typing import Final
 
 from controlplane.scheduler import affinity
 from controlplane.scheduler.absent_globals import AbsentGlobals
+from controlplane.scheduler.anonymous_data import AnonymousData, preferring
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.preempt import room_being_made
 from controlplane.scheduler.split_volumes import why_it_waits
@@ -26,7 +27,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
     tied: list[tuple[Task, PlacementRequest]] = []
     made = room_being_made(state) if state.unplaced else {}
     copies: dict[ReplicaKey, int] = {}
-    absent = AbsentGlobals(state)
+    absent, anonymous = AbsentGlobals(state), AnonymousData(state)
     for name in sorted(state.unplaced):
         task = state.tasks[name]
         if task.wanted:
@@ -44,11 +45,12 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             smaller = left and not siblings[0] and _may_return_smaller(state, task)
             is_out = returns and not left and affinity.was_preempted(state, task.replica)
             claims = (returns, left, is_out, smaller, reserved_node and name, stays)
-            key = (spec, task.priority, home, task.avoid, siblings, claims)
+            volume = "" if home else anonymous.volume_of(task)
+            key = (spec, task.priority, home, task.avoid, siblings, claims, volume)
             is_tied = affinity.is_tied(state, task)
             request = None if is_tied else found.get(key)
             if request is None:
-                demand = demands.of(spec, state.specs[spec])
+                demand = preferring(demands.of(spec, state.specs[spec]), volume)
                 request = PlacementRequest(spec[0], task.priority, demand)
                 request.home, request.avoid, request.reserved_node = home, task.avoid, reserved_node
                 request.current_nodes, request.blocked = siblings
