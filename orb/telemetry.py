@@ -11,6 +11,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, Protocol
+from urllib.parse import urlsplit
 
 from orb.errors import InvalidInput
 from orb.metric_tables import ONE, Distribution, Family, Kind, Table
@@ -163,10 +164,17 @@ SECONDS: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.
 def start(service: str, instance: str, endpoint: str) -> "Telemetry":
     """Send traces and metrics of *instance* (`s1`) of *service* (`orb-server`) to *endpoint*.
 
-    With an empty *endpoint* nothing is made. Raises InvalidInput where the exporter is missing.
+    With an empty *endpoint* nothing is made. Raises InvalidInput if it is no address, or the
+    exporter is missing.
     """
     if not endpoint:
         return Telemetry(None, None)
+    try:
+        urlsplit(endpoint if "://" in endpoint else f"http://{endpoint}")
+    except ValueError as error:
+        raise InvalidInput(
+            f"`otlp-endpoint` is no address: {error}", remedy="write it as http://collector:4317"
+        ) from None
     try:
         from opentelemetry.exporter.otlp.proto.grpc.metric_exporter import OTLPMetricExporter
         from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter

@@ -10,6 +10,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from orb import telemetry
+from orb.errors import InvalidInput
 
 PARENT = "00-0123456789abcdef0123456789abcdef-0123456789abcdef-01"
 
@@ -95,3 +96,9 @@ def test_a_dead_collector_delays_no_end_and_floods_no_log() -> None:
     assert float(found.stdout) <= 1.5
     assert time.monotonic() - began < 20
     assert len(found.stderr.splitlines()) <= 5
+
+
+@pytest.mark.parametrize("endpoint", ["http://[::1:4317", "[::1:4317"])
+def test_an_endpoint_that_is_no_address_is_refused(endpoint: str) -> None:
+    with pytest.raises(InvalidInput, match="`otlp-endpoint` is no address"):
+        telemetry.start("orb-server", "s1", endpoint)
