@@ -211,7 +211,7 @@ def _frontend(frontend: Frontend, layout: Layout, setting: Setting) -> Iterator[
     yield ""
     yield f"frontend {frontend.name}"
     yield from _binds(frontend.binds, "")
-    yield from _who_asks(setting)
+    yield from _who_asks(setting, layout.network)
     match frontend.kind:
         case Kind.TCP:
             # Some clients close their sending side and wait for a long answer. HAProxy ends them
@@ -235,10 +235,13 @@ def _binds(places: Iterable[Place], more: str) -> Iterator[str]:
         yield f"    bind {place.joined}{only}{more} name {place.joined}"
 
 
-def _who_asks(setting: Setting) -> Iterator[str]:
+def _who_asks(setting: Setting, services: str = "") -> Iterator[str]:
+    """Connections to the network of *services* come from tasks, although the network of the
+    balancers, such as 10.0.0.0/8, may contain their addresses."""
     if setting.balancers.by_protocol:
-        balancers = networks(setting.balancers.by_protocol).name
-        yield f"    tcp-request connection expect-proxy layer4 if {{ src -f {balancers} }}"
+        known = f"{{ src -f {networks(setting.balancers.by_protocol).name} }}"
+        outside = f" !{{ dst {services} }}" if services else ""
+        yield f"    tcp-request connection expect-proxy layer4 if {known}{outside}"
 
 
 _ALONE: Final = "{ nbsrv lt 2 } { be_sess_rate lt 500 } !{ req.hdr(Upgrade) -m found }"

@@ -147,6 +147,20 @@ def test_what_one_service_tells_another_stays_as_it_is(tmp_path: Path) -> None:
     with_bench(tmp_path, story)
 
 
+def test_services_reach_each_other_from_within_the_network_of_balancers(tmp_path: Path) -> None:
+    async def story(bench: Bench) -> None:
+        async with a_web() as web:
+            port = free_port()
+            target = a_target(1, web.port, container=port, address=HERE)
+            route = a_route("web", target, listens=[Listen(target=port)], place=9)
+            machine = Machine(addresses=(), network="127.77.0.0/24")
+            await bench.proxy.put(layout_of(a_table(route), machine))
+            await ask(port, a_request(), address="127.77.0.9")
+            assert web.headers()["x-forwarded-for"] == HERE
+
+    with_bench(tmp_path, story, Balancers(by_protocol=("127.0.0.0/8",)))
+
+
 def test_paths_in_raw_utf_8_and_large_headers_pass_as_requests(tmp_path: Path) -> None:
     async def story(bench: Bench) -> None:
         async with a_web() as web:
