@@ -36,8 +36,8 @@ TRY_AGAIN_SECONDS: Final = 2.0
 """The interval of attempts to take the network: another agent of this machine may have ended."""
 IP_SECONDS: Final = 5.0
 OPEN_SECONDS: Final = 20.0
-"""How often the firewall rules are checked if the kernel reports no change: other programs may
-delete them."""
+"""How often the route and the firewall rules are checked if the kernel reports no change: other
+programs may delete them, or give up the network."""
 LEFT_SECONDS: Final = 15.0
 """If the proxy of another agent serves the network, that agent gets this time to restart: a
 takeover would interrupt the services twice."""
@@ -130,8 +130,11 @@ class ServiceNetwork:
                 await asyncio.to_thread(drop_route, before)
         is_due = self._changes.take() or self._clock.monotonic() - self._opened_at >= OPEN_SECONDS
         if self._has_route and is_due:
+            if not _is_local(_first(network)) and (why := await _add_route(network)):
+                self._say(f"the route to services is gone and cannot be restored: {why}")
             await self._open()
-        if self._lock is None:
+        # Only containers have trouble. Processes keep the addresses in their variables.
+        if self._lock is None or (is_due and self.trouble and not self._has_route):
             await self._acquire()
         if self._has_route and self._dns is None:
             await self._have_names()
@@ -174,8 +177,12 @@ class ServiceNetwork:
 
     async def _acquire(self) -> None:
         if not self._has_route:
+            self._opened_at = self._clock.monotonic()
             self._has_route = await self._route(self._wanted)
             if self._has_route:
+                if self._lock is not None:  # that of the loopback network
+                    self._lock.close()
+                self._lock, self.network = None, ""
                 await self._open()
         actual = self._wanted if self._has_route else LOOPBACK_NETWORK
         self.reach = actual
@@ -260,25 +267,8 @@ class ServiceNetwork:
             self._say(self._trouble)
             return False
         self._trouble = ""
-        try:
-            process = await asyncio.create_subprocess_exec(
-                *("ip", "-4", "route", "replace", "local", network, "dev", "lo"),
-                stdin=asyncio.subprocess.DEVNULL,
-                stdout=asyncio.subprocess.PIPE,
-                stderr=asyncio.subprocess.STDOUT,
-            )
-        except OSError as error:
-            return self._cannot(f"`ip` cannot be run: {error}")
-        try:
-            async with asyncio.timeout(IP_SECONDS):
-                said, _ = await process.communicate()
-        except TimeoutError:
-            await kill_program(process)
-            return self._cannot(f"`ip` did not end within {IP_SECONDS:g} s")
-        if process.returncode:
-            why = said.decode(errors="replace").strip()
-            return self._cannot(f"{why} (the agent is not root?)")
-        return True
+        why = await _add_route(network)
+        return self._cannot(why) if why else True
 
     def _cannot(self, why: str) -> bool:
         """Report that the network is not possible, unless the agent lacks privileges: then this is
@@ -302,6 +292,35 @@ class ServiceNetwork:
         if what != self._said:
             self._said = what
             log.warning(what)
+
+
+async def _add_route(network: str) -> str:
+    """Add the local route of *network*. Returns why that has failed."""
+    try:
+        process = await asyncio.create_subprocess_exec(
+            *("ip", "-4", "route", "replace", "local", network, "dev", "lo"),
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.STDOUT,
+        )
+    except OSError as error:
+        return f"`ip` cannot be run: {error}"
+    try:
+        async with asyncio.timeout(IP_SECONDS):
+            said, _ = await process.communicate()
+    except TimeoutError:
+        await kill_program(process)
+        return f"`ip` did not end within {IP_SECONDS:g} s"
+    why = said.decode(errors="replace").strip()
+    return f"{why} (the agent is not root?)" if process.returncode else ""
+
+
+def _is_local(address: str) -> bool:
+    """Whether packets to an address stay on this machine."""
+    with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        probe.connect((address, PORT))  # sends nothing: the kernel only chooses the route
+        return bool(probe.getsockname()[0] == address)
+    return False
 
 
 def drop_route(network: str) -> None:

@@ -25,7 +25,7 @@ from agent.network.service_network import (
 )
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.firewall import Firewall
-from agent.runtime.names import Caller
+from agent.runtime.names import Caller, NoCallers
 from orb.clock import SystemClock
 from orb.ids import ServiceKey
 from tests.agent.network.builders import a_network, has_route
@@ -95,6 +95,39 @@ def test_a_network_that_another_cluster_of_this_machine_serves_is_left_to_it() -
         drop_route(network)
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("has_containers", [True, False])
+async def test_a_network_that_was_in_use_is_taken_once_it_is_free(*, has_containers: bool) -> None:
+    """Not for processes: their variables have the addresses that replace it."""
+    network, callers = a_network(), Containers() if has_containers else NoCallers()
+    first = ServiceNetwork("one", SystemClock(), Containers(), Random(1))
+    second = ServiceNetwork("two", SystemClock(), callers, Random(1))
+    await first.have(network)
+    await second.have(network)
+    first.release()
+    await asyncio.to_thread(drop_route, network)
+    second._opened_at = -OPEN_SECONDS
+    await second.have(network)
+    found = (second.network, second.reach, second.trouble, second.resolver is not None)
+    second.release()
+    await asyncio.to_thread(drop_route, network)
+    used = network if has_containers else LOOPBACK_NETWORK
+    assert found == (used, used, "", has_containers)
+
+
+async def test_a_route_that_others_delete_comes_back() -> None:
+    network = a_network()
+    services = ServiceNetwork("test", SystemClock(), Containers(), Random(1))
+    await services.have(network)
+    deletion = ("ip", "route", "del", "local", network, "dev", "lo")
+    await asyncio.to_thread(subprocess.run, deletion, check=True)
+    services._opened_at = -OPEN_SECONDS
+    await services.have(network)
+    is_back = await asyncio.to_thread(has_route, network)
+    services.release()
+    await asyncio.to_thread(drop_route, network)
+    assert is_back
 
 
 def test_names_are_answered_once_the_port_for_them_is_free() -> None:
