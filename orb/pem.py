@@ -105,6 +105,17 @@ def trust(pem: bytes) -> Trust:
     return Trust(names, found.span.not_after) if is_known else NO_TRUST
 
 
+def is_elliptic(pem: bytes) -> bool:
+    """Whether the first certificate of a chain has an ECDSA key."""
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.asymmetric import ec
+
+    try:
+        return isinstance(_certificates(pem)[0].public_key(), ec.EllipticCurvePublicKey)
+    except (InvalidInput, ValueError, UnsupportedAlgorithm):
+        return False
+
+
 def certificates_of(pem: bytes) -> bytes:
     """All certificates without the key, as PEM. Raises InvalidInput."""
     from cryptography.hazmat.primitives.serialization import Encoding

@@ -113,6 +113,11 @@ class Certificates(Protocol):
         """The certificates that are ready for use."""
         ...
 
+    @property
+    def not_elliptic(self) -> frozenset[str]:
+        """The certificates whose key is not of ECDSA, but of RSA, for example."""
+        ...
+
     def trusted_for(self, now: Millis) -> Mapping[str, tuple[str, ...]]:
         """The host names for which browsers may trust each certificate; none if it is valid for no
         name."""

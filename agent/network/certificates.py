@@ -13,7 +13,7 @@ from agent.contents import Contents
 from orb.contents import digest_of
 from orb.ids import Millis
 from orb.logs import Logger
-from orb.pem import trust
+from orb.pem import Trust, is_elliptic, trust
 from orb.routes import Route
 
 if TYPE_CHECKING:
@@ -44,7 +44,11 @@ class DiskCertificates:
         """The unusable certificates, with the reasons."""
         self._folder, self._contents = folder, contents
         self._here = frozenset[str]() if folder is None else frozenset(_found(folder))
-        self._trust = {digest: trust(self._path(digest).read_bytes()) for digest in self._here}
+        self._trust: dict[str, Trust] = {}
+        self.not_elliptic = frozenset[str]()
+        """The certificates whose key is not of ECDSA, but of RSA, for example."""
+        for digest in sorted(self._here):
+            self._note(digest, self._path(digest).read_bytes())
         self._wanted = frozenset[str]()
         self._fetches: dict[str, asyncio.Task[None]] = {}
         self._wake = asyncio.Event()
@@ -83,6 +87,7 @@ class DiskCertificates:
             self._path(digest).unlink(missing_ok=True)
             self._trust.pop(digest, None)
             self._here -= {digest}
+            self.not_elliptic -= {digest}
 
     async def run(self) -> None:
         """Fetch wanted certificates until cancelled."""
@@ -104,11 +109,16 @@ class DiskCertificates:
         if why:
             self._refuse(digest, why)
         else:
-            self._trust[digest] = trust(found[digest])
+            self._note(digest, found[digest])
             self._here |= {digest}
             self.bad.pop(digest, None)
         self._fetches.pop(digest, None)
         self.changed()
+
+    def _note(self, digest: str, content: bytes) -> None:
+        self._trust[digest] = trust(content)
+        if not is_elliptic(content):
+            self.not_elliptic |= {digest}
 
     async def _kept(self, digest: str, content: bytes) -> str:
         """Write the certificate once there is room; return why it is unusable, empty if it is

@@ -81,6 +81,7 @@ class FakeCertificates:
     def __init__(self, *here: str) -> None:
         self.changed: Callable[[], None] = lambda: None
         self.here = frozenset(here)
+        self.not_elliptic = frozenset[str]()
         self.bad: dict[str, str] = {}
         self.wanted = frozenset[str]()
         self.shown = frozenset[str]()

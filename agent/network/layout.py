@@ -215,9 +215,10 @@ def _entrances(table: Table, machine: Machine, taken: Taken) -> Iterator[Entranc
     secure = [
         choice for choice in choices if any(map(shown.__contains__, _covered_by(choice.host)))
     ]
+    others = tuple(sorted(host for host in shown if shown[host] in machine.not_elliptic))
     for entrance in (
         Entrance(ENTRANCE_HTTP, (), _ordered(choices), challenged=tuple(sorted(challenged))),
-        Entrance(ENTRANCE_HTTPS, (), _ordered(secure), _by_host(shown, machine)),
+        Entrance(ENTRANCE_HTTPS, (), _ordered(secure), _by_host(shown, machine), (), others),
     ):
         places = binds[HTTPS_PORT if entrance.is_tls else HTTP_PORT]
         if entrance.choices and places:

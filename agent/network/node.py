@@ -8,14 +8,7 @@ from functools import partial
 from typing import Final
 
 from agent.network import problems
-from agent.network.base import (
-    Certificates,
-    IdleKernel,
-    Kernel,
-    Proxy,
-    ProxyFailure,
-    Services,
-)
+from agent.network.base import Certificates, IdleKernel, Kernel, Proxy, ProxyFailure, Services
 from agent.network.certificates import certificates_of
 from agent.network.datagrams import Datagrams, Ways, ways_of
 from agent.network.departures import Departures
@@ -244,6 +237,7 @@ class NodeNetwork:
                     shift=self._parts.services.shift,
                     can_hold=self._parts.proxy.can_hold,
                     certificates=self._parts.certificates.here,
+                    not_elliptic=self._parts.certificates.not_elliptic,
                     trusted_for=self._parts.certificates.trusted_for(self._parts.clock.now()),
                     pool=pool_word(self.proxy),
                     spoken=self._spoken(table),

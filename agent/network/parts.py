@@ -128,6 +128,8 @@ class Entrance:
     """With TLS: the digest of each host's certificate."""
     challenged: tuple[tuple[str, str], ...] = ()
     """Without TLS: the thumbprint with which each host's ACME challenges are answered."""
+    not_elliptic: tuple[str, ...] = ()
+    """With TLS: the hosts whose key is not of ECDSA."""
 
     @property
     def is_tls(self) -> bool:
@@ -184,6 +186,8 @@ class Machine:
     """Places that another program uses."""
     certificates: frozenset[str] = frozenset()
     """The valid certificates on this node, by the names that rules use."""
+    not_elliptic: frozenset[str] = frozenset()
+    """Those of them whose key is not of ECDSA."""
     trusted_for: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The host names for which browsers may trust each certificate, if known. Nobody is redirected
     to HTTPS at other names, since browsers would show a warning."""

@@ -8,7 +8,7 @@ content, so that a changed file changes the configuration.
 
 import hashlib
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from agent.network.parts import Choice, Entrance, Layout
@@ -19,6 +19,9 @@ TO_HTTPS: Final = "to-https"
 """A redirect to HTTPS removes the port of the request, which is the HTTP port."""
 STICKY: Final = "sticky"
 """Marks rules whose clients keep their server."""
+EXCLUDED_MAX: Final = 2_000
+EXCLUDED_BYTES_MAX: Final = 60_000
+"""HAProxy refuses a longer line of certificates. Further hosts may show that of their wildcard."""
 _CERTIFICATES: Final = re.compile(r"certificates-[0-9a-f]{16}[.]list")
 
 
@@ -37,8 +40,23 @@ def listed(kind: str, lines: Iterable[str]) -> Listed:
 
 def certificates(layout: Layout, folder: str) -> Listed:
     """One line for each certificate and the host that uses it; empty if there is none."""
-    shown = [pair for entrance in layout.entrances for pair in entrance.certificates]
-    return listed("certificates", (f"{folder}/{digest}.pem {host}" for host, digest in shown))
+    lines = (line for entrance in layout.entrances for line in _shown(entrance, folder))
+    return listed("certificates", lines)
+
+
+def _shown(entrance: Entrance, folder: str) -> Iterator[str]:
+    """HAProxy prefers the ECDSA key of `*.example.com` to the RSA key of `shop.example.com`, unless
+    the line of the first excludes that host."""
+    digests = dict(entrance.certificates)
+    excluded: dict[str, str] = {}
+    for host in entrance.not_elliptic:
+        above = f"*.{host.partition('.')[2]}"
+        words = excluded.get(above, "")
+        is_hidden = digests.get(above, digests[host]) != digests[host]
+        if is_hidden and words.count("!") < EXCLUDED_MAX and len(words) < EXCLUDED_BYTES_MAX:
+            excluded[above] = f"{words} !{host}"
+    for host, digest in entrance.certificates:
+        yield f"{folder}/{digest}.pem {host}{excluded.get(host, '')}"
 
 
 def choices(entrance: Entrance, *, had_tls: bool = False) -> Listed:
@@ -84,4 +102,4 @@ def certificate_list_in(text: str) -> str:
 def shown_by(text: str) -> Mapping[str, str]:
     """The digest of the certificate of each host in a list."""
     words = [line.split() for line in text.splitlines()]
-    return {host: path.rpartition("/")[2].removesuffix(".pem") for path, host in words}
+    return {host: path.rpartition("/")[2].removesuffix(".pem") for path, host, *_ in words}

@@ -2,14 +2,19 @@
 
 import asyncio
 import os
+import ssl
+import subprocess
 from dataclasses import replace
 from pathlib import Path
 
 import grpc
 import pytest
 
+from agent.contents import Contents
+from agent.network.certificates import DiskCertificates
 from agent.network.layout import Machine, layout_of
 from agent.network.proxy.config import Balancers
+from orb.contents import digest_of
 from orb.routes import Rule
 from orb.tls import SERVER_DNS_NAME, Authority, Identity
 from tests.agent.network.builders import a_route, a_table, a_target
@@ -97,6 +102,54 @@ def test_who_asks_without_tls_is_sent_to_the_port_with_tls(tmp_path: Path) -> No
             assert await ask(host, "/carts?of=me") == there
         assert await ask("[2001:db8::1]:80") == ("307", "https://[2001:db8::1]/")
         assert await ask("example.com", "/health") == ("200", "hello")
+
+    with_bench(tmp_path, story)
+
+
+def made_by_openssl(folder: Path, *key: str) -> str:
+    """The digest of a new certificate with such a key."""
+    words = ("req", "-x509", "-nodes", "-subj", "/CN=test", "-keyout", "-", "-newkey", *key)
+    both = subprocess.run(["openssl", *words], capture_output=True, check=True).stdout
+    folder.mkdir(exist_ok=True)
+    (folder / f"{digest_of(both)}.pem").write_bytes(both)
+    return digest_of(both)
+
+
+async def shown_for(host: str, files: dict[str, str]) -> str:
+    """The name of the file whose certificate a client gets."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    _, writer = await asyncio.open_connection(ADDRESS, 443, ssl=context, server_hostname=host)
+    got = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
+    writer.transport.abort()
+    text = ssl.DER_cert_to_PEM_cert(got)
+    return next(name for name, content in files.items() if text in content)
+
+
+@pytest.mark.parametrize(("more", "letters"), [(0, 0), (2_100, 1), (900, 55)])
+def test_a_host_shows_its_own_certificate_beside_a_wildcard_with_another_kind_of_key(
+    tmp_path: Path, more: int, letters: int
+) -> None:
+    """Also if more such hosts follow than a line of HAProxy has room for."""
+    keys = tmp_path / "keys"
+    elliptic = made_by_openssl(keys, "ec", "-pkeyopt", "ec_paramgen_curve:P-256")
+    rsa = made_by_openssl(keys, "rsa:2048")
+    files = {path.stem: path.read_text() for path in keys.iterdir()}
+    hosts = {"*.example.com": elliptic, "shop.example.com": rsa}
+    hosts |= {"*.example.org": rsa, "shop.example.org": elliptic}
+    hosts |= {f"{'z' * letters}{number}.example.com": rsa for number in range(more)}
+
+    async def story(bench: Bench) -> None:
+        kept = DiskCertificates(keys, Contents(lambda: None))
+        rules = [Rule(host=host, target=80, certificate=one) for host, one in hosts.items()]
+        routes = [a_route(f"web{at}", rules=rules[at::10]) for at in range(10)]
+        machine = Machine(
+            addresses=(ADDRESS,), certificates=kept.here, not_elliptic=kept.not_elliptic
+        )
+        await bench.proxy.put(layout_of(a_table(*routes), machine))
+        asked = ("shop.example.com", "me.example.com", "shop.example.org", "me.example.org")
+        assert [await shown_for(host, files) for host in asked] == [rsa, elliptic, elliptic, rsa]
+        assert bench.proxy.shown() == hosts
 
     with_bench(tmp_path, story)
 

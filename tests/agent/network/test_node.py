@@ -282,6 +282,20 @@ def test_a_host_goes_on_with_what_it_shows_until_the_next_certificate_is_here() 
     with_bench(story)
 
 
+def test_the_proxy_learns_which_hosts_have_no_elliptic_key() -> None:
+    async def story(bench: Bench) -> None:
+        bench.certificates.here = frozenset({OLD, NEW})
+        bench.certificates.not_elliptic = frozenset({OLD})
+        hosts = {"a.example": OLD, "b.example": NEW}
+        rules = [Rule(host=host, target=80, certificate=one) for host, one in hosts.items()]
+        bench.network.take(a_message(1, a_route("web", a_target(1), rules=rules)))
+        await asyncio.sleep(0.01)
+        assert bench.proxy.layout is not None
+        assert [one.not_elliptic for one in bench.proxy.layout.entrances] == [(), ("a.example",)]
+
+    with_bench(story)
+
+
 def test_a_certificate_that_cannot_be_shown_is_a_trouble_of_its_service() -> None:
     async def story(bench: Bench) -> None:
         bench.certificates.bad[OLD] = "its key does not belong to its certificate"
