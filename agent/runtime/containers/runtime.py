@@ -80,7 +80,7 @@ class DockerRuntime:
         around: Surroundings | None = None,
     ) -> None:
         """Without *places* it rejects tasks with configs or secrets. *resolving*: their DNS."""
-        self._places, self._resolving = places, resolving
+        self._places, self._resolving, self._address = places, resolving, address
         self._engine, self._owner = Engine(host), owner
         has = around or Surroundings()
         self._free_at = has.free_at
@@ -92,7 +92,6 @@ class DockerRuntime:
         self.images: ImageStore = self._images
         self._volumes = Volumes(self._engine, owner, places.volumes if places else None)
         self._reach, self._writers = HiddenReach(), OtherWriters(self._engine, owner, self._images)
-        self._address = address
         self._containers = TaskContainers(self._engine, owner, self._images)
         self.callers = Callers(self._engine, owner, self._images, has.blocks.zones, resolving)
         self._inspections = Inspections()
@@ -103,7 +102,8 @@ class DockerRuntime:
     @property
     def trouble(self) -> str:
         """A problem of this machine although the engine answers; empty if there is none."""
-        return self._volumes.trouble or (self._rules.trouble if self._rules else "")
+        rules = self._rules.trouble if self._rules else ""
+        return self._volumes.trouble or rules or self.callers.trouble
 
     async def facts(self) -> tuple[str, Sequence[str]]:
         """The Engine's version, and the tracked volumes on it."""
