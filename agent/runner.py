@@ -9,12 +9,12 @@ from typing import Final
 from agent import verdict
 from agent.files import Files
 from agent.images import Images
-from agent.lifecycle import Phase, Step, ending, next_step, phase_of
+from agent.lifecycle import ENDED_IN_START, Phase, Step, ending, next_step, phase_of
 from agent.probing import Prober
 from agent.reporter import Reporter, log_change
 from agent.runtime.base import Running, Runtime, RuntimeFailure
 from agent.store import Kept, Store
-from agent.task_reports import Lacks, explained, fitting, run_of, with_facts, with_hint
+from agent.task_reports import Lacks, explained, fitting, run_of, unexpected, with_facts, with_hint
 from orb import telemetry
 from orb.clock import Clock
 from orb.concurrency import run_until_first_ends, run_until_set
@@ -26,8 +26,6 @@ RETRY_FIRST_MS: Final = 500
 """The first wait before a failed step is retried if the task is not at fault; it doubles."""
 RETRY_MAX_MS: Final = 15_000
 """The longest such wait. The number of attempts has no limit, because the task is still wanted."""
-UNEXPECTED_TRIES_MAX: Final = 5
-"""Consecutive unexpected errors after which a preparation or a start has failed."""
 FILES_AFTER_END_MS: Final = 10_000
 """The minimum time for which an ended task keeps its configs and secrets."""
 CHECK_AGAIN_MS: Final = 100
@@ -104,6 +102,9 @@ class Runner:
         self._has_ended_unobserved = seen.started and not seen.running
         self._prepared = True
         self._is_half_started = self._report.state is TaskState.STARTING
+        has_hooks = bool(self._assignment.spec.container.post_start)
+        if self._is_half_started and has_hooks and seen.exit_code == 0 and seen.stopped is False:
+            self._condemned = ENDED_IN_START
 
     def observe(self, seen: Running | None) -> None:
         """Accept the state of the container from a listing."""
@@ -129,7 +130,7 @@ class Runner:
                 step = None
             except Exception as error:  # noqa: BLE001 - the report must name any error
                 log.failure("a step met an unexpected error", error, task=self.task)
-                await self._handle_failure(step, self._unexpected(error))
+                await self._handle_failure(step, unexpected(error, self._failures + 1))
                 step = None
             else:
                 self._failures = 0
@@ -365,13 +366,6 @@ class Runner:
         wait = min(RETRY_MAX_MS, RETRY_FIRST_MS * 2 ** min(self._failures, 10))
         self._failures += 1
         await run_until_set(self._changed, self._tools.clock.sleep(wait / 1000))
-
-    def _unexpected(self, error: Exception) -> RuntimeFailure:
-        """Handle a bug of the agent or a library. It may be transient, so there is a limited number
-        of retries."""
-        words = f"{type(error).__name__}: {error}".removesuffix(": ")
-        message = f"unexpected error in the agent: {words}; the agent's log has the details"
-        return RuntimeFailure(message, temporary=self._failures + 1 < UNEXPECTED_TRIES_MAX)
 
     def _span(self, name: str) -> AbstractContextManager[telemetry.Span]:
         """A span in the trace of the command that created the task."""

@@ -33,6 +33,8 @@ LINES: Final = 10
 LINE_CHARACTERS_MAX: Final = 2_000
 """A longer line is not a known error, and slow to search."""
 READ_SECONDS: Final = 2.0
+UNEXPECTED_TRIES_MAX: Final = 5
+"""Consecutive unexpected errors after which a preparation or a start has failed."""
 EXIT_NOT_EXECUTABLE: Final = 126
 """The exit code of a shell that may not execute a program. With another code, the same message is
 about reading or writing a file."""
@@ -145,9 +147,11 @@ class Lacks:
         self._lookups: Lookups[bool] = Lookups()
 
     async def told(self, report: Report, failure: RuntimeFailure, made: Assignment) -> Report:
-        """The report with the cause of the failure."""
+        """The report with the cause of the failure. The exit code of a container that was stopped
+        for it is left out: it is not the cause."""
         return replace(
-            report,
+            with_facts(report, failure.ended),
+            exit_code=None,
             image_missing=failure.image_missing,
             path_missing=failure.path_missing,
             has_paths=failure.no_room and await self._has_paths(made),
@@ -161,6 +165,14 @@ class Lacks:
             return bool(bound) and await self._lookups.result(bound, partial(self._look, bound))
         except TimeoutError:
             return True
+
+
+def unexpected(error: Exception, tries: int) -> RuntimeFailure:
+    """The failure for a bug of the agent or a library. It may be transient, so there is a limited
+    number of *tries*."""
+    words = f"{type(error).__name__}: {error}".removesuffix(": ")
+    message = f"unexpected error in the agent: {words}; the agent's log has the details"
+    return RuntimeFailure(message, temporary=tries < UNEXPECTED_TRIES_MAX)
 
 
 def hint(line: str) -> str:

@@ -79,6 +79,8 @@ class RuntimeFailure(Exception):
     no_room = False
     """The disk of this machine has no room for the image or files, or another program has a port
     that the task publishes on its node."""
+    ended: Running | None = None
+    """The container, if it ran before its start failed: it is kept for its output."""
 
     def __init__(
         self,

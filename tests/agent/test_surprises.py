@@ -6,9 +6,11 @@ from dataclasses import replace
 
 import pytest
 
+from agent.lifecycle import ENDED_IN_START
 from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.observed import running_as_listed
 from agent.runtime.fake import FakeRuntime, FakeTimes
+from orb.container import Hook
 from orb.ids import Millis, TaskId
 from orb.lifecycle import TaskState
 from orb.spec import Port
@@ -238,6 +240,64 @@ def test_a_start_that_an_agent_did_not_finish_is_finished_by_the_next() -> None:
         async with Bench(runtime, first.store).working():
             await asyncio.sleep(1)
         assert runtime.starts == 2
+
+    run(main())
+
+
+@pytest.mark.parametrize(
+    ("hooks", "is_stopped", "expected"),
+    [
+        ((Hook(command=("warm",)),), False, (S.FAILED, ENDED_IN_START, False)),
+        ((Hook(command=("warm",)),), True, (S.STOPPED, "", True)),
+        ((), False, (S.STOPPED, "", False)),
+    ],
+)
+def test_work_has_not_completed_if_it_ends_while_no_agent_finishes_its_start(
+    hooks: tuple[Hook, ...], *, is_stopped: bool, expected: tuple[TaskState, str, bool]
+) -> None:
+    class Telling(Hanging):
+        async def list(self) -> Sequence[Running]:
+            return [replace(each, stopped=is_stopped) for each in await super().list()]
+
+    async def main() -> None:
+        runtime, spec = Telling(LoopClock()), a_task_spec()
+        spec = replace(spec, container=replace(spec.container, post_start=hooks))
+        first = Bench(runtime)
+        async with first.working() as worker:
+            worker.take([an_assignment(1, spec=spec)])
+            await asyncio.sleep(1)
+        runtime.end(TaskId(1), 0)
+        second = Bench(runtime, first.store)
+        async with second.working():
+            await asyncio.sleep(1)
+        last = second.reporter.last(1)
+        assert (last.state, last.message, last.unseen) == expected
+
+    run(main())
+
+
+def test_a_start_that_fails_after_the_program_ran_reports_that_it_has_output() -> None:
+    """Servers read the output only of tasks that have a time of their start."""
+
+    class Failing(FakeRuntime):
+        async def start(self, assignment: Assignment) -> Running:
+            await super().start(assignment)
+            self.end(assignment.task, 143)
+            failure = RuntimeFailure("`post_start`: warm failed with 3")
+            (failure.ended,) = await self.list()
+            raise failure
+
+    async def main() -> None:
+        bench = Bench(Failing(LoopClock()))
+        async with bench.working() as worker:
+            worker.take([an_assignment(1)])
+            await asyncio.sleep(1)
+            (kept,), last = await bench.runtime.list(), bench.reporter.last(1)
+            assert (last.state, last.message) == (S.FAILED, "`post_start`: warm failed with 3")
+            assert (last.started_at, last.exit_code) == (kept.started_at, None)
+            worker.take([])
+            await asyncio.sleep(1)
+            assert await bench.here() == []
 
     run(main())
 

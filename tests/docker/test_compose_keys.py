@@ -440,12 +440,15 @@ entrypoint: []
 command:
 - sh
 - -c
-- trap 'echo saved > /out/log; exit' TERM; touch /out/up; while :; do sleep 0.1; done
+- trap 'echo saved > /out/log; exit' TERM; echo up; touch /out/up; while :; do sleep 0.1; done
 post_start: [{{command: "sh -c 'until [ -e /out/up ]; do sleep 0.1; done; echo no; exit 3'"}}]
 """
-    with pytest.raises(RuntimeFailure, match="`post_start`: sh failed with 3: no"):
+    with pytest.raises(RuntimeFailure, match="`post_start`: sh failed with 3: no") as failure:
         shown(engine, cluster, service(tmp_path, body))
-    assert engine.containers.list(all=True, filters={"label": f"orb.cluster={cluster}"}) == []
+    (kept,) = engine.containers.list(all=True, filters={"label": f"orb.cluster={cluster}"})
+    assert (kept.status, kept.logs()) == ("exited", b"up\n")
+    assert failure.value.ended is not None
+    assert (failure.value.ended.container_id, failure.value.ended.running) == (kept.id, False)
     assert (tmp_path / "log").read_text() == "saved\n"
 
 

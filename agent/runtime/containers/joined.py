@@ -5,7 +5,9 @@ from typing import Final, cast
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.tasks import TaskContainers
 from orb.colocation import VOLUMES_FROM, joined_by, service_in
+from orb.ids import TaskId
 from orb.spec import ContainerSpec
 from orb.work import Assignment
 
@@ -25,6 +27,19 @@ def joined_task(assignment: Assignment, service: str) -> int:
     if task is None:
         raise RuntimeFailure(f"it joins the container of {service}, which is not on this node")
     return task
+
+
+async def joined_containers(here: TaskContainers, assignment: Assignment) -> Mapping[str, str]:
+    """The containers that the task joins, by service. Raises RuntimeFailure."""
+    container = assignment.spec.container
+    ids: dict[str, str] = {}
+    for service in joined_by(container):
+        found = await here.find(TaskId(joined_task(assignment, service)))
+        if found is None or (must_run(container, service) and found["State"] != "running"):
+            message = f"the container of {service}, which it joins, does not run"
+            raise RuntimeFailure(message, temporary=True)
+        ids[service] = found["Id"]
+    return ids
 
 
 def with_joined(

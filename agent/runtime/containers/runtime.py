@@ -22,7 +22,7 @@ from agent.runtime.containers.hidden_reach import HiddenReach
 from agent.runtime.containers.hooks import CONFLICT, after_start
 from agent.runtime.containers.host_config import at_all_addresses, by_engine, known_ports
 from agent.runtime.containers.images import Images
-from agent.runtime.containers.joined import destinations, joined_task, must_run, with_joined
+from agent.runtime.containers.joined import destinations, joined_containers, with_joined
 from agent.runtime.containers.logs import files_of, lines_of
 from agent.runtime.containers.mounts import (
     check_paths,
@@ -49,7 +49,6 @@ from agent.runtime.docker_inspections import Inspections
 from agent.runtime.names import Resolving, no_resolver
 from agent.runtime.surroundings import Surroundings
 from agent.runtime.task_files import Places
-from orb.colocation import joined_by
 from orb.container import Hook
 from orb.ids import Millis, TaskId
 from orb.images import is_identity
@@ -137,14 +136,22 @@ class DockerRuntime:
         return await self._inspect(identity, assignment.task)
 
     async def _run_hooks(self, identity: str, assignment: Assignment) -> None:
-        """Add routes and run the commands after the start; again if that was interrupted."""
-        await self._routes.after_start(identity, assignment.spec.container)
-        async with self._or_removed(identity, assignment):
-            await after_start(self._engine, identity, assignment.spec.container.post_start)
+        """Add routes and run the commands after the start; again if that was interrupted. If one
+        fails, stop the container, and keep it for its output."""
+        container = assignment.spec.container
+        await self._routes.after_start(identity, container)
+        try:
+            await after_start(self._engine, identity, container.post_start)
+        except RuntimeFailure as failure:
+            if not failure.temporary:
+                await self.stop(assignment.task, "", container.stop_grace_period_ms)
+                with contextlib.suppress(RuntimeFailure, docker.errors.NotFound):
+                    failure.ended = await self._inspect(identity, assignment.task)
+            raise
 
     @contextlib.asynccontextmanager
     async def _or_removed(
-        self, identity: str, assignment: Assignment, *, was_left: bool = False
+        self, identity: str, assignment: Assignment, *, was_left: bool
     ) -> AsyncIterator[None]:
         """If the start fails, stop the container, which may be writing data, and remove it. If it
         *was_left* by an earlier attempt, it may be the cause, and is created anew."""
@@ -306,7 +313,8 @@ class DockerRuntime:
         assignment = at_all_addresses(only_found(assignment), self._free_at, self._address)
         await check_paths(self._engine, assignment.spec.container.mounts)
         api = await self._engine.connect()
-        container, joined = assignment.spec.container, await self._joined(assignment)
+        container = assignment.spec.container
+        joined = await joined_containers(self._containers, assignment)
         mounted = (
             await destinations(self._engine, joined.values()) if container.volumes_from else ()
         )
@@ -347,18 +355,6 @@ class DockerRuntime:
             self._containers.forget(assignment.task)
             image = assignment.spec.container.image
             raise RuntimeFailure(f"{image} became another image meanwhile", temporary=True)
-
-    async def _joined(self, assignment: Assignment) -> Mapping[str, str]:
-        """The containers that the task joins, by service. Raises RuntimeFailure."""
-        container = assignment.spec.container
-        ids: dict[str, str] = {}
-        for service in joined_by(container):
-            found = await self._containers.find(TaskId(joined_task(assignment, service)))
-            if found is None or (must_run(container, service) and found["State"] != "running"):
-                message = f"the container of {service}, which it joins, does not run"
-                raise RuntimeFailure(message, temporary=True)
-            ids[service] = found["Id"]
-        return ids
 
     async def _remove(self, identity: str, state: str = "created") -> None:
         api = await self._engine.connect()
