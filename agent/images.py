@@ -16,6 +16,7 @@ from orb.errors import InvalidInput
 from orb.ids import TaskId
 from orb.images import Login, host_of, is_identity, pinned_name, read_login, short, with_tag
 from orb.logs import Logger
+from orb.spec import ContainerSpec
 from orb.v1 import agent_pb2 as pb
 from orb.work import Assignment
 
@@ -33,6 +34,7 @@ RECEIVING_MAX: Final = 4
 """Images received at the same time; a further one is refused and retried later."""
 SAY_EVERY_SECONDS: Final = 3.0
 """The interval in which a task reports the progress of its image: each report is a Raft entry."""
+NOT_PULLED: Final = "`pull_policy` is never: remove it, or send the image with `apply --from-here`"
 
 Say = Callable[[str], None]
 """Tells users what a task waits for."""
@@ -192,11 +194,7 @@ class Images:
         if wait.no_room:
             raise without_room(RuntimeFailure(wait.no_room))
         if wait.failure:
-            name = f"{container.image} ({short(wait.pin)})"
-            message = (
-                f"the image {name} is not on this node and not available elsewhere: {wait.failure}"
-            )
-            raise RuntimeFailure(message, image_missing=True)
+            raise _unavailable(container, wait.failure)
 
     def _coming(self, pin: str) -> Receiving | None:
         return next((one for one in self._receiving.values() if one.wanted_as == pin), None)
@@ -356,3 +354,13 @@ class Images:
     def _put(self, message: pb.AgentMessage) -> None:
         self._outbox.append(message)
         self._wake()
+
+
+def _unavailable(container: ContainerSpec, why: str) -> RuntimeFailure:
+    """The failure of a task whose image no node can send."""
+    pin = container.image_digest
+    name = f"{container.image} ({short(pin)})"
+    message = f"the image {name} is not on this node and not available elsewhere: {why}"
+    if container.pull_policy == "never" and not is_identity(pin):
+        message += f"; {NOT_PULLED}"
+    return RuntimeFailure(message, image_missing=True)

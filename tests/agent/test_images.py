@@ -472,6 +472,27 @@ def test_an_image_that_nobody_has_fails_its_task(tmp_path: Path) -> None:
     with_bench(tmp_path, story)
 
 
+def test_an_image_of_a_registry_that_must_not_be_pulled_names_the_remedy(tmp_path: Path) -> None:
+    """`apply` does not send an image that the user's machine has pulled."""
+
+    async def story(bench: Bench) -> None:
+        task, pin = pinned(), f"app@{PIN}"
+        container = replace(task.spec.container, image_digest=pin, pull_policy="never")
+        task = replace(task, spec=replace(task.spec, container=container))
+        waiting = asyncio.ensure_future(bench.have(task))
+        await bench.asked()
+        bench.images.take(pb.ServerMessage(no_image=pb.NoImage(pin=pin, why="nobody has it")))
+        with pytest.raises(RuntimeFailure) as caught:
+            await waiting
+        assert str(caught.value) == (
+            f"the image app:v1 ({PIN[:19]}) is not on this node and not available elsewhere: "
+            "nobody has it; `pull_policy` is never: remove it, or send the image with "
+            "`apply --from-here`"
+        )
+
+    with_bench(tmp_path, story)
+
+
 def test_an_image_is_sent_from_where_it_is_wished(tmp_path: Path) -> None:
     async def story(bench: Bench) -> None:
         exchange: FakeExchange[types_pb2.ImagePart, types_pb2.ImageWord] = FakeExchange()
