@@ -347,6 +347,8 @@ class Runner:
             self._tools.runtime, self._assignment, seen, end, outlasted=self._outlasted
         )
         report = with_facts(self._report, seen)
+        if end[0] is TaskState.FAILED and report.exit_code == 0:
+            report = replace(report, exit_code=None)  # servers take 0 for completed work
         unseen = self._wanted is not Desired.RUN or seen is None or self._has_ended_unobserved
         if seen is not None and seen.stopped is not None and self._wanted is Desired.RUN:
             unseen = seen.stopped

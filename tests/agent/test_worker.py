@@ -367,6 +367,26 @@ def test_an_unhealthy_task_is_stopped_and_reported_as_failed() -> None:
     with_bench(story)
 
 
+def test_an_unhealthy_task_that_ends_cleanly_on_its_signal_has_not_completed() -> None:
+    """Servers take the exit code 0 for completed work, and `on-failure` would not replace it."""
+
+    class EndsCleanly(FakeRuntime):
+        async def stop(self, task: TaskId, *_: object) -> None:
+            self.end(task, 0)
+
+    async def main() -> None:
+        bench = Bench(EndsCleanly(LoopClock()))
+        async with bench.working() as worker:
+            worker.take([an_assignment(1, "fake/unhealthy", healthcheck=CHECK)])
+            await asyncio.sleep(10)
+            last = bench.reporter.last(1)
+            assert (last.state, last.message, last.exit_code) == (
+                S.FAILED, "unhealthy: CMD ask: the fake says no", None,
+            )  # fmt: skip
+
+    run(main())
+
+
 @pytest.mark.parametrize(
     ("exit_code", "state", "message"), [(0, S.STOPPED, ""), (3, S.FAILED, "exited with 3")]
 )
