@@ -22,6 +22,7 @@ from controlplane.reconcilers.silent_nodes import losses, node_health, stand_ins
 from controlplane.reconcilers.steps import steps
 from controlplane.reconcilers.surplus_tasks import handover
 from controlplane.reconcilers.survey import Survey, look
+from controlplane.reconcilers.unreachable import answers
 from controlplane.reconcilers.workers import workers
 from controlplane.state.commands import Single
 from controlplane.state.tables import State
@@ -47,6 +48,7 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
     steps,
     joiners,
     handover,
+    answers,
     releases,
     certificates,
     reap,

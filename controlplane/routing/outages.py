@@ -63,7 +63,8 @@ class Outages:
         if len(self._answered_by) > SERVICES_MAX:
             del self._answered_by[next(iter(self._answered_by))]
         if one.service in self._of:
-            self._of[one.service] = replace(self._of[one.service], requests=0)
+            before = self._of[one.service]
+            self._of[one.service] = replace(before, requests=0, answered_by=one.revision)
 
 
 def _is_over(outage: Outage, now: Millis) -> bool:

@@ -67,6 +67,7 @@ from controlplane.state.own_commands import (
     FailCertificate,
     GiveBlocks,
     Happened,
+    MarkAnswered,
     MarkCertificates,
     MarkWorkers,
     NameCluster,
@@ -137,6 +138,7 @@ def _handled(state: State, stamp: Stamp, command: Single) -> Answer:
             | RestartServices()
             | SteerRollout()
             | AdvanceRollout()
+            | MarkAnswered()
         ):
             return _on_rollouts(state, stamp, command)
         case SetAvailability() | SetLabels() | RemoveNode() | RegisterNode() | SetNodeStatus():
@@ -207,7 +209,8 @@ def _on_rollouts(
     | RollBack
     | RestartServices
     | SteerRollout
-    | AdvanceRollout,
+    | AdvanceRollout
+    | MarkAnswered,
 ) -> Answer:
     match command:
         case SetReleaseStatus():
@@ -222,6 +225,8 @@ def _on_rollouts(
             return steering.steer(state, stamp, command)
         case AdvanceRollout():
             return steering.advance(state, stamp, command)
+        case MarkAnswered():
+            return steering.mark_answered(state, command)
         case _:
             assert_never(command)
 

@@ -14,6 +14,7 @@ from controlplane.state.own_commands import (
     GiveBlocks,
     Happened,
     LoseTasks,
+    MarkAnswered,
     MarkWorkers,
     NameCluster,
     ReapReplicas,
@@ -293,6 +294,7 @@ Single = (
     | SetReleaseStatus
     | RollBack
     | AdvanceRollout
+    | MarkAnswered
     | AssignTasks
     | Happened
     | CorrectTimes

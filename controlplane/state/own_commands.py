@@ -150,6 +150,16 @@ class MarkWorkers:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class MarkAnswered:
+    """Record which revision answers the requests of a service, if its newest is still *revision*
+    and has not answered yet."""
+
+    service: ServiceKey
+    revision: int
+    by: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class AssignTasks:
     """Assign each task to its node. A task that is not NEW, or finds no room, is skipped."""
 

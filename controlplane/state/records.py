@@ -111,6 +111,9 @@ class Rollout:
     """Why the last step was accepted."""
     withdrawn: tuple[int, ...] = ()
     """Earlier revisions that were replaced before they had passed their steps."""
+    answered_by: int = 0
+    """An older revision that answered requests when the rollout began, or the newest one once it
+    has taken some; 0 if neither is known. A new leader has no earlier counts."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

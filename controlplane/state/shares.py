@@ -45,7 +45,7 @@ def carried_over(old: Service, spec: ServiceSpec, now: Millis) -> Rollout:
         return replace(old.rollout, step=len(steps))
     weight = steps_of(old)[old.rollout.step]
     step = sum(each < weight for each in steps)
-    return Rollout(step=step, began_at=now, withdrawn=old.rollout.withdrawn)
+    return replace(old.rollout, step=step, began_at=now, reached_at=None, approved=0, judged="")
 
 
 def withdrawn_with(state: State, old: Service | None, revision: int) -> tuple[int, ...]:

@@ -17,6 +17,7 @@ from controlplane.state.commands import (
     SteerRollout,
 )
 from controlplane.state.former_revisions import PAUSES_SERVICES_RULES
+from controlplane.state.own_commands import MarkAnswered
 from controlplane.state.releases import Blame
 from controlplane.state.shares import is_in_steps, share_of, step_count, weight_of
 from controlplane.state.stamp import Stamp
@@ -118,6 +119,20 @@ def advance(state: State, stamp: Stamp, command: AdvanceRollout) -> Answer:
     indexes.put_service(state, changed)
     _record_step(state, stamp, changed, command)
     return Applied(number=command.step)
+
+
+def mark_answered(state: State, command: MarkAnswered) -> Answer:
+    """Record which revision answers requests during a rollout."""
+    service = state.services.get(command.service)
+    if service is None:
+        return Refused(f"there is no service {command.service.service}", missing=True)
+    if service.revision != command.revision:
+        return Refused(f"{service.key.service} is at revision {service.revision}")
+    if service.rollout.answered_by in {command.by, service.revision}:
+        return Applied(changed=False)
+    rollout = replace(service.rollout, answered_by=command.by)
+    indexes.put_service(state, replace(service, rollout=rollout))
+    return Applied(number=1)
 
 
 def _record_step(state: State, stamp: Stamp, service: Service, command: AdvanceRollout) -> None:

@@ -35,6 +35,7 @@ from controlplane.state.commands import (
 from controlplane.state.own_commands import (
     CorrectTimes,
     GiveBlocks,
+    MarkAnswered,
     MarkWorkers,
     NameCluster,
     SetContainerNetwork,
@@ -223,6 +224,7 @@ def _other(rng: Random, state: State) -> Single:
         OpenService(service=service, revision=known.revision if known else 1),
         ReapReplicas(replicas=tuple(state.replicas)),
         MarkWorkers(services=(service,)),
+        MarkAnswered(service=service, revision=known.revision if known else 1, by=1),
         SetReleaseStatus(
             app=app,
             number=state.apps[app].release if app in state.apps else 1,

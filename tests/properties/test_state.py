@@ -44,6 +44,7 @@ from controlplane.state.commands import (
 from controlplane.state.drafts import changed
 from controlplane.state.own_commands import (
     FailCertificate,
+    MarkAnswered,
     MarkCertificates,
     MarkWorkers,
     PutAccount,
@@ -232,6 +233,7 @@ SINGLES: st.SearchStrategy[Single] = st.one_of(
     st.builds(LoseTasks, tasks=TASK_LISTS, reason=st.just("down")),
     st.builds(ReapTasks, tasks=TASK_LISTS),
     CERTIFICATES,
+    st.builds(MarkAnswered, service=SERVICES, revision=RELEASES, by=RELEASES),
     st.builds(MarkWorkers, services=st.lists(SERVICES, max_size=2).map(tuple)),
     st.builds(ReapReplicas, replicas=st.lists(REPLICAS, max_size=3).map(tuple)),
     st.builds(SetReleaseStatus, app=APPS, number=RELEASES, status=st.sampled_from(ReleaseStatus)),

@@ -176,6 +176,67 @@ def test_a_canary_may_be_lost_together_with_the_leader() -> None:
     assert outcome(proxy) == (S.ROLLING, "")
 
 
+def with_new_leader(proxy: Proxy) -> Proxy:
+    """Nothing that the old leader has counted remains, and the proxies need 3 s to connect."""
+    after = Proxy(proxy.toy, accepts=proxy.accepts, refused=proxy.refused)
+    after.toy.leading_since = after.toy.now
+    after.count()
+    after.toy.run(3)
+    return after
+
+
+@pytest.mark.parametrize("after_s", [1, 15, 28, 55])
+@pytest.mark.parametrize("rollout", [None, BLUE_GREEN])
+@pytest.mark.parametrize("order", [UpdateOrder.START_FIRST, UpdateOrder.STOP_FIRST])
+def test_a_new_leader_rolls_back_a_version_that_refuses_all_requests(
+    after_s: int, rollout: RolloutSpec | None, order: UpdateOrder
+) -> None:
+    proxy = updated(web(replicas=1, rollout=rollout, update=UpdateConfig(order=order)))
+    proxy.run(after_s)
+    proxy = with_new_leader(proxy)
+    proxy.run(90)
+    assert (outcome(proxy)[0], proxy.toy.release()) == (S.FAILED, (3, S.DONE, ""))
+
+
+def test_a_new_leader_does_not_pass_a_canary_that_takes_no_request() -> None:
+    proxy = updated(web(rollout=RolloutSpec(steps=(50, 100), bake_ms=Millis(20_000))))
+    proxy.run(40)
+    proxy = with_new_leader(proxy)
+    proxy.run(70)
+    assert (outcome(proxy)[0], proxy.refused) == (S.FAILED, 0)
+
+
+def test_a_new_leader_does_not_delay_a_version_that_has_answered() -> None:
+    proxy = updated(web(replicas=1, rollout=None))
+    proxy.accepts = lambda _: True
+    proxy.run(25)
+    with_new_leader(proxy).toy.run(5)
+    assert (outcome(proxy), proxy.toy.log.count("MarkAnswered")) == ((S.DONE, ""), 2)
+
+
+def test_a_new_leader_passes_a_version_that_nobody_asks() -> None:
+    proxy = updated(web(replicas=1, rollout=None))
+    proxy.toy.run(25)
+    with_new_leader(proxy).toy.run(30)
+    assert outcome(proxy) == (S.DONE, "")
+
+
+@pytest.mark.parametrize("ports", [(80,), (80, 81)])
+def test_a_new_leader_does_not_blame_a_version_for_an_earlier_outage(
+    ports: tuple[int, ...],
+) -> None:
+    spec = web(replicas=1, rollout=None)
+    proxy = Proxy(Toy(behaviour=listening(ports)))
+    proxy.toy.apply_app(spec)
+    proxy.run(10)
+    proxy.accepts = lambda _: False
+    proxy.run(5)
+    proxy.toy.apply_app(replace(spec, task=replace(spec.task, container=NEW)))
+    proxy.run(15)
+    with_new_leader(proxy).run(100)
+    assert outcome(proxy) == (S.DONE, "")
+
+
 def test_open_connections_count_although_one_proxy_reaches_no_replica() -> None:
     proxy = updated(web(rollout=None))
     proxy.accepts, proxy.keeps_open = lambda _: True, True

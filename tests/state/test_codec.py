@@ -17,6 +17,7 @@ from controlplane.state.commands import Applied, Command, Entry, ForgetUser, Ref
 from controlplane.state.own_commands import (
     CorrectTimes,
     GiveBlocks,
+    MarkAnswered,
     MarkWorkers,
     NameCluster,
     SetBrake,
@@ -60,6 +61,7 @@ THE_COMMANDS_OF_BLOCKS = (
 
 
 THE_COMMANDS_OF_USERS = (ForgetUser(user="ann"),)
+THE_COMMANDS_OF_ANSWERS = (MarkAnswered(service=a_service_key(), revision=2, by=1),)
 THE_COMMANDS_OF_WORKERS = (MarkWorkers(services=(a_service_key(), a_service_key("queue"))),)
 
 
@@ -76,6 +78,7 @@ def test_the_samples_hold_every_kind_of_command() -> None:
         *THE_COMMANDS_OF_BLOCKS,
         *THE_COMMANDS_OF_USERS,
         *THE_COMMANDS_OF_WORKERS,
+        *THE_COMMANDS_OF_ANSWERS,
     )
     assert {type(command) for command in samples} == set(get_args(Command))
 
@@ -144,6 +147,12 @@ def test_entries_about_users_are_read_for_ever(rewrite: bool) -> None:  # noqa: 
 def test_entries_about_workers_are_read_for_ever(rewrite: bool) -> None:  # noqa: FBT001 - a fixture
     entries = [Entry(command=command, now=NOW) for command in THE_COMMANDS_OF_WORKERS]
     text = golden("entries-workers.v1.hex", lines([*map(encode_entry, entries)]), rewrite=rewrite)
+    assert [decode_entry(bytes.fromhex(line)) for line in text.splitlines()] == entries
+
+
+def test_entries_about_answers_are_read_for_ever(rewrite: bool) -> None:  # noqa: FBT001 - a fixture
+    entries = [Entry(command=command, now=NOW) for command in THE_COMMANDS_OF_ANSWERS]
+    text = golden("entries-answers.v1.hex", lines([*map(encode_entry, entries)]), rewrite=rewrite)
     assert [decode_entry(bytes.fromhex(line)) for line in text.splitlines()] == entries
 
 
