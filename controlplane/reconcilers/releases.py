@@ -18,6 +18,7 @@ from controlplane.reconcilers.failing import (
     why_failed,
 )
 from controlplane.reconcilers.gate import judge
+from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.replica_tasks import (
     Place,
     has_completed,
@@ -203,6 +204,7 @@ def _has_old(survey: Survey, service: Service) -> bool:
         task.wanted and task.revision != service.revision
         for replica in survey.state.replicas_in(service.key)
         for task in survey.state.tasks_in(replica.key)
+        if not stays_behind(survey, task)
     )
 
 
@@ -254,9 +256,8 @@ def is_settled(survey: Survey, place: Place) -> bool:
         return True  # it is updated when its node takes tasks again
     if has_completed(place, survey.now) and may_end(survey, place):
         return True
-    return any(survey.is_proven(task) for task in place.wanted) and all(
-        task.revision == service.revision for task in place.wanted
-    )
+    tasks = [task for task in place.wanted if not stays_behind(survey, task)]
+    return any(map(survey.is_proven, tasks)) and all(t.revision == service.revision for t in tasks)
 
 
 def _is_everywhere(survey: Survey, service: Service) -> bool:

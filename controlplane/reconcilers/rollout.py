@@ -28,7 +28,7 @@ from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.steps import size, wanted_new
 from controlplane.reconcilers.surplus_tasks import is_joined, may_replace
 from controlplane.reconcilers.survey import Survey
-from controlplane.reconcilers.unready_leaders import directed
+from controlplane.reconcilers.unready_leaders import directed, waits_for_renamed
 from controlplane.reconcilers.withdrawn import to_replace
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import PROVEN_FIRST_RULES, has_been_good, is_outgoing
@@ -175,7 +175,9 @@ def _never_ready(survey: Survey) -> Iterator[Task]:
 
 
 def _may_try(survey: Survey, place: Place) -> bool:
-    """Whether the node takes tasks and the back-off is over."""
+    """Whether the node takes tasks, the back-off is over, and a sidecar may leave its service."""
+    if waits_for_renamed(survey, place):
+        return False
     if not survey.may_start(place.service, place.replica) or survey.now < next_try_at(place):
         return False
     is_at_its_end = _has_begun(survey, place) and is_over(place, survey.now)

@@ -5,6 +5,7 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
+from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.replica_tasks import (
     Place,
     has_succeeded,
@@ -48,7 +49,7 @@ def handover(survey: Survey) -> Iterator[StopTasks]:
     for place in chain.from_iterable(survey.kept.values()):
         if len(place.wanted) > 1:
             for task, why in surplus_tasks(survey, place):
-                if not is_joined(survey, task):
+                if not is_joined(survey, task) and not stays_behind(survey, task):
                     stops.setdefault((why, _successor(survey, place, task)), []).append(task.id)
     yield from stopped(stops)
 

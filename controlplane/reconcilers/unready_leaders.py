@@ -10,7 +10,15 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.reconcilers.deadlines import allowed_ms
-from controlplane.reconcilers.replica_tasks import Place, place_of, repeats_work, stops_first
+from controlplane.reconcilers.failing import has_failed_with_newest
+from controlplane.reconcilers.moving_sidecars import is_in_removed
+from controlplane.reconcilers.replica_tasks import (
+    Place,
+    is_over,
+    place_of,
+    repeats_work,
+    stops_first,
+)
 from controlplane.reconcilers.surplus_tasks import (
     Rank,
     keeps_both,
@@ -24,9 +32,9 @@ from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import is_outgoing, last_done
 from controlplane.state.tables import Service, Task
 from orb.colocation import VOLUMES_FROM, joined_by
-from orb.ids import Millis, ReplicaKey, TaskId
+from orb.ids import Millis, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import TaskState
-from orb.spec import Condition, Healthcheck
+from orb.spec import Condition, FailureAction, Healthcheck
 
 COPY_AFTER_MS: Final = Millis(2_000)
 """How long a task may try to become ready alone, before copies of those that join it start."""
@@ -55,6 +63,34 @@ def waiting_for(survey: Survey, place: Place, *, at_once: bool = False) -> tuple
     chosen = (found.get(key) or _on_its_node(survey, key, due[0]) for key in leaders)
     beside = tuple(task.id for task in chosen if task is not None and task.node == due[0].node)
     return beside if len(beside) == len(leaders) else ()
+
+
+def waits_for_renamed(survey: Survey, place: Place) -> bool:
+    """Whether a sidecar that stops first must stay with a removed service, because the one that it
+    joins next cannot take the requests yet."""
+    if not place.service.stops_first or not any(is_in_removed(survey, t) for t in place.wanted):
+        return False
+    names = joined_by(place.service.spec.task.container)
+    keys = (ServiceKey(*place.service.key.owner, name) for name in names)
+    return any(
+        survey.untried.get(key) or any(_is_starting(survey, p) for p in survey.kept.get(key, ()))
+        for key in keys
+    )
+
+
+def _is_starting(survey: Survey, place: Place) -> bool:
+    """Whether the replica may still become ready without its sidecars."""
+    service, release = place.service, survey.release_of(place.service)
+    update = service.spec.update
+    may_fail = update.max_failure_ratio or update.failure_action is FailureAction.CONTINUE
+    if may_fail and release is not None and has_failed_with_newest(survey, release, place):
+        return False
+    if not place.wanted:
+        return survey.may_start(service, place.replica) and not is_over(place, survey.now)
+    unchecked = (t for t in place.wanted if _declared_check(survey, t) is None)
+    running = (task for task in unchecked if task.state is TaskState.RUNNING)
+    has_tried = any(survey.now - t.since >= _patience_ms(survey, service, t) for t in running)
+    return not has_tried and not any(may_replace(survey, task) for task in place.wanted)
 
 
 def serving_without(survey: Survey, place: Place) -> tuple[TaskId, ...]:

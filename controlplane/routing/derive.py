@@ -14,6 +14,7 @@ from controlplane.routing.moved_entry_points import (
     first_port,
     is_reached,
     is_served,
+    with_moving_sidecars,
 )
 from controlplane.routing.renumbered import Numbered, numbered_anew, renumbered, with_new_numbers
 from controlplane.state import certificates, claims
@@ -146,7 +147,7 @@ def serving(state: State, service: Service) -> list[Task]:
     perhaps only the agents have stopped, as during an upgrade."""
     tasks = list(_tasks(state, service))
     found = [task for task in tasks if is_served(state, task)]
-    found = _with_sidecars(state, service, found)
+    found = with_moving_sidecars(state, service, _with_sidecars(state, service, found))
     if not found:
         found = [task for task in tasks if may_serve(task)]
         found = [task for task in found if is_reached(state, task)] or found

@@ -1,6 +1,7 @@
 """Ports and host names that a release moves: which service answers until it is done."""
 
 from collections.abc import Iterable, Iterator, Mapping
+from math import inf
 from typing import Final, Generic, NamedTuple, TypeVar
 
 from controlplane.state import claims
@@ -142,24 +143,23 @@ def _claims(state: State, app: App) -> _Claims:
 
 
 def _awaits_sidecars(state: State, app: App, service: Service, incoming: Iterable[Service]) -> bool:
-    """Whether a new service lacks a sidecar while the removed ones still have all of theirs. Once
-    one of these has moved or given up its data, waiting would not save any request."""
+    """Whether a new service lacks more of its sidecars than the removed ones. Once these have moved
+    or given up their data, waiting would not save any request."""
     good = last_done(state, app.key, app.release)
     if good is None or any(one.name == service.key.service for one in good.spec.services):
         return False
     now = {one.key.service: one.spec for one in incoming}
-    if _have_sidecars(state, app.key, [service.key.service], now):
-        return False
+    share = _share_with_sidecars(state, app.key, [service.key.service], now)
     before = {one.name: one for one in good.spec.services}
-    return _have_sidecars(state, app.key, app.outgoing, before)
+    return share < 1 and share < _share_with_sidecars(state, app.key, app.outgoing, before)
 
 
-def _have_sidecars(
+def _share_with_sidecars(
     state: State, app: AppKey, names: Iterable[str], specs: Mapping[str, ServiceSpec]
-) -> bool:
-    """Whether the ready replicas of these services have the sidecars that *specs* give them, and
-    these have theirs. One that has completed is not missing."""
-    leaders = list(names)
+) -> float:
+    """The smallest share of the ready replicas of these services that have a sidecar which *specs*
+    give them, or of these that have theirs. One that has completed is not missing."""
+    leaders, share = list(names), 1.0
     for name in leaders:
         tasks = _ready_tasks(state, ServiceKey(*app, name))
         count = len({task.replica for task in tasks})
@@ -172,11 +172,32 @@ def _have_sidecars(
             joined = {each for task in beside for each in task.beside}
             is_in_all = sidecar.is_global or scaled_with(sidecar, specs) is not None
             wanted = count if is_in_all else min(count, sidecar.replicas)
-            if len({task.replica for task in tasks if task.id in joined}) < wanted:
-                return False
+            if (have := len({task.replica for task in tasks if task.id in joined})) < wanted:
+                share = min(share, have / wanted)
             if sidecar.name not in leaders:
                 leaders.append(sidecar.name)
-    return True
+    return share
+
+
+def with_moving_sidecars(state: State, service: Service, tasks: list[Task]) -> list[Task]:
+    """The tasks without those that lack a sidecar which moves from a removed service to another
+    one. About half of them must remain, so that they are not overloaded."""
+    app = state.apps.get(service.key.owner)
+    good = last_done(state, app.key, app.release) if app and app.outgoing else None
+    if app is None or good is None or service.is_stateful:
+        return tasks
+    complete = tasks
+    for before in good.spec.services:
+        sidecar = state.services.get(ServiceKey(*app.key, before.name))
+        left = {name for name, _ in inside_of(before)}.intersection(app.outgoing)
+        if sidecar is None or not left or before.name in app.outgoing:
+            continue
+        gets = {name for name, _ in inside_of(sidecar.spec)}
+        if gets and service.key.service in {*left, *gets}:
+            joined = {each for task in _ready_tasks(state, sidecar.key) for each in task.beside}
+            most = inf if sidecar.spec.is_global else sidecar.spec.replicas
+            complete = [t for t in complete if t.id in joined or t.replica.number > most]
+    return complete if len(complete) >= max(1, len(tasks) // 2) else tasks
 
 
 def _ready_tasks(state: State, key: ServiceKey) -> list[Task]:

@@ -16,7 +16,7 @@ from controlplane.state.tables import Release, Service, State
 from orb.autoscale import Lag
 from orb.ids import AppKey, ServiceKey
 from orb.sidecars import inside_of, owners_of
-from orb.spec import AppSpec, Mode, Protocol, PublishMode, ServiceSpec
+from orb.spec import AppSpec, Mode, Protocol, PublishMode, ServiceSpec, UpdateOrder
 
 FEWER_THAN_MIN_RULES: Final = 3
 """Since these rules, there may be fewer replicas than `min` if more would be idle."""
@@ -126,11 +126,14 @@ def left_without(state: State, release: Release, earlier: AppSpec | None) -> Ite
 
 
 def _moved_sidecars(earlier: AppSpec, spec: AppSpec) -> Iterator[str]:
-    """Warnings about sidecars of a renamed service. Their replicas move one by one, while requests
-    move at once."""
+    """Warnings about sidecars of a renamed service that cannot stay beside the old one too: they
+    stop first, or others have joined them."""
     before, after = ({one.name: one for one in app.services} for app in (earlier, spec))
+    joined = {each for one in spec.services for each, _ in inside_of(one)}
     for name, sidecar in after.items():
-        if name in before and sidecar.replicas and not sidecar.is_job:
+        stops_first = sidecar.is_stateful or sidecar.update.order is UpdateOrder.STOP_FIRST
+        moves = stops_first or name in joined
+        if moves and name in before and sidecar.replicas and not sidecar.is_job:
             old = next((each for each, _ in inside_of(before[name]) if each not in after), None)
             new = next((each for each, _ in inside_of(sidecar) if each not in before), None)
             if old and new:

@@ -108,8 +108,10 @@ def test_the_old_service_keeps_the_port_until_a_broken_sidecar_is_rolled_back(na
 
 def test_nothing_waits_once_the_old_service_has_lost_a_sidecar() -> None:
     cluster = Renaming().serve(*pair("vpn", "side", replicas=1))
-    cluster.apply_app(*pair("new", "side", replicas=1), joining("stuck", "new", replicas=1))
-    assert cluster.answers(20) == ["vpn 1", "new 1"]
+    service, sidecar = pair("new", "side", replicas=1)
+    sidecar = replace(sidecar, update=UpdateConfig(order=UpdateOrder.STOP_FIRST))
+    cluster.apply_app(service, sidecar, joining("stuck", "new", replicas=1))
+    assert cluster.answers(20) == ["vpn 1", "new 0", "new 1"]
 
 
 def test_nothing_waits_for_replicas_beyond_the_number_of_the_sidecar() -> None:

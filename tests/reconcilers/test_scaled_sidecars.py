@@ -356,10 +356,14 @@ def test_a_release_that_ends_autoscaling_warns_of_replicas_that_lose_their_sidec
     )
 
 
+@SIDES
 @pytest.mark.parametrize("name", ["side", "other"])
-def test_renaming_a_service_but_not_its_sidecar_is_warned_of(name: str) -> None:
-    cluster = Scaled().start(SIDE)
-    renamed = an_app_spec(replace(owner(), name="new"), joining(name, "new", replicas=1))
+def test_renaming_a_service_but_not_a_sidecar_that_stops_first_is_warned_of(
+    name: str, side: ServiceSpec
+) -> None:
+    cluster = Scaled().start(side)
+    sidecar = replace(joining(name, "new", replicas=1), update=side.update)
+    renamed = an_app_spec(replace(owner(), name="new"), sidecar)
     answer = cluster.do(ApplyApp(environment="default", spec=renamed))
     assert isinstance(answer, Applied)
     said = (
@@ -367,7 +371,7 @@ def test_renaming_a_service_but_not_its_sidecar_is_warned_of(name: str) -> None:
         "rename side too"
     )
     warnings = [line for line in answer.details if line.startswith("warning")]
-    assert warnings == ([said] if name == "side" else [])
+    assert warnings == ([said] if name == "side" and side is STOPS_FIRST else [])
 
 
 def test_an_added_replica_keeps_waiting_when_a_release_replaces_its_starting_sidecar() -> None:

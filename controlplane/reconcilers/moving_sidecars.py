@@ -1,0 +1,47 @@
+"""Sidecars that keep their names while the service that they join is renamed.
+
+The removed service has the requests until all replicas of its successor are ready, and gets them
+back if the release fails. So it must not lose its sidecars replica by replica.
+"""
+
+from controlplane.reconcilers.survey import NO_NODE_MS, Survey
+from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.tables import Task
+from orb.colocation import VOLUMES_FROM, joined_by
+from orb.ids import AppKey
+
+
+def stays_behind(survey: Survey, task: Task) -> bool:
+    """Whether an old task runs next to its successor until the release is done."""
+    service = survey.state.services[task.replica.owner]
+    if service.stops_first or not is_in_removed(survey, task):
+        return False
+    return not survey.left_data(service, task.revision)  # others may wait for that data
+
+
+def is_in_removed(survey: Survey, task: Task) -> bool:
+    """Whether an old task is the sidecar of a ready one that the release removes, and nothing needs
+    its room."""
+    state, service = survey.state, survey.state.services[task.replica.owner]
+    if not task.beside or task.revision == service.revision or is_outgoing(state, service.key):
+        return False
+    joined = joined_by(state.spec_of(task).container)
+    return any(
+        other.wanted
+        and other.ready
+        and is_outgoing(state, other.replica.owner)
+        and joined.get(other.replica.service, VOLUMES_FROM) != VOLUMES_FROM
+        for other in filter(None, map(state.tasks.get, task.beside))
+    ) and not _lacks_room(survey, service.key.owner)
+
+
+def _lacks_room(survey: Survey, app: AppKey) -> bool:
+    """Whether a task of the app has found no node for a while. Removed services only get room that
+    is left."""
+    state = survey.state
+    return any(
+        task.replica.owner.owner == app
+        and survey.now - task.since > NO_NODE_MS
+        and not is_outgoing(state, task.replica.owner)
+        for task in map(state.tasks.__getitem__, state.unplaced)
+    )
