@@ -109,11 +109,26 @@ class MovedEntryPoints:
             return {one: None for one in mine if served.overlapping(one)}
         incoming = claims_of_app.incoming
         ready = claims_of_app.whole_incoming if any(_served(state, service)) else incoming
-        return {
-            one: None
+        taken = (
+            one
             for one in _claimed_by(service)
             if (parts := incoming.overlapping(one)) and all(map(ready.get, parts))
-        }
+        )
+        return dict.fromkeys((*taken, *self._left_to_good(app, service)))
+
+    def _left_to_good(self, app: App, service: Service) -> Iterator[EntryPoint]:
+        """The entry points that a removed service got in a release that was never done, if their
+        owner of the last good release still answers."""
+        state = self._state
+        good = last_done(state, app.key, app.release)
+        names = [] if good is None else [one.name for one in good.spec.services]
+        if service.key.service in names:
+            return
+        old = (state.services[ServiceKey(*app.key, name)] for name in names if name in app.outgoing)
+        held = [e for one in old if any(_served(state, one)) for e in _claimed_by(one)]
+        held += (e for kept in self._moves_in(app.key).kept.values() for e in kept.entry_points)
+        found = ByEntryPoint((one, True) for one in held)
+        yield from filter(found.overlapping, _claimed_by(service))
 
 
 class _Claims(NamedTuple):
