@@ -5,18 +5,21 @@ from controlplane.reconcilers.dependencies import unmet, why_work_waits
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
 from controlplane.state.lost_work import is_awaited
+from controlplane.state.predecessors import awaited_by
 from controlplane.state.tables import Service
 from controlplane.state.view import View
 
 
 def why_down_in_pause(look: Look, service: Service) -> str:
     """The cause and the remedy if the service has no task, and gets none before its release is
-    resumed; else empty. A renamed service is down then: its predecessor has stopped."""
+    resumed; else empty. A renamed service is down then if its predecessor has stopped."""
     state, app = look.state, look.state.apps.get(service.key.owner)
     if app is None or service.is_open or not state.releases[app.key][app.release].paused_by:
         return ""
     tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
     if service.spec.is_job or is_awaited(state, service) or any(task.wanted for task in tasks):
+        return ""
+    if awaited_by(state, service):
         return ""
     held = _held_dependency(survey_of(View(state=state), look.now), service)
     if held is None:

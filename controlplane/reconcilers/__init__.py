@@ -15,6 +15,7 @@ from controlplane.reconcilers.joined_containers import joiners
 from controlplane.reconcilers.reap import reap
 from controlplane.reconcilers.rebalance import rebalance
 from controlplane.reconcilers.releases import releases
+from controlplane.reconcilers.renamed import renamed
 from controlplane.reconcilers.replicas import replicas
 from controlplane.reconcilers.restart import restart
 from controlplane.reconcilers.rollout import rollout
@@ -37,6 +38,7 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
     node_health,
     losses,
     workers,
+    renamed,
     dependencies,
     autoscale,
     replicas,

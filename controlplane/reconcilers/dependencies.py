@@ -37,6 +37,7 @@ from controlplane.state.former_revisions import (
     last_done,
 )
 from controlplane.state.lost_work import is_awaited
+from controlplane.state.predecessors import awaited_by
 from controlplane.state.replicas import BEGINS_ANEW_RULES
 from controlplane.state.tables import Service, State
 from orb.ids import ReplicaKey, ServiceKey, TaskId
@@ -184,6 +185,7 @@ def waits_for(survey: Survey, service: Service) -> str | None:
         or _data_of_others_in_use(survey, ring)
         or next((why for _, why in unmet(survey, service)), None)
         or why_work_waits(survey, service)
+        or next((f"waits for {name} to stop" for name in awaited_by(survey.state, service)), None)
     )
 
 

@@ -32,10 +32,10 @@ def is_in_removed(survey: Survey, task: Task) -> bool:
         and is_outgoing(state, other.replica.owner)
         and joined.get(other.replica.service, VOLUMES_FROM) != VOLUMES_FROM
         for other in filter(None, map(state.tasks.get, task.beside))
-    ) and not _lacks_room(survey, service.key.owner)
+    ) and not lacks_room(survey, service.key.owner)
 
 
-def _lacks_room(survey: Survey, app: AppKey) -> bool:
+def lacks_room(survey: Survey, app: AppKey) -> bool:
     """Whether a task of the app has found no node for a while. Removed services only get room that
     is left."""
     state = survey.state

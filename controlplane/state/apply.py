@@ -74,6 +74,7 @@ from controlplane.state.own_commands import (
     PutAccount,
     PutAuthority,
     PutCertificate,
+    RemovePredecessor,
     SetBrake,
     SetContainerNetwork,
     SetIssuer,
@@ -129,6 +130,7 @@ def _handled(state: State, stamp: Stamp, command: Single) -> Answer:
             | OpenService()
             | ChooseReplicas()
             | MarkWorkers()
+            | RemovePredecessor()
         ):
             return _on_apps(state, stamp, command)
         case (
@@ -182,7 +184,13 @@ def _handled(state: State, stamp: Stamp, command: Single) -> Answer:
 def _on_apps(
     state: State,
     stamp: Stamp,
-    command: ApplyApp | ScaleService | DeleteApp | OpenService | ChooseReplicas | MarkWorkers,
+    command: ApplyApp
+    | ScaleService
+    | DeleteApp
+    | OpenService
+    | ChooseReplicas
+    | MarkWorkers
+    | RemovePredecessor,
 ) -> Answer:
     match command:
         case ApplyApp():
@@ -197,6 +205,8 @@ def _on_apps(
             return scaling.choose(state, stamp, command)
         case MarkWorkers():
             return finishing.mark_workers(state, stamp, command)
+        case RemovePredecessor():
+            return steering.remove_predecessor(state, stamp, command)
         case _:
             assert_never(command)
 

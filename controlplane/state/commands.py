@@ -19,6 +19,7 @@ from controlplane.state.own_commands import (
     NameCluster,
     ReapReplicas,
     ReapTasks,
+    RemovePredecessor,
     SetBrake,
     SetContainerNetwork,
     SetNetwork,
@@ -295,6 +296,7 @@ Single = (
     | RollBack
     | AdvanceRollout
     | MarkAnswered
+    | RemovePredecessor
     | AssignTasks
     | Happened
     | CorrectTimes

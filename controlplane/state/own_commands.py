@@ -160,6 +160,15 @@ class MarkAnswered:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RemovePredecessor:
+    """Remove an outgoing service before *release* is done, because its successor can start now
+    (controlplane.state.predecessors)."""
+
+    service: ServiceKey
+    release: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class AssignTasks:
     """Assign each task to its node. A task that is not NEW, or finds no room, is skipped."""
 

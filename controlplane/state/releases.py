@@ -32,10 +32,10 @@ from controlplane.state.former_revisions import (
     has_been_good,
     is_off,
     last_done,
-    outgoing,
     releases_in_use,
     revisions_like,
 )
+from controlplane.state.predecessors import still_serving
 from controlplane.state.records import Rollout
 from controlplane.state.shares import carried_over, is_in_steps, step_count, withdrawn_with
 from controlplane.state.stamp import Stamp
@@ -116,7 +116,7 @@ def release(
     if before is not None and before.status in OPEN:
         set_status(state, stamp, before, ReleaseStatus.SUPERSEDED, f"by release {number}")
     environments.have(state, stamp, key.environment)
-    going = claims.staying(state, key, spec, outgoing(state, key, number, spec))
+    going = claims.staying(state, key, spec, still_serving(state, key, number, spec))
     state.apps[key] = App(
         key=key,
         release=number,

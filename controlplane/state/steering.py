@@ -6,7 +6,9 @@ from typing import Final
 from controlplane.state import (
     events,
     indexes,
+    last_uses,
     releases,
+    tasks,
 )
 from controlplane.state.commands import (
     AdvanceRollout,
@@ -17,7 +19,7 @@ from controlplane.state.commands import (
     SteerRollout,
 )
 from controlplane.state.former_revisions import PAUSES_SERVICES_RULES
-from controlplane.state.own_commands import MarkAnswered
+from controlplane.state.own_commands import MarkAnswered, RemovePredecessor
 from controlplane.state.releases import Blame
 from controlplane.state.shares import is_in_steps, share_of, step_count, weight_of
 from controlplane.state.stamp import Stamp
@@ -132,6 +134,20 @@ def mark_answered(state: State, command: MarkAnswered) -> Answer:
         return Applied(changed=False)
     rollout = replace(service.rollout, answered_by=command.by)
     indexes.put_service(state, replace(service, rollout=rollout))
+    return Applied(number=1)
+
+
+def remove_predecessor(state: State, stamp: Stamp, command: RemovePredecessor) -> Answer:
+    """Remove an outgoing service, so that its successor gets its data."""
+    app, name = state.apps.get(command.service.owner), command.service.service
+    if app is None or app.release != command.release or name not in app.outgoing:
+        return Refused(f"{name} is not waiting for release {command.release} to remove it")
+    service = state.services[command.service]
+    last_uses.note_running(state, [service])
+    releases.drop(state, stamp, service, f"release {app.release} removes the service")
+    state.apps[app.key] = replace(app, outgoing=tuple(one for one in app.outgoing if one != name))
+    indexes.tie(state, app.key)
+    tasks.prioritise(state, app.key)
     return Applied(number=1)
 
 

@@ -38,6 +38,7 @@ from controlplane.state.own_commands import (
     MarkAnswered,
     MarkWorkers,
     NameCluster,
+    RemovePredecessor,
     SetContainerNetwork,
     SetNetwork,
     SetRules,
@@ -224,6 +225,9 @@ def _other(rng: Random, state: State) -> Single:
         OpenService(service=service, revision=known.revision if known else 1),
         ReapReplicas(replicas=tuple(state.replicas)),
         MarkWorkers(services=(service,)),
+        RemovePredecessor(
+            service=service, release=state.apps[app].release if app in state.apps else 1
+        ),
         MarkAnswered(service=service, revision=known.revision if known else 1, by=1),
         SetReleaseStatus(
             app=app,

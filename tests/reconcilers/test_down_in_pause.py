@@ -18,10 +18,11 @@ MIGRATED = {"data": {"condition": "service_completed_successfully"}}
 
 
 def renamed_and_paused(folder, needs, others):
-    """Release 2 renames `web`, which has a volume, to `site`. It is paused at once."""
+    """Release 2 renames `web`, which shares a volume, to `site`. It is paused at once."""
     cluster = WithVolumes(folder)
     for version, name in ((1, "web"), (2, "site")):
         services = {name: service(volumes=["files:/files"], depends_on=needs), **others(version)}
+        services["backup"] = service(volumes=["files:/files"])
         text = yaml.safe_dump({"name": "shop", "services": services, "volumes": {"files": {}}})
         cluster.wait()
         cluster.do(ApplyApp(environment="default", spec=loaded(folder, text).app))

@@ -20,6 +20,7 @@ from controlplane.state.own_commands import (
     MarkAnswered,
     MarkWorkers,
     NameCluster,
+    RemovePredecessor,
     SetBrake,
     SetContainerNetwork,
     SetRules,
@@ -62,6 +63,7 @@ THE_COMMANDS_OF_BLOCKS = (
 
 THE_COMMANDS_OF_USERS = (ForgetUser(user="ann"),)
 THE_COMMANDS_OF_ANSWERS = (MarkAnswered(service=a_service_key(), revision=2, by=1),)
+THE_COMMANDS_OF_RENAMES = (RemovePredecessor(service=a_service_key(), release=2),)
 THE_COMMANDS_OF_WORKERS = (MarkWorkers(services=(a_service_key(), a_service_key("queue"))),)
 
 
@@ -78,6 +80,7 @@ def test_the_samples_hold_every_kind_of_command() -> None:
         *THE_COMMANDS_OF_BLOCKS,
         *THE_COMMANDS_OF_USERS,
         *THE_COMMANDS_OF_WORKERS,
+        *THE_COMMANDS_OF_RENAMES,
         *THE_COMMANDS_OF_ANSWERS,
     )
     assert {type(command) for command in samples} == set(get_args(Command))
@@ -147,6 +150,12 @@ def test_entries_about_users_are_read_for_ever(rewrite: bool) -> None:  # noqa: 
 def test_entries_about_workers_are_read_for_ever(rewrite: bool) -> None:  # noqa: FBT001 - a fixture
     entries = [Entry(command=command, now=NOW) for command in THE_COMMANDS_OF_WORKERS]
     text = golden("entries-workers.v1.hex", lines([*map(encode_entry, entries)]), rewrite=rewrite)
+    assert [decode_entry(bytes.fromhex(line)) for line in text.splitlines()] == entries
+
+
+def test_entries_about_renames_are_read_for_ever(rewrite: bool) -> None:  # noqa: FBT001 - a fixture
+    entries = [Entry(command=command, now=NOW) for command in THE_COMMANDS_OF_RENAMES]
+    text = golden("entries-renames.v1.hex", lines([*map(encode_entry, entries)]), rewrite=rewrite)
     assert [decode_entry(bytes.fromhex(line)) for line in text.splitlines()] == entries
 
 

@@ -1,0 +1,83 @@
+"""Removed services that serve until the one that takes over their data or ports can start.
+
+That may take long: it may wait for a migration, which a pause holds or which fails.
+"""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Final
+
+from controlplane.state import diffs
+from controlplane.state.former_revisions import data_of, last_done, outgoing, successors
+from controlplane.state.tables import Service, State
+from orb.colocation import joined_by
+from orb.ids import AppKey, ServiceKey
+from orb.spec import AppSpec, ServiceSpec
+
+WAITS_FOR_SUCCESSOR_RULES: Final = 3
+"""Since these rules, they stay. Before, their release removed them at once."""
+
+
+def still_serving(
+    state: State, app: AppKey, number: int, spec: AppSpec
+) -> Mapping[str, ServiceSpec]:
+    """The removed services that stay when release *number* begins, each with the spec to run."""
+    return {**outgoing(state, app, number, spec), **predecessors(state, app, number, spec)}
+
+
+def predecessors(
+    state: State, app: AppKey, number: int, spec: AppSpec
+) -> Mapping[str, ServiceSpec]:
+    """The services of the last good release that release *number* removes only later: their
+    successor is a new service that has dependencies and has not started."""
+    good = last_done(state, app, number)
+    if good is None or state.rules < WAITS_FOR_SUCCESSOR_RULES:
+        return {}
+    before, wanted = diffs.by_name(good.spec), diffs.by_name(spec)
+    found: dict[str, ServiceSpec] = {}
+    for name in (each for each in before if each not in wanted):
+        old = state.services.get(ServiceKey(*app, name))
+        if old is None or not _runs_only(state, old, before[name]):
+            continue
+        heirs = list(successors(state, old.spec, before, spec))
+        if len(heirs) != 1 or heirs[0].name in before or not heirs[0].depends_on:
+            continue
+        new = state.services.get(ServiceKey(*app, heirs[0].name))
+        if (new is None or not new.opened) and _are_alone(old.spec, heirs[0], spec):
+            found[name] = before[name]
+    return found
+
+
+def awaited_by(state: State, service: Service) -> list[str]:
+    """The outgoing services that must be removed before a new service opens."""
+    app = state.apps.get(service.key.owner)
+    if service.opened or app is None or not app.outgoing:
+        return []
+    good = last_done(state, app.key, app.release)
+    if good is None or state.rules < WAITS_FOR_SUCCESSOR_RULES:
+        return []
+    before, new = diffs.by_name(good.spec), replace(good.spec, services=(service.spec,))
+    if service.key.service in before or service.key.service in app.outgoing:
+        return []
+    old = (state.services[ServiceKey(*app.key, name)] for name in app.outgoing if name in before)
+    return [one.key.service for one in old if any(successors(state, one.spec, before, new))]
+
+
+def _runs_only(state: State, service: Service, good: ServiceSpec) -> bool:
+    """Whether the service has no other version than the *good* one, and so no other data."""
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    is_same = service.opened == service.revision and service.spec.task.runs_as(good.task)
+    return is_same and all(task.ended or task.revision == service.revision for task in tasks)
+
+
+def _are_alone(old: ServiceSpec, new: ServiceSpec, spec: AppSpec) -> bool:
+    """Whether no other service must be on their nodes. It would be placed before these are known
+    from the data that *old* leaves."""
+    if any(one.is_global or joined_by(one.task.container) for one in (old, new)):
+        return False
+    data = {*data_of(old.task), *data_of(new.task)}
+    return all(
+        data.isdisjoint(data_of(one.task)) and new.name not in joined_by(one.task.container)
+        for one in spec.services
+        if one.name != new.name
+    )
