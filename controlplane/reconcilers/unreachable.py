@@ -94,9 +94,10 @@ def _began_before(outage: Outage, service: Service, tasks: Sequence[Task]) -> bo
 def _refusing(survey: Survey, service: Service, tasks: Sequence[Task]) -> Verdict:
     """The verdict if no older task takes the requests instead."""
     outage = survey.view.outages.get(service.key)
-    if outage is None or _began_before(outage, service, tasks):
+    stored = service.rollout.answered_by
+    if outage is None or (outage.answered_by or stored) in {0, service.revision}:
         return Verdict()
-    if (outage.answered_by or service.rollout.answered_by) in {0, service.revision}:
+    if stored in {0, service.revision} and _began_before(outage, service, tasks):
         return Verdict()
     lasted = refused_ms(outage, _observed_since(survey, service, tasks))
     if lasted < _patience_ms(service) or (service.key, service.revision) in survey.view.used:

@@ -10,9 +10,10 @@ from typing import Final
 
 from controlplane.state import diffs, externals
 from controlplane.state.choices import is_as_declared
-from controlplane.state.shares import is_in_steps
+from controlplane.state.records import Rollout
+from controlplane.state.shares import is_in_steps, withdrawn_with
 from controlplane.state.tables import RELEASES_PER_APP_MAX, Release, Service, State, Task
-from orb.ids import AppKey, ServiceKey
+from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Desired, ReleaseStatus
 from orb.spec import AppSpec, Mount, MountKind, PublishMode, ServiceSpec, TaskSpec, UpdateOrder
 from orb.work import written_paths
@@ -53,6 +54,17 @@ def last_done(state: State, key: AppKey, before: int) -> Release | None:
         if number < before and each.status is ReleaseStatus.DONE
     ]
     return state.releases[key][max(done)] if done else None
+
+
+def next_rollout(state: State, old: Service | None, revision: int, now: Millis) -> Rollout:
+    """The start of the rollout in which *revision* replaces *old*. If that was never done and has
+    answered no request, the version before still shows what must be answered."""
+    rollout = Rollout(began_at=now, withdrawn=withdrawn_with(state, old, revision))
+    if old is None or old.rollout.answered_by in {0, old.revision}:
+        return rollout
+    good = last_done(state, old.key.owner, state.apps[old.key.owner].release)
+    is_open = good is not None and old.revision > good.number
+    return replace(rollout, answered_by=old.rollout.answered_by) if is_open else rollout
 
 
 def status_for(state: State, service: Service, release: Release) -> ReleaseStatus:

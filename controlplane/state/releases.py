@@ -32,12 +32,13 @@ from controlplane.state.former_revisions import (
     has_been_good,
     is_off,
     last_done,
+    next_rollout,
     releases_in_use,
     revisions_like,
 )
 from controlplane.state.predecessors import still_serving
 from controlplane.state.records import Rollout
-from controlplane.state.shares import carried_over, is_in_steps, step_count, withdrawn_with
+from controlplane.state.shares import carried_over, is_in_steps, step_count
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import (
     RELEASES_PER_APP_MAX,
@@ -355,7 +356,6 @@ def _put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: O
     else:
         running = None if restarts else _running_revision(state, key, spec)
         has_run = old is not None and not (state.rules >= NOT_FROM_ZERO_RULES and is_off(old.spec))
-        withdrawn = withdrawn_with(state, old, running or made.number)
         service = Service(key=key, spec=spec, release=0, revision=0, created_at=stamp.now)
         if old is not None:
             was_good = has_good_contents(state, old)
@@ -369,7 +369,7 @@ def _put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: O
             trace=stamp.trace,
             since=stamp.now,
             was_failing=replicas.are_failing(state, stamp, key),
-            rollout=Rollout(began_at=stamp.now, withdrawn=withdrawn),
+            rollout=next_rollout(state, old, running or made.number, stamp.now),
             may_finish=finishes,
         )
         comes_back = running is not None or bool(origin.restores)

@@ -276,3 +276,23 @@ def test_a_version_may_wait_for_the_sidecar_that_serves_its_port() -> None:
     proxy.toy.behaviour, proxy.accepts = listens, lambda _: True
     proxy.run(100)
     assert outcome(proxy) == (S.DONE, "")
+
+
+@pytest.mark.parametrize("is_fixed", [False, True])
+def test_a_second_release_during_the_outage_is_judged_too(*, is_fixed: bool) -> None:
+    proxy = updated(web(replicas=1, rollout=None))
+    proxy.accepts = lambda revision: revision != 2 and (is_fixed or revision != 3)
+    proxy.run(30)
+    proxy.toy.apply_app(web("app:v3", replicas=1, rollout=None))
+    proxy.run(100)
+    assert proxy.toy.release() == (3 if is_fixed else 4, S.DONE, "")
+
+
+def test_a_version_that_was_done_without_requests_passes_no_blame_on() -> None:
+    proxy = updated(web(replicas=1, rollout=None))
+    proxy.toy.run(40)
+    proxy.accepts = lambda _: False
+    proxy.run(30)
+    proxy.toy.apply_app(web("app:v3", replicas=1, rollout=None))
+    proxy.run(100)
+    assert proxy.toy.release() == (3, S.DONE, "")
