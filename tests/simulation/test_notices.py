@@ -9,7 +9,9 @@ from controlplane.reconcilers.autoscale import autoscale
 from controlplane.reconcilers.blocks import blocks
 from controlplane.reconcilers.clock import clock
 from controlplane.reconcilers.rebalance import rebalance
+from controlplane.reconcilers.renamed import renamed
 from controlplane.reconcilers.survey import Survey, look
+from controlplane.reconcilers.unreachable import answers
 from controlplane.reconcilers.workers import workers
 from controlplane.state.commands import Single
 from controlplane.state.view import View
@@ -17,6 +19,7 @@ from orb.ids import Millis
 from orb.lifecycle import ReleaseStatus
 from tests.simulation.checks import Violated
 from tests.simulation.corrections import correct_a_clock, give_addresses, notice_a_worker
+from tests.simulation.handovers import refuse_under_a_new_leader, rename_with_a_volume
 from tests.simulation.life import simulate
 from tests.simulation.loads import under_load
 from tests.simulation.returns import come_back
@@ -26,6 +29,10 @@ pytestmark = pytest.mark.long
 SEEDS_MAX = 12
 NOTICES = {"joiners": 6, "reap": 6}
 """The seed that notices without this reconciler; for most it is 0."""
+RELEASES = {
+    answers: (refuse_under_a_new_leader, "refuses all requests"),
+    renamed: (rename_with_a_volume, "has not taken over"),
+}
 Reconcile = Callable[[Survey], Iterable[Single]]
 
 
@@ -51,6 +58,12 @@ def test_a_world_notices_when_one_reconciler_is_missing(missing: Reconcile) -> N
     if missing is workers:  # most simulations are shorter
         with pytest.raises(Violated, match="a worker would not be started again"):
             notice_a_worker(seed=0, nodes=1, decide=decide)
+        return
+    if missing in RELEASES:  # most simulations have no such release
+        situation, wrong = RELEASES[missing]
+        situation(seed=0, nodes=2)
+        with pytest.raises(Violated, match=wrong):
+            situation(seed=0, nodes=2, decide=decide)
         return
     if missing is autoscale:  # in most simulations no load is measured
         with pytest.raises(Violated, match=r"replicas for .* requests a second"):

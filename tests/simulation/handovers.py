@@ -1,0 +1,70 @@
+"""Releases that most simulations lack: one that refuses requests, and a rename with a volume."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from controlplane.reconcilers import decide
+from controlplane.state.commands import ApplyApp, Single
+from controlplane.state.view import Measured, Outage, View
+from orb.ids import AppKey, Millis, ServiceKey
+from orb.lifecycle import ReleaseStatus
+from orb.spec import Dependency, Port, ServiceSpec
+from tests.factories import a_service_spec, a_task_spec, a_volume, an_app_spec
+from tests.simulation.checks import Violated
+from tests.simulation.control import Decide
+from tests.simulation.life import ROOMY
+from tests.simulation.people import ENVIRONMENT
+from tests.simulation.world import World
+
+SHOP: Final = AppKey(ENVIRONMENT, "shop")
+WEB: Final = ServiceKey(*SHOP, "web")
+
+
+def refuse_under_a_new_leader(seed: int, nodes: int, decide: Decide = decide) -> None:
+    """Only the first leader counts answers of the old version; the next one only refusals. Raises
+    Violated if the release does not fail."""
+
+    def with_counts(view: View, now: Millis) -> Sequence[Single]:
+        if world.control.reigns == first:
+            return decide(replace(view, traffic={(WEB, 1): Measured(requests=100)}), now)
+        since = view.leading_since
+        outage = Outage(first=since, since=since, last=now, requests=100)
+        return decide(replace(view, outages={WEB: outage}), now)
+
+    world, first = _calm(seed, nodes, with_counts), 1
+    for image, milliseconds in (("app:v1", 60_000), ("app:v2", 15_000)):
+        task = a_task_spec(image=image, ports=(Port(target=80),))
+        _release(world, milliseconds, a_service_spec("web", task=task))
+    world.control.fall()
+    world.control.lead()
+    world.run(90_000)
+    if world.control.state.releases[SHOP][2].status is not ReleaseStatus.FAILED:
+        raise Violated("a version that refuses all requests has passed")
+
+
+def rename_with_a_volume(seed: int, nodes: int, decide: Decide = decide) -> None:
+    """Rename a service that has a volume and a dependency. Raises Violated if that does not end."""
+    world = _calm(seed, nodes, decide)
+    for name in ("web", "site"):
+        service = a_service_spec(name, mounts=(a_volume("files", "/files"),))
+        waiting = replace(service, depends_on=(Dependency(service="db"),))
+        _release(world, 60_000, waiting, a_service_spec("db"))
+    if world.control.state.releases[SHOP][2].status is not ReleaseStatus.DONE:
+        raise Violated("a renamed service has not taken over")
+
+
+def _calm(seed: int, nodes: int, decide: Decide) -> World:
+    world = World(seed, nodes, decide)
+    world.faults.active = False
+    for agent in world.agents.values():
+        agent.resize(ROOMY)
+    return world
+
+
+def _release(world: World, milliseconds: int, *services: ServiceSpec) -> None:
+    if not world.control.reigns:
+        world.start()
+        world.run(5_000)
+    world.people.ask(ApplyApp(environment=ENVIRONMENT, spec=an_app_spec(*services)))
+    world.run(milliseconds)
