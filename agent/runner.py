@@ -1,7 +1,7 @@
 """Runs one task through its life on this machine: choose the next action, do it, report, repeat."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, replace
 from typing import Final
@@ -58,7 +58,7 @@ class Runner:
     """Runs one task. `run` returns when nothing of the task is left on the machine."""
 
     def __init__(self, tools: Tools, assignment: Assignment, last: Report | None = None) -> None:
-        self.task, self.replica = assignment.task, assignment.replica
+        self.task, self.replica, self.spec = assignment.task, assignment.replica, assignment.spec
         self._tools = tools
         self._assignment = assignment
         self._wanted: Desired | None = assignment.desired
@@ -186,11 +186,11 @@ class Runner:
         )
         await self._tools.runtime.prepare(self._assignment)
 
-    def must_end_before(self, other: Assignment) -> bool:
+    def must_end_before(self, other: Assignment, shared: Sequence[str]) -> bool:
         """Whether this task blocks the volumes of the other one, which may not share them."""
         is_first = self.task < other.task or self._wanted is None  # servers may be restored
         keeps = with_facts(self._report, self._container).keeps
-        return is_first and must_end_before(self._assignment, self._wanted, other, keeps)
+        return is_first and must_end_before(self._assignment, self._wanted, other, keeps, shared)
 
     @property
     def may_use_volumes(self) -> bool:
@@ -209,7 +209,7 @@ class Runner:
 
     async def _start(self) -> None:
         if not await self._tools.are_volumes_free(self._assignment):
-            message = "waiting for the previous task of this replica to release its volumes"
+            message = "waiting for another task on this node to stop, which may still have its data"
             self._publish(replace(self._report, message=message))
             await run_until_set(self._changed, self._tools.clock.sleep(CHECK_AGAIN_MS / 1000))
             return

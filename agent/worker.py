@@ -17,7 +17,7 @@ from agent.task_reports import Lacks
 from orb.clock import Clock
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.concurrency import run_until_set
-from orb.ids import ReplicaKey, TaskId
+from orb.ids import ReplicaKey, ServiceKey, TaskId
 from orb.logs import Logger
 from orb.work import Assignment, written_paths
 
@@ -65,6 +65,9 @@ class Worker:
         self._ended: Mapping[TaskId, Running] = {}
         """The containers that did not run at the last listing."""
         self._being_removed: set[TaskId] = set()
+        self._shared: dict[TaskId, Mapping[ServiceKey, Sequence[str]]] = {}
+        """For a running task that the servers have given up: the bound paths to which other
+        replicas wrote at that time, by service."""
         self._knows_all = False
         self._kept: Sequence[Kept] = ()
         """The tasks of the last agent, until the runtime has listed its containers."""
@@ -139,14 +142,28 @@ class Worker:
                 runner.set_desired(assignment)
         for task in removed:
             if (runner := self._runners.get(task)) is not None:
+                if runner.is_up and written_paths(runner.spec):
+                    self._shared.setdefault(task, self._written_beside(runner))
                 runner.set_desired(None)
+
+    def _written_beside(self, runner: Runner) -> Mapping[ServiceKey, Sequence[str]]:
+        """The bound paths to which the running tasks of other replicas write, by service."""
+        others = (one for one in self._runners.values() if one.replica != runner.replica)
+        written = ((one.replica.owner, written_paths(one.spec)) for one in others if one.is_up)
+        return {service: paths for service, paths in written if paths}
 
     async def _are_volumes_free(self, assignment: Assignment) -> bool:
         """Whether no older task can use the replica's volumes. A node that returns from a partition
         still runs tasks that were replaced meanwhile: they must end before their successors get the
         same volumes. So must younger tasks that restored servers do not know. Someone may also have
         just restarted an ended container by hand, so the runtime is asked."""
-        older = [each for each in self._runners.values() if each.must_end_before(assignment)]
+        service = assignment.replica.owner
+        shared = {task: paths.get(service, ()) for task, paths in self._shared.items()}
+        older = [
+            runner
+            for task, runner in self._runners.items()
+            if runner.must_end_before(assignment, shared.get(task, ()))
+        ]
         if any(runner.may_use_volumes for runner in older):
             return False
         tasks = {each.task for each in older}
@@ -210,6 +227,7 @@ class Worker:
                 await self._clock.sleep(RUNNER_AGAIN_MS / 1000)
             else:
                 del self._runners[runner.task]
+                self._shared.pop(runner.task, None)
                 return
 
     async def _listen(self) -> None:

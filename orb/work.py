@@ -53,17 +53,21 @@ def must_end_before(
     wanted: Desired | None,
     younger: Assignment,
     keeps: Sequence[str] | None = None,
+    shared: Sequence[str] = (),
 ) -> bool:
     """Whether an older container must end before a younger one gets its volumes: it belongs to the
     same replica, or shares a volume and is not *wanted* any more. Wanted ones share volumes on
     purpose. Volumes with an explicit name are the same in all apps.
 
     If the older one *keeps* data in anonymous volumes, the younger one would start without them.
-    The servers order the users of a bound path, but only those that they still know.
+    The servers order the users of a bound path, but only those that they still know. The *shared*
+    paths are those to which the service of the younger one wrote beside the older one, on purpose.
     """
     volumes, is_to_go = younger.spec.named_volumes, wanted is not Desired.RUN
-    if wanted is None and {*written_paths(older.spec)} & {*written_paths(younger.spec)}:
-        return True
+    if wanted is None:
+        paths = {*written_paths(older.spec)} & {*written_paths(younger.spec)}
+        if paths if older.replica == younger.replica else paths.difference(shared):
+            return True
     if older.replica == younger.replica:
         return bool(volumes or (is_to_go and keeps))
     if not is_to_go:

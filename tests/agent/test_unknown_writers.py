@@ -76,3 +76,34 @@ def test_the_servers_decide_the_order_of_known_tasks_with_a_bound_folder() -> No
 
     assert running(old, [old, new]) == [[1, 2], [1, 2]]
     assert running(old, [stopped(old), new]) == [[1, 2], [2]]
+
+
+def beside_a_slow_one(quick: Assignment, successor: Assignment) -> list[int]:
+    """The tasks that run 5 s after the servers have given up the *quick* task and a slow one of
+    db/1, which ran side by side."""
+    spec = replace(quick.spec, container=replace(quick.spec.container, image="app:v1"))
+
+    async def story() -> list[int]:
+        bench = Bench()
+        async with bench.working() as worker:
+            worker.take([a_task(1, BIND), replace(quick, spec=spec)])
+            await asyncio.sleep(1)
+            worker.take([])
+            await asyncio.sleep(1)
+            worker.change([successor], [])
+            await asyncio.sleep(4)
+            return sorted(task for task, runs in await bench.here() if runs)
+
+    return run(story())
+
+
+def test_a_service_does_not_wait_for_a_lost_task_with_which_it_has_shared_the_folder() -> None:
+    assert beside_a_slow_one(a_task(2, BIND, "web/1"), a_task(3, BIND, "web/1")) == [1, 3]
+    assert beside_a_slow_one(a_task(2, BIND, "db/2"), a_task(3, BIND, "db/2")) == [1, 3]
+
+
+def test_a_shared_folder_does_not_free_the_successor_or_a_new_writer_from_waiting() -> None:
+    reader = a_task(2, replace(BIND, read_only=True), "web/1")
+    assert beside_a_slow_one(reader, a_task(3, BIND, "web/1")) == [1]
+    assert beside_a_slow_one(a_task(2, BIND, "web/1"), a_task(3, BIND, "postgres/1")) == [1]
+    assert beside_a_slow_one(a_task(2, BIND, "db/2"), a_task(3, BIND, "db/1")) == [1]

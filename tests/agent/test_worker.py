@@ -160,7 +160,7 @@ def test_what_replaces_a_task_with_data_waits_until_that_has_left_the_volumes() 
             await asyncio.sleep(9)
             assert await bench.here() == [(1, True)]
             assert bench.reporter.last(2).state is S.PREPARING
-            assert bench.reporter.last(2).message.startswith("waiting for the previous task")
+            assert bench.reporter.last(2).message.startswith("waiting for another task")
             await asyncio.sleep(3)
             assert await bench.here() == [(2, True)]
 
