@@ -192,7 +192,8 @@ def delete(scope: Scope, *, app: str, yes: bool, detach: bool, timeout: float) -
     services, replicas = scope.run(
         lambda client: _count_services_and_replicas(client, environment, app)
     )
-    refuse_service_of_here(app, environment, "`orbctl scale {}=0` stops the service")
+    for_service = "`orbctl scale {}=0` stops the service"
+    scope.run(lambda client: refuse_service_of_here(client, environment, app, for_service))
     confirm(
         f"This stops {app} in {environment}: {count(services, 'service')} with "
         f"{count(replicas, 'replica')}. It deletes the app's releases and keeps its named "

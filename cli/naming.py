@@ -96,7 +96,7 @@ async def find_app(
     views = await client.services(Query(kind="services", environment=environment))
     apps = sorted({view.app for view in views})
     if name in apps:
-        refuse_service_of_here(name, environment, "write {} for the service")
+        await refuse_service_of_here(client, environment, name, "write {} for the service")
         return Target(name)
     if not name:
         here = _of_this_folder(apps, environment)
@@ -181,15 +181,21 @@ async def find_service(client: "Client", environment: str, name: str) -> "Servic
     )
 
 
-def refuse_service_of_here(name: str, environment: str, for_service: str) -> None:
+async def refuse_service_of_here(
+    client: "Client", environment: str, name: str, for_service: str
+) -> None:
     """Raises InvalidInput if the name is both an app and a service of the manifest here: the whole
     app would be restarted, undone or deleted. *for_service* is the remedy, with `{}` for its full
-    name."""
+    name. The manifest may also run only under that name, after `apply -p`."""
     try:
         here = _of_manifest(environment)
     except OrbError:  # without a readable manifest, the name means the app
         return
-    if here is not None and here.app != name and name in here.services:
+    if here is None or here.app == name or name not in here.services:
+        return
+    views = await client.services(Query(kind="services", environment=environment))
+    is_alike = here.services == {view.name for view in views if view.app == name}
+    if not is_alike or any(view.app == here.app for view in views):
         raise InvalidInput(
             f"{name!r} may be the app {name}, or the service {name} of {here.app}, whose manifest "
             "is here",

@@ -209,3 +209,16 @@ def test_config_says_that_it_does_not_know_the_environment_of_a_missing_context(
     assert (result.exit_code, result.stdout) == (0, "web\n")
     assert result.stderr.startswith("warning: there is no context 'prdo'")
     assert "warning" not in orbctl("config", "--context", "prdo", "-e", "prod").stderr
+
+
+def test_an_app_that_was_applied_here_under_the_name_of_its_service_can_be_deleted_here(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path
+) -> None:
+    """As after `apply -p web`."""
+    (home / "project/compose.yaml").write_text("services: {web: {image: i}, db: {image: i}}\n")
+    applied = [a_service_view(app="web"), a_service_view(app="web", name="db")]
+    for refused in (applied[:1], [*applied, a_service_view(app="project")]):
+        cluster.services = refused
+        assert orbctl("delete", "web", "-y", "-d").exit_code == 2
+    cluster.services = applied
+    assert orbctl("delete", "web", "-y", "-d").exit_code == 0
