@@ -91,6 +91,9 @@ class News:
 
 def summary(known: ReleaseState) -> str:
     """The result, such as `shop is at release 3 (web 2/2, db 1/1 ready)`."""
+    if (newest := max((view.number for view in known.releases or ()), default=0)) > known.number:
+        later = f"release {newest} has followed"
+        return f"release {known.number} of {known.app} was completed; {later}"
     services = known.services or ()
     words = ", ".join(f"{view.name} {view.ready}/{view.desired}" for view in services[:6])
     more = f" and {count(len(services) - 6, 'service')} more" if len(services) > 6 else ""

@@ -150,3 +150,12 @@ def test_waiting_for_a_release_by_its_number_fails_after_its_rollback(
         (0, ""),
         (1, "error: 4 is not among the newest releases of shop, 1 to 3"),
     ]
+
+
+def test_waiting_for_an_older_release_names_the_current_one(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    it_is_done(cluster)
+    cluster.releases = [a_release_view(2), a_release_view(1, current=False)]
+    last = orbctl("wait", "--release", "1").stdout.splitlines()[-1]
+    assert last == "done: release 1 of shop was completed; release 2 has followed"
