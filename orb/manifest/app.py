@@ -327,6 +327,8 @@ def written_name(
                     message = f"`{key}` is empty once its variables are inserted"
                     remedy = "Set them, or write a default: `${APP:-shop}`."
                     problems.error(entry.node.place, message, remedy)
+                if key == "name":
+                    warn_if_cut(found, entry.node.place, problems)
                 return (as_name(found) if key == "name" else "") or found
     return ""
 
@@ -334,7 +336,21 @@ def written_name(
 def as_name(text: str) -> str:
     """The project name that Compose derives from any text: `My_App.v2` becomes my_appv2; may be
     empty."""
-    return _NOT_IN_A_NAME.sub("", text.lower()).lstrip("-_")[:NAME_LENGTH_MAX]
+    return _whole_name(text)[:NAME_LENGTH_MAX]
+
+
+def _whole_name(text: str) -> str:
+    return _NOT_IN_A_NAME.sub("", text.lower()).lstrip("-_")
+
+
+def warn_if_cut(text: str, place: Place, problems: Problems) -> None:
+    """Warn if `as_name` cuts the text. It is no error: apps run under such names."""
+    if _whole_name(text) != as_name(text):
+        message = (
+            f"the name of the app is cut to {NAME_LENGTH_MAX} characters: all names that begin "
+            "with these are one app"
+        )
+        problems.warn(place, message, "Put what differs first. A new name is a new app.")
 
 
 def name_of_folder(folder: Path) -> str:

@@ -8,7 +8,7 @@ from typing import Final
 
 from orb.manifest.diagnostics import Place, Problems, did_you_mean, excerpt
 from orb.manifest.dotenv import parse_dotenv
-from orb.manifest.files import STANDARD_INPUT, Files, is_file
+from orb.manifest.files import STANDARD_INPUT, Files
 from orb.manifest.interpolate import Substitution, interpolate
 from orb.manifest.merge import merge, without_directives
 from orb.manifest.nodes import Directive, Entry, MapNode, Node, Scalar, describe, is_null, same
@@ -154,11 +154,12 @@ class Assembly:
     ) -> Variables:
         """The variables of an included file: its own `.env` or `env_file`, and those of the
         including file."""
-        paths = [(folder / ".env", None)] if is_file(folder / ".env") else []
-        listed: list[tuple[Path, Place | None]] = list(paths)
+        listed: list[tuple[Path, Place | None]] = []
         if "env_file" in settings:
             node = settings["env_file"].node
             listed = [(origin.folder / t, p) for t, p in values.texts(node, "`env_file`")]
+        elif self.files.has_variables(folder / ".env"):
+            listed = [(folder / ".env", None)]
         found: dict[str, str] = {}
         for path, place in listed:
             text = "" if path == NOTHING else self.files.read(path, place)

@@ -3,7 +3,7 @@
 import stat
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -51,6 +51,15 @@ class Files:
         if path not in self._texts:
             self._texts[path] = self._read(path, asked_in or Place(str(path)))
         return self._texts[path]
+
+    def has_variables(self, path: Path) -> bool:
+        """Whether an optional file of variables exists. A pipe does not count, because it may have
+        no writer; that is worth a warning."""
+        with suppress(OSError):
+            if path.is_fifo():
+                message = "this is a named pipe, not a file: its variables are not read"
+                self.problems.warn(Place(str(path)), message, "Save them in a file.")
+        return is_file(path)
 
     def _read(self, path: Path, place: Place) -> str | None:
         if len(self._texts) >= FILES_MAX:

@@ -14,6 +14,7 @@ from orb.manifest.app import (
     note_defaults,
     note_own_data,
     read_app,
+    warn_if_cut,
     warn_of_missing_sidecars,
     warn_of_shared_addresses,
     warn_of_unreachable,
@@ -138,7 +139,7 @@ def load(
     variables = {**variables, "COMPOSE_PROJECT_NAME": name}
     origin = Origin(folder, variables, (manifests[0].absolute(),))
     named_after = None if asked or written else folder.absolute()
-    _warn_of_link(named_after, manifests[0], environment, problems)
+    _warn_of_folder(named_after, manifests[0], environment, problems)
     root = _assembled(assembly, documents, origin, name, named_after)
     given, scopes = Given(problems, files), assembly.scopes
     context = Context(problems, files, folder.absolute(), variables, given, scopes, here=here)
@@ -174,13 +175,15 @@ def _documents(assembly: Assembly, manifests: Sequence[Path]) -> list[MapNode]:
     return documents
 
 
-def _warn_of_link(
+def _warn_of_folder(
     folder: Path | None, manifest: Path, environment: Mapping[str, str], problems: Problems
 ) -> None:
-    """Warn if the user has entered the *folder* that names the app by a link of another name."""
+    """Warn if the *folder* that names the app has too long a name, or if the user has entered it by
+    a link of another name."""
     if folder is None:
         return
     name = name_of_folder(folder) or FALLBACK_NAME
+    warn_if_cut(Path(os.path.normpath(folder)).name, Place(str(manifest)), problems)
     entered = Path(environment.get("PWD", ""))
     for each in (entered, *entered.parents) if entered.is_absolute() else ():
         with suppress(OSError, ValueError):
@@ -310,7 +313,7 @@ def _variables(
         _note_ignored(own, listed, "--env-file", problems)
         own = []
     found: dict[str, str] = {}
-    for path in (*listed, *filter(is_file, (*usual, *own))):
+    for path in (*listed, *filter(files.has_variables, (*usual, *own))):
         if (text := files.read(path)) is not None:
             found.update(parse_dotenv(text, str(path), environment, problems, found))
     return {**found, **environment}

@@ -7,7 +7,6 @@ from typing import Final
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import excerpt
 from orb.manifest.dotenv import parse_dotenv, parse_raw
-from orb.manifest.files import is_file
 from orb.manifest.nodes import Entry, ListNode, MapNode, Node, Scalar, describe, is_null, pairs
 from orb.manifest.service_keys import ENV_FILE
 
@@ -125,7 +124,7 @@ def _file(
     if not text:
         return {}
     path = context.path(text)
-    if not required and not is_file(path):
+    if not required and not context.files.has_variables(path):
         return {}
     content = context.files.read(path, item.place)
     if content is None:

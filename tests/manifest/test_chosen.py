@@ -1,5 +1,6 @@
 """What the surroundings of a manifest decide: the name of its app, and further files."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -116,3 +117,41 @@ def test_an_empty_variable_does_not_remove_a_file_in_silence(
 ) -> None:
     (tmp_path / "compose.yaml").write_text(f"services: {{web: {{image: i, {setting}}}}}\n")
     assert [each.message for each in load([tmp_path], environment={"X": ""}).warnings] == warnings
+
+
+@pytest.mark.parametrize("is_written", [True, False])
+def test_a_name_is_not_cut_in_silence(tmp_path: Path, *, is_written: bool) -> None:
+    def warnings(name: str) -> list[str]:
+        (folder := tmp_path / (f"{len(name)}" if is_written else name)).mkdir()
+        (folder / "compose.yaml").write_text(f"name: {name}\n" * is_written + TEXT)
+        loaded = load([folder], environment={})
+        assert loaded.app.name == "a" * 63
+        assert load([folder], environment={}, project_name="short").warnings == ()
+        return [each.message for each in loaded.warnings]
+
+    assert warnings("a" * 63) == []
+    assert warnings("a" * 63 + "-12") == [
+        "the name of the app is cut to 63 characters: all names that begin with these are one app"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("pipe", "text"),
+    [
+        (".env", TEXT),
+        (".env.prod", TEXT),
+        ("db/.env", "include: [db/compose.yaml]"),
+        ("web.env", "services: {web: {image: i, env_file: [{path: web.env, required: false}]}}"),
+    ],
+)
+def test_variables_in_a_named_pipe_are_not_ignored_in_silence(
+    tmp_path: Path, pipe: str, text: str
+) -> None:
+    (tmp_path / "db").mkdir()
+    (tmp_path / "db/compose.yaml").write_text(TEXT)
+    (tmp_path / "compose.yaml").write_text("name: shop\n" + text)
+    os.mkfifo(tmp_path / pipe)
+    found = load([tmp_path], environment={}, target_environment="prod").warnings
+    assert [(each.place.file, each.message) for each in found] == [
+        (str(tmp_path / pipe), "this is a named pipe, not a file: its variables are not read")
+    ]
