@@ -47,7 +47,7 @@ from controlplane.state.secrets import ROLLED_MAX
 from orb import telemetry
 from orb.clock import Clock
 from orb.constraints import check_label
-from orb.errors import Conflict, InvalidInput, OrbError
+from orb.errors import Conflict, InvalidInput, NotFound, OrbError
 from orb.ids import Millis, NodeName, ServiceKey
 from orb.lifecycle import Availability
 from orb.logs import Logger
@@ -217,9 +217,12 @@ class Changes:
     ) -> pb.RemoveSecretReply:
         """Delete a stored secret that is not in use."""
         environment = environment_of(request.environment)
-        await self._proposed(
-            RemoveSecret(environment=environment, name=request.name), request, author
-        )
+        command = RemoveSecret(environment=environment, name=request.name)
+        try:
+            await self._proposed(command, request, author)
+        except NotFound as error:
+            remedy = "`orbctl secret ls` lists secrets, and `orbctl registry ls` logins"
+            raise NotFound(error.message, remedy=remedy) from None
         return pb.RemoveSecretReply()
 
     async def set_trust(self, request: pb.SetTrustRequest, author: str) -> pb.SetTrustReply:

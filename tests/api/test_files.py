@@ -166,3 +166,12 @@ def test_an_app_without_a_stored_secret_is_told_how_to_store_it(tmp_path: Path) 
         "the environment default has no secret 'pass': store it with "
         "`orbctl secret set pass -e default`"
     )
+
+
+def test_who_removes_a_missing_secret_is_told_how_to_list_secrets(tmp_path: Path) -> None:
+    async def story(served: Serving) -> str:
+        with pytest.raises(grpc.aio.AioRpcError) as caught:
+            await served.control().RemoveSecret(pb.RemoveSecretRequest(name="pass"), timeout=10)
+        return str(list(caught.value.trailing_metadata() or ()))
+
+    assert "`orbctl secret ls` lists secrets" in serve(tmp_path, story)
