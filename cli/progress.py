@@ -91,7 +91,8 @@ class News:
 
 def summary(known: ReleaseState) -> str:
     """The result, such as `shop is at release 3 (web 2/2, db 1/1 ready)`."""
-    if (newest := max((view.number for view in known.releases or ()), default=0)) > known.number:
+    newest = max((view.number for view in known.releases or ()), default=0)
+    if newest > known.number and not known.changed:
         later = f"release {newest} has followed"
         return f"release {known.number} of {known.app} was completed; {later}"
     services = known.services or ()
