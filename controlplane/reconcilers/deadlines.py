@@ -8,6 +8,7 @@ from controlplane.reconcilers.dependencies import is_opening, unmet, waits_for
 from controlplane.reconcilers.failing import Failure, watch_ms
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
 from controlplane.reconcilers.replica_tasks import Place, has_succeeded, runs_once, stops_first
+from controlplane.reconcilers.split_data import why_it_cannot_join, why_old_task_stays
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.shares import is_in_steps
@@ -164,6 +165,8 @@ def stuck_at(survey: Survey, service: Service, places: Sequence[Place]) -> Failu
         if is_in_steps(service) and (sidecar := missing_sidecar(survey.state, new[-1])):
             name = place.replica.key.name
             return Failure(f"{sidecar.name} is not ready beside the new {name}", name)
+        if why := why_old_task_stays(survey.state, place):
+            return Failure(why)
     numbers = survey.untried.get(service.key, ())
     for number in numbers:
         return Failure(f"{ReplicaKey(*service.key, number).name} was never made")
@@ -210,7 +213,8 @@ def _of_place(survey: Survey, place: Place, new: Sequence[Task]) -> Failure:
     if newest is None:
         return Failure(f"{name} has no task of the new version", name)
     if newest.state is TaskState.NEW:
-        return Failure(f"no node takes {name}{_beside_old(survey, place)}")
+        apart = why_it_cannot_join(survey.state, place, newest.revision)
+        return Failure(apart or f"no node takes {name}{_beside_old(survey, place)}")
     said = f": {newest.message}" if newest.message else ""
     return Failure(f"{name} is not ready{said}", name)
 

@@ -15,6 +15,7 @@ from controlplane.reconcilers.replica_tasks import (
     place_of,
 )
 from controlplane.reconcilers.replicas import FINDS_ROOM_MS
+from controlplane.reconcilers.split_data import cannot_follow
 from controlplane.reconcilers.surplus_tasks import follows, surplus_tasks
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import must_stop, serving_without, waiting_for
@@ -58,7 +59,8 @@ def joiners(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
             continue
         successors = [_successor(survey, leader) for leader in leaders]
         beside = waiting or tuple(task.id for task in successors if task is not None)
-        if len(beside) < len(leaders) or survey.now < next_try_at(place):
+        is_bound = any(cannot_follow(survey.state, task, beside) for task in living)
+        if len(beside) < len(leaders) or is_bound or survey.now < next_try_at(place):
             continue
         stops = must_stop(survey, found)
         if not stops or _takes_its_turn(survey, place.service, room):
@@ -265,7 +267,7 @@ def _regroup(survey: Survey) -> Iterator[StopTasks]:
 def _leaders_in_the_way(survey: Survey, task: Task) -> list[Task]:
     """The tasks that this one must join, if all of them would fit on another node."""
     state, key = survey.state, task.replica
-    first = _firsts(state, key)
+    first = colocation.firsts(state, key)
     if not first or survey.data_home(key) is not None:
         return []
     there = [each for lead in first for each in state.tasks_in(lead) if each.wanted]
@@ -275,19 +277,6 @@ def _leaders_in_the_way(survey: Survey, task: Task) -> list[Task]:
         return []
     members = (key, *colocation.group(state, key))
     return there if any(_takes(survey, members, node) for node in _others(state, nodes)) else []
-
-
-def _firsts(state: State, key: ReplicaKey) -> list[ReplicaKey]:
-    """The replicas at the start of the chain that a replica follows."""
-    found: dict[ReplicaKey, None] = {}
-    waiting = list(colocation.leaders(state, key))
-    while waiting:
-        each = waiting.pop()
-        above = colocation.leaders(state, each)
-        if not above:
-            found[each] = None
-        waiting.extend(above)
-    return sorted(found)
 
 
 def _is_full(state: State, task: Task, name: NodeName) -> bool:

@@ -25,6 +25,7 @@ from controlplane.reconcilers.replica_tasks import (
     has_succeeded,
     is_over,
 )
+from controlplane.reconcilers.split_data import why_it_cannot_join
 from controlplane.reconcilers.steps import (
     BAKES_MAX,
     newest_ready,
@@ -238,7 +239,11 @@ def has_converged(survey: Survey, service: Service) -> bool:
 
 def _with_node(survey: Survey, service: Service, places: Sequence[Place]) -> Sequence[Place]:
     """The replicas without those for which a release must not wait, if another one serves it."""
-    found = [place for place in places if not survey.lacks_node(place)]
+    found = [
+        place
+        for place in places
+        if not survey.lacks_node(place) or why_it_cannot_join(survey.state, place, service.revision)
+    ]
     return found if len(found) < len(places) and survey.serves_newest(service) else places
 
 

@@ -3,16 +3,19 @@
 No node has both, so the new task would start with an empty volume.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
+from controlplane.scheduler.affinity import tasks_joining
+from controlplane.scheduler.data_nodes import data_nodes
 from controlplane.scheduler.split_volumes import why_it_waits
 from controlplane.state import colocation, last_uses
-from controlplane.state.former_revisions import own_name
-from controlplane.state.tables import Replica, State
-from orb.ids import NodeName, ReplicaKey
+from controlplane.state.former_revisions import is_outgoing, own_name
+from controlplane.state.homes import data_home, has_local_data, home_of
+from controlplane.state.tables import Replica, State, Task
+from orb.ids import NodeName, ReplicaKey, TaskId
 from orb.spec import Mount, TaskSpec
 
 
@@ -42,6 +45,53 @@ def why_data_is_apart(survey: Survey, place: Place, revision: int, home: NodeNam
     for data, node in last_uses.missing_at(state, place.replica.key, spec, home):
         return _is_elsewhere(place, data.words, home, node)
     return _why_it_would_wait(state, place, revision, home)
+
+
+def cannot_follow(state: State, task: Task, successors: Iterable[TaskId]) -> bool:
+    """Whether its data keeps a task from these successors of the containers that it has joined. It
+    stays with the old ones then, unless a release removes it."""
+    newest = replace(task, revision=state.services[task.replica.owner].revision)
+    if task.node is None or task.node != home_of(state, newest):
+        return False
+    is_apart = any(state.tasks[each].node != task.node for each in successors)
+    stays = all(each in state.tasks and state.tasks[each].wanted for each in task.beside)
+    return is_apart and stays and not is_outgoing(state, task.replica.owner)
+
+
+def why_old_task_stays(state: State, place: Place) -> str:
+    """Which sidecar cannot follow the replica to the node of its new task; empty if none."""
+    new = [t for t in place.wanted if t.revision == place.service.revision and t.node is not None]
+    for name in tasks_joining(state, (task.id for task in place.wanted if task not in new)):
+        task = state.tasks[name]
+        if new and cannot_follow(state, task, [new[-1].id]):
+            return (
+                f"{task.replica.name} has its data on {task.node}, so it cannot follow the new "
+                f"{place.replica.key.name} to {new[-1].node}"
+            )
+    return ""
+
+
+def why_it_cannot_join(state: State, place: Place, revision: int) -> str:
+    """Why a task of the newest revision would find its data and the container that it joins on
+    different nodes; empty if it would not."""
+    key, service = place.replica.key, place.service
+    leaders = colocation.leaders(state, key)
+    if not leaders or revision != service.revision or not has_local_data(state, service):
+        return ""
+    nodes = data_nodes(state, key)
+    for leader in leaders if nodes else ():
+        there = [task.node for task in state.tasks_in(leader) if task.wanted]
+        there += filter(None, [data_home(state, leader)])
+        if there and None not in there and nodes.keys().isdisjoint(there):
+            home, other = next(iter(nodes.items()))
+            data = "its data" if other == key else f"the data of {other.name}"
+            first = colocation.firsts(state, key)[0]
+            return (
+                f"{key.name} must run on {home}, with {data}, but {leader.name}, which it joins, "
+                f"is on {there[-1]}; a release that also changes {first.service} moves that, "
+                "unless it has data there"
+            )
+    return ""
 
 
 def _joins_its_service(state: State, place: Place, spec: TaskSpec, home: NodeName) -> bool:

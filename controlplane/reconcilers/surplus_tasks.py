@@ -20,6 +20,7 @@ from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.state import colocation
 from controlplane.state.commands import StopTasks
 from controlplane.state.former_revisions import PROVEN_FIRST_RULES
+from controlplane.state.homes import data_home
 from controlplane.state.records import Cause
 from controlplane.state.shares import is_at_last_step
 from controlplane.state.tables import Task
@@ -281,10 +282,20 @@ def rank_of(survey: Survey, place: Place, task: Task) -> Rank:
     good one can return), then the node with the data of the replica or of those that join it, then
     tasks whose joined containers stay, then those that may stay on their node."""
     is_new = survey.is_held(place.service) or task.revision == place.service.revision
-    is_home = task.node is None or survey.data_home(task.replica) in {None, task.node}
+    is_home = task.node is None or _data_home(survey, task) in {None, task.node}
     is_out = is_withdrawn(survey.state, place.service, task)
     version = -1 if is_out and survey.retained_revision(place.service) else int(is_new)
     return version, is_home, follows(survey, task), not survey.is_leaving(task)
+
+
+def _data_home(survey: Survey, task: Task) -> NodeName | None:
+    """The node that the task should be on because of data. A sidecar without data goes by the task
+    that it has joined: otherwise each copy that follows that one would be surplus at once."""
+    tasks = survey.state.tasks
+    joined = next((tasks[each] for each in task.beside if each in tasks), None)
+    if joined is None:
+        return survey.data_home(task.replica)
+    return data_home(survey.state, task.replica) or _data_home(survey, joined)
 
 
 def follows(survey: Survey, task: Task) -> bool:

@@ -12,15 +12,15 @@ from itertools import zip_longest
 from controlplane.scheduler.amounts import listed
 from controlplane.scheduler.data_nodes import (
     closest_data_node,
-    counterparts,
     data_node,
     has_its_data,
     joined_by_sharers,
     left_for,
     node_of_sharers,
+    node_of_successor,
 )
 from controlplane.scheduler.placement_request import Demands, HostPort, PlacementRequest
-from controlplane.scheduler.waiting_joiners import display_name, why_it_waits
+from controlplane.scheduler.waiting_joiners import display_name, why_it_waits, why_not_there
 from controlplane.state import colocation
 from controlplane.state.cordons import cordoned_home, takes
 from controlplane.state.finishing import is_meant_to_end
@@ -122,28 +122,20 @@ class Units:
         """The unit of a task that follows others: theirs if pending, else a new one there."""
         if request.home is None and has_its_data(self.state, task):
             request.home = node_of_sharers(self.state, task.replica)
-        has_no_data = request.home is None
+        is_first = request.home is None and has_its_data(self.state, task)
+        if is_first:
+            request.home = node_of_successor(self.state, task.replica)
         if self._has_running_leaders(task, request, leaders):
-            if has_no_data and not request.blocked:
-                request.blocked = self._waits_for_sharers(task, request)
+            if is_first and not request.blocked:
+                request.blocked = why_not_there(self.state, task.replica, request.home)
             return request
         missing = next(each for each in leaders if self._joinable_task(task, request, each) is None)
         is_removed = is_outgoing(self.state, request.service)  # the others need no room for it
         unit = None if is_removed else self._unit_of.get(missing)
         if unit is not None and not unit.blocked and request.home in {None, unit.home}:
             return unit
-        request.blocked = why_it_waits(self.state, request.home, missing)
+        request.blocked = why_it_waits(self.state, None if is_first else request.home, missing)
         return request
-
-    def _waits_for_sharers(self, task: Task, request: PlacementRequest) -> str:
-        """Why a task may not start yet: this pass may create a volume that it shares on another
-        node, so each would get its own."""
-        shares = has_its_data(self.state, task)
-        for other in counterparts(self.state, task.replica) if shares else ():
-            unit = self._unit_of.get(other)
-            if unit is not None and not unit.blocked and unit.home != request.home:
-                return f"goes where {display_name(other)} runs, which has no node yet"
-        return ""
 
     def _has_running_leaders(
         self, task: Task, request: PlacementRequest, leaders: Sequence[ReplicaKey]

@@ -24,6 +24,15 @@ def closest_data_node(state: State, key: ReplicaKey) -> NodeName | None:
     return next(filter(None, found), None)
 
 
+def data_nodes(state: State, key: ReplicaKey) -> dict[NodeName, ReplicaKey]:
+    """The nodes on which a replica may keep data, each with a replica whose data is there: its own
+    node, else those of the replicas with its number that must be with it. Empty if any will do."""
+    if (own := data_node(state, key)) is not None:
+        return {own: key}
+    others = (other for other in colocation.group(state, key) if other.number == key.number)
+    return {node: other for other in others if (node := data_node(state, other)) is not None}
+
+
 def left_for(state: State, key: ReplicaKey) -> NodeName | None:
     """The node with the former data of a replica that is only created once its leader runs."""
     if key in state.replicas:
@@ -51,6 +60,19 @@ def node_of_sharers(state: State, key: ReplicaKey) -> NodeName | None:
     tasks = (task for other in counterparts(state, key) for task in state.tasks_in(other))
     nodes = (task.node for task in tasks if task.wanted and has_its_data(state, task))
     return next(filter(None, nodes), None)
+
+
+def node_of_successor(state: State, key: ReplicaKey) -> NodeName | None:
+    """The node to which an update is moving a container that the replica joins, directly or not.
+    Data beside the old one could not follow."""
+    leaders = list(colocation.leaders(state, key))
+    for leader in leaders:
+        leaders += [one for one in colocation.leaders(state, leader) if one not in leaders]
+        placed = [task for task in state.tasks_in(leader) if task.wanted and task.node]
+        new = [task for task in placed if task.revision == state.services[leader.owner].revision]
+        if len(new) == 1 and _stays(state, new[0]) and any(t.node != new[0].node for t in placed):
+            return new[0].node
+    return None
 
 
 def joined_by_sharers(state: State, key: ReplicaKey) -> Task | None:

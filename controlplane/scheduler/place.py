@@ -12,6 +12,7 @@ from controlplane.scheduler.fill import fill
 from controlplane.scheduler.filters import admitted
 from controlplane.scheduler.foreign_data import ForeignData
 from controlplane.scheduler.gains import gains, is_moving
+from controlplane.scheduler.new_volumes import NewVolumes
 from controlplane.scheduler.pending import placement_requests
 from controlplane.scheduler.placement_request import Demand, Demands, PlacementRequest
 from controlplane.scheduler.preempt import Preemption, preempted_by
@@ -87,6 +88,7 @@ class Pass:
     claims: list[PlacementRequest]
     """The groups for which other tasks are stopping."""
     reservations: Reservations
+    new_volumes: NewVolumes
     commands: list[Single] = field(default_factory=list)
     pending: dict[TaskId, str] = field(default_factory=dict)
     _preemption: Preemption | None = None
@@ -133,8 +135,8 @@ class Pass:
 
     def _settle(self, request: PlacementRequest) -> int:
         """Decide about the next tasks of *request*; returns their number."""
-        if request.blocked:
-            return self._leave(request, request.blocked)
+        if why := request.blocked or self.new_volumes.why_it_waits(request):
+            return self._leave(request, why)
         if request.replica is not None:
             return self._settle_tied(request)
         if request.tried_after != self.reservations.lifts or self._lift(request):
@@ -288,6 +290,8 @@ class Pass:
             some = nodes[start : start + TASKS_PER_COMMAND_MAX]
             tasks = request.tasks[request.settled + start : request.settled + start + len(some)]
             self.commands.append(AssignTasks(tasks=tuple(tasks), nodes=tuple(some), why=why))
+        if request.replica is not None:
+            self.new_volumes.note(request.undecided_tasks, nodes[0])
         for companion in request.companions:
             self.room.note(companion, rows[0])
         if request.companion_tasks:
@@ -374,7 +378,7 @@ class Scheduler:
         last = [state.tasks[task].replica for one in waiting if one.gives_way for task in one.tasks]
         for key in (*last, *affinity.all_followers(state, last)):
             expected.pop(key, None)
-        return Pass(state, room, claims, Reservations(room, expected))
+        return Pass(state, room, claims, Reservations(room, expected), NewVolumes(state))
 
 
 def schedule(state: State, now: Millis) -> Decision:

@@ -1,5 +1,6 @@
 """Explains why a task cannot be placed beside the container that it joins."""
 
+from controlplane.scheduler.data_nodes import data_nodes
 from controlplane.state import last_uses
 from controlplane.state.tables import State
 from orb.ids import NodeName, ReplicaKey
@@ -8,6 +9,19 @@ from orb.ids import NodeName, ReplicaKey
 def display_name(key: ReplicaKey) -> str:
     """The name for people, such as `shop.web/3`."""
     return f"{key.app}.{key.name}"
+
+
+def why_not_there(state: State, key: ReplicaKey, node: NodeName | None) -> str:
+    """Why a replica must not create its data on the node of the container that it joins; empty if
+    it may. Those that must be together could then never be."""
+    nodes = data_nodes(state, key)
+    if not nodes or node in nodes:
+        return ""
+    there, other = next(iter(nodes.items()))
+    return (
+        f"must be with the data of {display_name(other)} on {there}, but the container that it "
+        f"joins is on {node}"
+    )
 
 
 def why_it_waits(state: State, home: NodeName | None, leader: ReplicaKey) -> str:

@@ -29,6 +29,19 @@ def leaders(state: State, key: ReplicaKey) -> tuple[ReplicaKey, ...]:
     return tuple(_on_the_same_node(state, key, others))
 
 
+def firsts(state: State, key: ReplicaKey) -> list[ReplicaKey]:
+    """The replicas at the start of the chain that a replica follows."""
+    found: dict[ReplicaKey, None] = {}
+    waiting = list(leaders(state, key))
+    while waiting:
+        each = waiting.pop()
+        above = leaders(state, each)
+        if not above:
+            found[each] = None
+        waiting.extend(above)
+    return sorted(found)
+
+
 def joins_as_before(state: State, task: Task) -> bool:
     """Whether a task of an older revision joins other containers than the current one, or none."""
     service = state.services.get(task.replica.owner)

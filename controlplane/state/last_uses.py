@@ -51,7 +51,7 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
     if service.spec.is_global:  # it starts on any node, and goes on with the data there
         _drop(state, [_unnamed_key(key, folder) for folder in folders or ()])
         return
-    uses = [Use(key=data.key) for data in _named(key, spec)]
+    uses = [Use(key=data.key) for data in named(key, spec)]
     if folders is not None and not service.spec.is_job and shows_folders(state, task):
         own = _not_replaced(state, spec, folders)
         uses += [Use(key=_unnamed_key(key, folder)) for folder in own]
@@ -110,7 +110,7 @@ def missing_at(
 ) -> Iterator[tuple[Data, NodeName]]:
     """The volumes of *spec* that would be empty at *home*, each with the node of its data."""
     for data, node in _found(state, key, spec):
-        if node != home and not _has_copy(state, key, data, home):
+        if node != home and not has_copy(state, key, data, home):
             yield data, node
 
 
@@ -162,12 +162,12 @@ def _may_have_data(state: State, key: ReplicaKey, home: NodeName) -> bool:
     inherited = (_node(state, _unnamed_key(key, folder)) for folder in unnamed(service))
     if any(node == home or (node is None and is_own) for node in inherited):
         return True
-    unknown = [data for data in _named(key, spec) if data.key not in state.used_on]
+    unknown = [data for data in named(key, spec) if data.key not in state.used_on]
     if is_own and unknown and home not in state.nodes:  # the records went with the node
         return True
-    used = (data for data in _named(key, spec) if is_own and _may_have_used(state, key, data, home))
+    used = (data for data in named(key, spec) if is_own and _may_have_used(state, key, data, home))
     is_recorded = any(node == home for _, node in _found(state, key, spec))
-    return is_recorded or any(_has_copy(state, key, data, home) for data in (*unknown, *used))
+    return is_recorded or any(has_copy(state, key, data, home) for data in (*unknown, *used))
 
 
 def _may_have_used(state: State, key: ReplicaKey, data: Data, home: NodeName) -> bool:
@@ -175,7 +175,7 @@ def _may_have_used(state: State, key: ReplicaKey, data: Data, home: NodeName) ->
     may be of another service, or from before its service was global."""
     tasks = state.tasks_in(key)
     there = (state.spec_of(task) for task in tasks if task.node == home)
-    return not tasks or any(data in _named(key, spec) for spec in there)
+    return not tasks or any(data in named(key, spec) for spec in there)
 
 
 def _most(nodes: Iterable[NodeName]) -> NodeName | None:
@@ -190,10 +190,10 @@ def _found(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[tuple[Data
     service = state.services[key.owner].spec
     if not state.used_on or service.is_global:
         return
-    for data in _named(key, spec):
+    for data in named(key, spec):
         name = _node(state, data.key)
         is_silent = name is not None and state.nodes[name].status is not NodeStatus.READY
-        if name is not None and (is_silent or _has_copy(state, key, data, name)):
+        if name is not None and (is_silent or has_copy(state, key, data, name)):
             yield data, name
     for folder in () if service.is_job else (*_mounted(spec), *_declared(state, key, spec)):
         data = Data(_unnamed_key(key, folder), folder)
@@ -205,7 +205,7 @@ def _node(state: State, key: str) -> NodeName | None:
     return state.used_on[key][0] if key in state.used_on else None
 
 
-def _has_copy(state: State, key: ReplicaKey, data: Data, name: NodeName) -> bool:
+def has_copy(state: State, key: ReplicaKey, data: Data, name: NodeName) -> bool:
     """Whether the node has a named volume, for whichever replica. A task may have it before the
     node reports it."""
     node = state.nodes.get(name)
@@ -218,7 +218,7 @@ def _has_copy(state: State, key: ReplicaKey, data: Data, name: NodeName) -> bool
     )
 
 
-def _named(key: ReplicaKey, spec: TaskSpec) -> Iterator[Data]:
+def named(key: ReplicaKey, spec: TaskSpec) -> Iterator[Data]:
     """The data that only one node has. An external volume may be on each, with equal content."""
     for mount in spec.container.mounts:
         if mount.is_local and not _is_external_here(mount):

@@ -1,0 +1,112 @@
+"""Services that must be together get each volume on one node, and their releases end."""
+
+import pytest
+
+from orb.lifecycle import ReleaseStatus
+from tests.reconcilers.sidecar_histories import APP, History, Version, wrong_in
+from tests.soak import blocks
+
+WORLDS_PER_BLOCK = 20
+OPEN = {57: ["no reason: proxy does not match its release: no progress within the deadline"]}
+"""After restarts in a chain, an old sidecar has joined the new container and the new one the old
+container. Neither stops, so the release is rolled back at its deadline."""
+PLAIN = Version()
+
+
+@pytest.mark.parametrize("block", blocks(25, tested=1))
+def test_no_volume_is_created_twice_and_the_app_runs_in_the_end(block: int) -> None:
+    seeds = range(block * WORLDS_PER_BLOCK, (block + 1) * WORLDS_PER_BLOCK)
+    known = {seed: wrong for seed, wrong in OPEN.items() if seed in seeds}
+    assert {seed: wrong for seed in seeds if (wrong := wrong_in(seed))} == known
+
+
+def apart(db: Version = PLAIN, web: Version = PLAIN, *, replicas: int = 1) -> History:
+    history = History(replicas)
+    history.begin_apart(db, web)
+    return history
+
+
+def verdict(history: History, number: int) -> tuple[ReleaseStatus, str]:
+    assert history.end() == []
+    release = history.cluster.state.releases[APP][number]
+    return release.status, release.message.removesuffix(": no progress within the deadline")
+
+
+@pytest.mark.parametrize("starts_slowly", [False, True])
+def test_the_end_of_a_chain_shares_a_new_volume_while_its_service_is_updated(
+    *, starts_slowly: bool
+) -> None:
+    history = apart()
+    history.starts_slowly = starts_slowly
+    web, proxy = Version(image=2, after="db"), Version(joins="web")
+    shared = {"db": Version("a"), "side": Version("a", "proxy"), "log": Version("a")}
+    history.release(40, web=web, proxy=proxy, **shared)
+    assert verdict(history, 3) == (ReleaseStatus.DONE, "")
+    assert len(history.had["a", 1]) == 1
+
+
+def test_sidecars_of_services_on_two_nodes_do_not_each_create_their_volume() -> None:
+    history = apart()
+    history.release(40, db=PLAIN, web=PLAIN, side=Version("a", "db"), log=Version("a", "web"))
+    assert history.had == {("a", 1): {"n2"}}
+    why = (
+        "side/1 must run on n2, with its data, but db/1, which it joins, is on n1; a release that "
+        "also changes db moves that, unless it has data there"
+    )
+    assert verdict(history, 3) == (ReleaseStatus.FAILED, why)
+
+
+def test_an_updated_service_goes_to_the_first_data_of_its_sidecar() -> None:
+    history = apart(Version("y"))
+    history.release(40, db=Version("y", image=2), web=Version(image=2), side=Version("a", "web"))
+    assert verdict(history, 3) == (ReleaseStatus.DONE, "")
+
+
+def test_the_first_data_of_a_sidecar_goes_to_the_successor_that_is_not_ready_yet() -> None:
+    history = apart()
+    cluster, web = history.cluster, Version(joins="db")
+    cluster.deaf.append("n1")
+    history.release(2, db=PLAIN, web=web)
+    history.release(2, db=PLAIN, web=web, side=Version("a", "web"))
+    cluster.deaf.clear()
+    history.wait(4)
+    assert (verdict(history, 4), history.had) == ((ReleaseStatus.DONE, ""), {("a", 1): {"n1"}})
+
+
+def test_a_sidecar_creates_no_data_away_from_that_of_its_group() -> None:
+    history = apart(Version("y"))
+    sidecars = {"side": Version("y", "web"), "log": Version("a", "web")}
+    history.release(40, db=Version("y"), web=PLAIN, **sidecars)
+    assert history.had == {("y", 1): {"n1"}}
+    history.release(40, db=Version("y"), web=Version(image=2), **sidecars)
+    assert verdict(history, 4) == (ReleaseStatus.DONE, "")
+    assert history.had == {("y", 1): {"n1"}, ("a", 1): {"n1"}}
+
+
+def with_data_beside_web(db: Version = PLAIN, *, replicas: int = 1) -> History:
+    history = apart(db, replicas=replicas)
+    history.release(80, db=db, web=PLAIN, side=Version("a", "web"))
+    return history
+
+
+def test_a_sidecar_keeps_running_if_it_is_to_join_a_service_away_from_its_data() -> None:
+    history = with_data_beside_web()
+    history.release(80, db=PLAIN, web=PLAIN, side=Version("a", "db"))
+    assert history.cluster.living()[1] == "side/1@n2 r3 RUNNING"
+    history.release(80, db=Version(image=2), web=PLAIN, side=Version("a", "db"))
+    assert verdict(history, 5) == (ReleaseStatus.DONE, "")
+
+
+def test_a_sidecar_does_not_stop_for_a_successor_away_from_its_data() -> None:
+    history = with_data_beside_web(Version("y"))
+    history.release(80, db=Version("y"), web=Version(joins="db"), side=Version("a", "web"))
+    assert history.cluster.where("side/1") == ["n2"]
+    assert verdict(history, 4) == (
+        ReleaseStatus.FAILED,
+        "side/1 has its data on n2, so it cannot follow the new web/1 to n1",
+    )
+
+
+@pytest.mark.parametrize("seed", [250, 956])
+def test_a_release_is_not_done_while_a_replica_is_away_from_what_it_joins(seed: int) -> None:
+    assert wrong_in(seed) == []
