@@ -137,7 +137,10 @@ def next_step(
     wanted: Desired | None, phase: Phase, *, condemned: bool, half_started: bool = False
 ) -> Step:
     """The next action. *condemned*: the task must not keep running. *half_started*: its container
-    runs, but its start may be incomplete."""
+    may run although it was not seen to, and its start may be incomplete."""
+    is_unknown = half_started and phase in {Phase.PREPARED, Phase.CREATED, Phase.VANISHED}
+    if is_unknown and wanted is not Desired.RUN:
+        return Step.STOP
     step = NEXT[wanted][phase]
     if step is not Step.WATCH:
         return step

@@ -311,6 +311,7 @@ class Runner:
         message = self._condemned
         self._publish(replace(self._report, state=TaskState.STOPPING, ready=False, message=message))
         await self._end_container()
+        self._is_half_started = False
         self._listed.clear()
         self.is_watching = True
         self._tools.request_listing()

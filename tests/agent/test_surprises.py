@@ -227,6 +227,37 @@ def test_a_command_after_the_start_that_hangs_does_not_hold_up_a_stop() -> None:
     run(main())
 
 
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_container_whose_start_the_engine_broke_off_is_stopped_before_its_task_ends(
+    *, is_removed: bool
+) -> None:
+    """Its successor starts as soon as the task has ended, and a removal kills without a signal."""
+    signals: list[TaskState] = []
+
+    class BreaksOff(FakeRuntime):
+        async def start(self, assignment: Assignment) -> Running:
+            await super().start(assignment)
+            raise RuntimeFailure("the engine does not answer", temporary=True)
+
+        async def stop(self, task: TaskId, signal: str, grace_ms: Millis) -> None:
+            await super().stop(task, signal, grace_ms)
+            signals.append(bench.reporter.last(1).state)
+
+    bench = Bench(BreaksOff(LoopClock(), FakeTimes(stop_ms=300)))
+
+    async def main() -> None:
+        async with bench.working() as worker:
+            worker.take([an_assignment(1)])
+            await asyncio.sleep(1)
+            worker.take([] if is_removed else [stopped(an_assignment(1))])
+            await asyncio.sleep(30)
+            assert signals == [S.STOPPING]
+            assert await bench.here() == ([] if is_removed else [(1, False)])
+            assert bench.reporter.last(1).state is (S.STOPPING if is_removed else S.STOPPED)
+
+    run(main())
+
+
 def test_a_start_that_an_agent_did_not_finish_is_finished_by_the_next() -> None:
     async def main() -> None:
         runtime = Hanging(LoopClock())
