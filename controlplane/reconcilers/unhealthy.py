@@ -10,10 +10,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from controlplane.state.former_revisions import last_done
+from controlplane.state.lost_work import is_awaited
 from controlplane.state.tables import Service, State, Task
 from orb.ids import Millis, ServiceKey, TaskId
 from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
-from orb.spec import Healthcheck, MountKind, TaskSpec
+from orb.spec import Healthcheck, MountKind, RestartCondition, TaskSpec
 
 TRIAL_MS: Final = Millis(5 * 60_000)
 """How long a replacement may take to become healthy before another replica is tried."""
@@ -36,14 +37,15 @@ def to_end(
         for task in wanted
         if task.id in failing
         and not _prepares_data(state, service, task, Millis(now - failing[task.id]))
+        and not _has_foreign_check(state, service, task)
     ]
     new = [task for task in given_up if is_unproven(state, service, task)]
     yield from new
     proven = sorted(
         (task for task in given_up if task not in new), key=lambda task: (failing[task.id], task.id)
     )
-    if not proven:
-        return
+    if not proven or service.spec.restart.condition is RestartCondition.NONE:
+        return  # nothing would replace them, and they may recover
     others = [task for task in wanted if task.id not in failing]
     is_replacing = any(_is_recent_replacement(task, now) for task in others)
     if any(_serves(state, task) for task in others):
@@ -80,6 +82,15 @@ def _prepares_data(state: State, service: Service, task: Task, failing_ms: Milli
     if task.served_since is not None or not writes:
         return False
     return failing_ms < FILL_MS or not _can_be_rolled_back(state, service, task)
+
+
+def _has_foreign_check(state: State, service: Service, task: Task) -> bool:
+    """Whether work that is known to end has never passed a check that only its image has. That of a
+    migration is often meant for the web service with the same image."""
+    spec = state.spec_of(task)
+    if task.served_since is not None or spec.healthcheck or spec.healthcheck_times:
+        return False
+    return service.spec.is_job or is_awaited(state, service)
 
 
 def _can_be_rolled_back(state: State, service: Service, task: Task) -> bool:

@@ -15,7 +15,17 @@ from controlplane.reconcilers.unhealthy import (
 from controlplane.state.tables import Replica, Service, State, Task
 from orb.ids import Millis, TaskId
 from orb.lifecycle import Desired, ReleaseStatus, TaskState
-from orb.spec import Dependency, Healthcheck, Mount, MountKind, ServiceSpec
+from orb.spec import (
+    Condition,
+    Dependency,
+    Healthcheck,
+    Mode,
+    Mount,
+    MountKind,
+    RestartCondition,
+    RestartPolicy,
+    ServiceSpec,
+)
 from tests.factories import (
     NOW,
     a_node,
@@ -171,3 +181,32 @@ def test_the_likely_cause_is_what_it_is_told_of_and_is_away(
     web = a_service(spec=spec)
     state = a_state(web, a_service("db", replicas=0), was_ready(1))
     assert list(likely_causes(state, web)) == causes
+
+
+ONCE = RestartPolicy(condition=RestartCondition.NONE)
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_one_that_nothing_would_replace_runs_on_unless_its_release_must_learn_of_it(
+    replicas: int,
+) -> None:
+    """It may recover, as it would in Compose."""
+    web = a_service(spec=a_service_spec(replicas=replicas, restart=ONCE))
+    tasks = [was_ready(number + 1) for number in range(replicas)]
+    failing = [task.id for task in tasks]
+    assert ended(a_state(web, *tasks), *failing) == []
+    assert ended(a_state(web, *tasks, done=False), *failing) == failing
+
+
+@pytest.mark.parametrize("mode", [Mode.REPLICATED, Mode.REPLICATED_JOB, Mode.GLOBAL_JOB])
+@pytest.mark.parametrize(("check", "expected"), [(None, []), (CHECK, [1])])
+def test_work_is_not_ended_for_a_check_that_only_its_image_has(
+    mode: Mode, check: Healthcheck | None, expected: list[int]
+) -> None:
+    """A migration often has the image of a web service, and never answers that one's check."""
+    work = a_service_spec(replicas=1, mode=mode, restart=ONCE, task=a_task_spec(healthcheck=check))
+    needs = () if work.is_job else (Dependency(service="web", condition=Condition.COMPLETED),)
+    other = a_service("other", spec=a_service_spec("other", depends_on=needs))
+    state = a_state(a_service(spec=work), other, replacement(1, 1), done=False)
+    assert ended(state, 1) == expected
+    assert ended(a_state(a_service(spec=work), other, was_ready(1), done=False), 1) == [1]
