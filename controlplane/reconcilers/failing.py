@@ -13,6 +13,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import has_been_good, last_done
+from controlplane.state.lost_work import is_awaited
 from controlplane.state.shares import steps_of
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Release, Service, State, Task
 from orb.colocation import service_in
@@ -71,7 +72,9 @@ def _has_tried_enough(survey: Survey, release: Release, place: Place) -> bool:
     is_old_enough = survey.now - began_at >= FAILED_AFTER_MS
     if tries >= FAILURES_OF_A_RELEASE_MAX and is_old_enough:
         return True
-    return tries > 0 and is_over(place, survey.now)
+    is_work = service.spec.is_job or is_awaited(survey.state, service)
+    was_interrupted = is_work and last.created_at >= began_at  # that is not among its failures
+    return (tries > 0 or was_interrupted) and is_over(place, survey.now)
 
 
 def _failed_while_monitored(survey: Survey, release: Release, place: Place) -> bool:

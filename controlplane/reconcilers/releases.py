@@ -194,9 +194,16 @@ def _has_recovered(survey: Survey, release: Release) -> bool:
     has_recovered = all(has_converged(survey, service) for service in services) and all(
         survey.now >= newest_ready(survey.state, service) + watch_ms(service)
         and not _has_old(survey, service)
+        and not _has_unfinished_work(survey, service)
         for service in services
     )
     return has_recovered and taken_room(survey, release) is None
+
+
+def _has_unfinished_work(survey: Survey, service: Service) -> bool:
+    """Whether a job still runs, or work was lost with a node, even one that is still away."""
+    lasts = (place.last for place in survey.unsettled.get(service.key, ()))
+    return is_at_work(survey, service) or any(last and last.abandoned for last in lasts)
 
 
 def _has_old(survey: Survey, service: Service) -> bool:

@@ -23,7 +23,7 @@ from orb.spec import (
 from orb.work import Report
 from tests.factories import a_service_spec
 from tests.reconcilers.seeing import a_survey
-from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.settling import Toy, failed, runs_well
 
 ONCE = RestartPolicy(condition=RestartCondition.NONE)
 ON_FAILURE = RestartPolicy(condition=RestartCondition.ON_FAILURE)
@@ -176,3 +176,43 @@ def test_applying_again_repeats_it_however_its_release_ended(
     toy.run(60)
     new = [task for task in runs(toy) if toy.state.spec_of(task).container.image == "m:v2"]
     assert [task.state for task in new] == [TaskState.FAILED, TaskState.STOPPED]
+
+
+def test_a_release_stays_failed_while_the_node_of_a_global_job_is_away() -> None:
+    toy = Toy()
+    toy.apply_app(migrate(ONCE, Mode.GLOBAL_JOB))
+    toy.run(5)
+    toy.silent.append("n1")
+    toy.behaviour = completes
+    toy.run(60)
+    assert toy.release() == (1, ReleaseStatus.FAILED, WHY)
+    toy.silent.clear()
+    toy.run(20)
+    assert toy.release() == (1, ReleaseStatus.FAILED, WHY)
+    toy.apply_app(migrate(ONCE, Mode.GLOBAL_JOB))
+    toy.run(20)
+    assert (len(runs(toy)), toy.release()) == (4, (1, ReleaseStatus.DONE, ""))
+
+
+def test_a_failed_release_is_done_only_once_its_job_has_succeeded() -> None:
+    toy = Toy(behaviour=failed)
+    toy.apply_app(migrate(ON_FAILURE, Mode.REPLICATED_JOB))
+    toy.run(20)
+    toy.behaviour = runs_well
+    toy.run(120, 2_000)
+    assert (runs(toy)[-1].state, toy.release()[1]) == (TaskState.RUNNING, ReleaseStatus.FAILED)
+    toy.behaviour = completes
+    toy.run(20)
+    assert toy.release() == (1, ReleaseStatus.DONE, "")
+
+
+@pytest.mark.parametrize("services", [ONLY_ONCE[0], ONLY_ONCE[2]])
+def test_a_release_fails_at_once_if_the_engine_has_stopped_its_only_attempt(
+    services: tuple[ServiceSpec, ...],
+) -> None:
+    toy = Toy()
+    toy.apply_app(*services)
+    toy.run(5)
+    toy.behaviour = lambda task: replace(failed(task, "exited with 143"), unseen=True)
+    toy.run(5)
+    assert toy.release() == (1, ReleaseStatus.FAILED, "migrate/1 failed on n1: exited with 143")
