@@ -357,6 +357,8 @@ def _refuse(
 def _remedy(question: ImageQuestion, service: str, loaded: "Loaded") -> str:
     if service in loaded.builds:
         return "`orbctl apply --build` builds it"
+    if question.pull_policy == "never":  # nodes pull by digest, which gives an image no name
+        return "check its name; `docker load` it on this machine, or remove `pull_policy: never`"
     host = host_of(question.image)
     return (
         f"check its name; `docker load` it on this machine, or `orbctl registry login {host}`"

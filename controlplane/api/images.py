@@ -97,7 +97,7 @@ class _Finder:
             if answer.found.pin:
                 pins.setdefault(answer.found.pin, []).append(answer.node)
         if not pins:
-            return pb.ImageAnswer(why="it is on no node")
+            return pb.ImageAnswer(why="no node has it under that name")
         if len(pins) > 1:
             names = " and ".join(nodes[0] for nodes in pins.values())
             return pb.ImageAnswer(why=f"{names} have different images of that name")

@@ -175,7 +175,7 @@ class FakeControl(ControlServicer):
     ) -> pb.FindImagesReply:
         self._note("FindImages", request, context)
         known = self.cluster.images
-        unknown = pb.ImageAnswer(why="it is on no node")
+        unknown = pb.ImageAnswer(why="no node has it under that name")
         pulled = {**known, **self.cluster.registries}
         answers = [
             (pulled if question.pull_policy == "always" else known).get(question.image, unknown)

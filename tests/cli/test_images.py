@@ -227,9 +227,14 @@ def test_a_written_digest_needs_no_question(
             ["image: reg.example/app:v1"],
             (
                 "compose.yaml:4:5: the image reg.example/app:v1 of web is not available: "
-                "this machine's engine does not have it; it is on no node"
+                "this machine's engine does not have it; no node has it under that name"
             ),
             "`orbctl registry login reg.example` if it is private",
+        ),
+        (
+            ["image: reg.example/app:v1", "pull_policy: never"],
+            "compose.yaml:4:5: the image reg.example/app:v1 of web is not available",
+            "or remove `pull_policy: never`",
         ),
         (
             ["build: ."],

@@ -297,11 +297,16 @@ def test_a_name_is_what_the_nodes_agree_on_else_what_its_registry_has(tmp_path: 
         pin, why = await found(served, "app:v1", "always")
         assert (pin, why) == ("", "docker.io said to n2: authentication required")
         pin, why = await found(served, "reg.example/app:v1")
-        assert why == ("it is on no node; reg.example said to n2: authentication required")
+        assert why == (
+            "no node has it under that name; reg.example said to n2: authentication required"
+        )
         request = pb.SetSecretRequest(name=login_name("reg.example"), content=LOGIN.content)
         await served.control().SetSecret(request, timeout=10)
         assert await found(served, "reg.example/app:v1") == (f"reg.example/app@{digest}", "")
-        assert await found(served, "reg.example/app:v1", "never") == ("", "it is on no node")
+        assert await found(served, "reg.example/app:v1", "never") == (
+            "",
+            "no node has it under that name",
+        )
 
     told(tmp_path, story, n1=one, n2=other)
 
