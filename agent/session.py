@@ -275,9 +275,8 @@ class Session:
             now = clock.monotonic()
             if now >= beat_at:
                 usage = self._parts.machine.usage(self._parts.duties.count)
-                beat = pb.Heartbeat(
-                    usage=to_message(usage, types_pb2.Usage), version=intake.version
-                )
+                used = to_message(usage, types_pb2.Usage)
+                beat = pb.Heartbeat(usage=used, version=intake.version, sent_at=clock.now())
                 await _send(call, pb.AgentMessage(heartbeat=beat))
                 beat_at = max(beat_at, now - HEARTBEAT_EVERY_MS / 1000) + HEARTBEAT_EVERY_MS / 1000
                 if link.is_outdated():

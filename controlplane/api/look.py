@@ -31,6 +31,8 @@ class Look:
     pending: Mapping[TaskId, str] = field(default_factory=dict)
     """Why each task without a node waits; only the leader knows."""
     usage: Mapping[NodeName, Usage] = field(default_factory=dict)
+    clocks: Mapping[NodeName, int] = field(default_factory=dict)
+    """How many milliseconds the clocks of nodes are ahead of this server's."""
     metrics: Latest = field(default_factory=Latest)
     """What agents measured recently."""
     advice: Advice = field(default_factory=Advice)

@@ -104,6 +104,7 @@ class Reading:
             now=parts.clock.now(),
             pending=parts.leader.pending,
             usage=parts.dispatcher.usage,
+            clocks=parts.dispatcher.clocks,
             heard=parts.leader.view.heard,
             metrics=parts.leader.metrics,
             advice=parts.leader.advice,

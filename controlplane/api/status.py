@@ -27,6 +27,8 @@ PROBLEMS_MAX: Final = 50
 DEATHS_MIN: Final = 3
 DEATHS_MS: Final = Millis(5 * 60_000)
 """DEATHS_MIN failures of a replica within this time are a problem, even if it runs again."""
+CLOCK_OFF_MINUTES: Final = 2
+"""A clock that differs by this much is a problem; no heartbeat is under way for so long."""
 
 
 def status(look: Look, wanted: Filter) -> StatusView:
@@ -110,6 +112,7 @@ def _problems(look: Look, views: tuple[ServiceView, ...]) -> Iterator[str]:
         lambda: _of_drains(look),
         lambda: certificates.problems(look),
         lambda: _of_identities(look),
+        lambda: _of_clocks(look),
     )
     for find in looks:
         try:
@@ -131,6 +134,21 @@ def _of_identities(look: Look) -> Iterator[str]:
             ("certificate", "ends") if len(late) == 1 else ("certificates", "end, the first")
         )
         yield f"the {what} of {names} {first} on {day(min(late.values()))}: {RENEW}"
+
+
+def _of_clocks(look: Look) -> Iterator[str]:
+    """Nodes whose clock is far off, in one line: it may be the leader's that is wrong."""
+    minutes = {node: round(ahead / 60_000) for node, ahead in look.clocks.items()}
+    found = [
+        f"{node} ({abs(minutes[node]):,} min {'ahead' if minutes[node] > 0 else 'behind'})"
+        for node in sorted(minutes, key=natural)
+        if abs(minutes[node]) >= CLOCK_OFF_MINUTES
+    ]
+    if found:
+        yield (
+            f"the time on {listed(found)} differs from the leader's, so `logs --since` may miss "
+            "lines: check the clocks of these machines and of the leader"
+        )
 
 
 def _is_forgotten(look: Look, who: str) -> bool:

@@ -87,6 +87,8 @@ class Dispatcher:
         self.names: Final = NodeNames(state, clock)
         self.usage: dict[NodeName, Usage] = {}
         """The current usage of the machines of connected agents."""
+        self.clocks: dict[NodeName, int] = {}
+        """How many milliseconds their clocks are ahead of this server's."""
         self.state: Final = state
         self._agreement = agreement
         self._collector = Collector(proposer, clock, lambda: agreement.status().role is Role.LEADER)
@@ -164,10 +166,12 @@ class Dispatcher:
         await self._collector.report(facts.name, ended)
         return session
 
-    def heard(self, session: Session, usage: Usage | None) -> None:
+    def heard(self, session: Session, usage: Usage | None, sent_at: int = 0) -> None:
         """Record a heartbeat of the agent."""
         session.heard_s = self._clock.monotonic()
         self._leader.heard(session.node, self._clock.now())
+        if sent_at:
+            self.clocks[session.node] = sent_at - self._clock.now()
         if usage is not None:
             trouble = usage.trouble[:MESSAGE_CHARACTERS_MAX]
             self.usage[session.node] = replace(usage, trouble=trouble)
@@ -331,6 +335,7 @@ class Dispatcher:
 
     def _node_left(self, node: NodeName) -> None:
         self.usage.pop(node, None)
+        self.clocks.pop(node, None)
         self.traffic.left(node)
         self.mesh.left(node)
         self.relays.node_left(node)

@@ -66,12 +66,14 @@ class TrafficReport(_message.Message):
     def __init__(self, traffic: _Optional[_Iterable[_Union[_types_pb2.Traffic, _Mapping]]] = ..., waiting: _Optional[_Iterable[_Union[_types_pb2.ServiceKey, _Mapping]]] = ...) -> None: ...
 
 class Heartbeat(_message.Message):
-    __slots__ = ("usage", "version")
+    __slots__ = ("usage", "version", "sent_at")
     USAGE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    SENT_AT_FIELD_NUMBER: _ClassVar[int]
     usage: _types_pb2.Usage
     version: int
-    def __init__(self, usage: _Optional[_Union[_types_pb2.Usage, _Mapping]] = ..., version: _Optional[int] = ...) -> None: ...
+    sent_at: int
+    def __init__(self, usage: _Optional[_Union[_types_pb2.Usage, _Mapping]] = ..., version: _Optional[int] = ..., sent_at: _Optional[int] = ...) -> None: ...
 
 class Reports(_message.Message):
     __slots__ = ("reports",)

@@ -27,7 +27,7 @@ from orb.work import Assignment, NodeFacts, Report, Usage
 from tests.agent.builders import an_assignment
 from tests.agent.fake_link import FakeLink, FakeServers
 from tests.factories import a_report, some_facts
-from tests.virtual_time import LoopClock, run
+from tests.virtual_time import EPOCH_MS, LoopClock, run
 
 
 class Machine:
@@ -169,7 +169,8 @@ def test_a_heartbeat_comes_every_second_with_usage_and_version() -> None:
         await asyncio.sleep(3.5)
         beats = [message.heartbeat for message in bench.link.call.sent[1:]]
         usage = types_pb2.Usage(milli_cpus=250, tasks=3)
-        assert beats[1:] == [pb.Heartbeat(usage=usage, version=7)] * 3
+        times = [EPOCH_MS + 1_000 * second for second in (1, 2, 3)]
+        assert beats[1:] == [pb.Heartbeat(usage=usage, version=7, sent_at=at) for at in times]
         assert len(beats) == 4
 
     with_bench(story)

@@ -114,6 +114,31 @@ def test_an_agent_that_returns_with_nothing_new_writes_nothing_to_the_log(tmp_pa
     serve(tmp_path, story)
 
 
+def test_status_names_a_node_whose_clock_is_far_off(tmp_path: Path) -> None:
+    async def story(served: Serving) -> None:
+        agent = Agent(served)
+        await agent.connect()
+
+        async def told(sent_at: int) -> list[str]:
+            beat = agent_pb2.Heartbeat(sent_at=sent_at)
+            await agent.call.write(agent_pb2.AgentMessage(heartbeat=beat))
+            await agent.unheard()
+            asked = control_pb2.GetRequest(kind=control_pb2.KIND_STATUS)
+            problems = (await served.control().Get(asked)).status.problems
+            return [problem for problem in problems if "clock" in problem]
+
+        assert await told(0) == []
+        assert await told(SystemClock().now() - 3_600_000) == [
+            (
+                "the time on n1 (60 min behind) differs from the leader's, so `logs --since` may "
+                "miss lines: check the clocks of these machines and of the leader"
+            )
+        ]
+        assert await told(SystemClock().now() + 30_000) == []
+
+    serve(tmp_path, story)
+
+
 def releases(served: Serving) -> list[Any]:
     return [release for kept in served.state.releases.values() for release in kept.values()]
 
