@@ -156,7 +156,7 @@ BUGS = (
     Bug(
         "an-old-failure-undoes-scaling",
         "controlplane/reconcilers/failing.py",
-        "return tries > 0 and is_over(place, survey.now)",
+        "return (tries > 0 or was_interrupted) and is_over(place, survey.now)",
         "return is_over(place, survey.now)",
         MIXED,
     ),
