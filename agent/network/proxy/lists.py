@@ -22,7 +22,7 @@ STICKY: Final = "sticky"
 EXCLUDED_MAX: Final = 2_000
 EXCLUDED_BYTES_MAX: Final = 60_000
 """HAProxy refuses a longer line of certificates. Further hosts may show that of their wildcard."""
-_CERTIFICATES: Final = re.compile(r"certificates-[0-9a-f]{16}[.]list")
+_CERTIFICATES: Final = re.compile(r"certificates-(except-)?[0-9a-f]{16}[.]list")
 
 
 class Listed(NamedTuple):
@@ -40,8 +40,10 @@ def listed(kind: str, lines: Iterable[str]) -> Listed:
 
 def certificates(layout: Layout, folder: str) -> Listed:
     """One line for each certificate and the host that uses it; empty if there is none."""
-    lines = (line for entrance in layout.entrances for line in _shown(entrance, folder))
-    return listed("certificates", lines)
+    lines = [line for entrance in layout.entrances for line in _shown(entrance, folder)]
+    # An agent before 0.2 could not start if it found exclusions under the name that it knows.
+    has_exclusions = any(" !" in line for line in lines)
+    return listed("certificates-except" if has_exclusions else "certificates", lines)
 
 
 def _shown(entrance: Entrance, folder: str) -> Iterator[str]:

@@ -241,6 +241,21 @@ def test_certificates_are_in_a_list_of_their_own_which_the_file_names() -> None:
     assert certificate_list_in(config_text(layout_of(a_table(), PLAIN), setting)) == ""
 
 
+def test_a_list_with_exclusions_has_a_name_that_released_agents_do_not_read() -> None:
+    """After a downgrade they would fail at its third word, at each start."""
+    hosts = {"*.a.org": "b" * 64, "x.a.org": CERTIFICATE}
+    rules = [Rule(host=host, target=80, certificate=one) for host, one in hosts.items()]
+    here, with_rsa = frozenset(hosts.values()), frozenset({CERTIFICATE})
+    machine = replace(PLAIN, certificates=here, not_elliptic=with_rsa)
+    layout = layout_of(a_table(a_route(rules=rules)), machine)
+
+    name, listed = certificates(layout, "")
+
+    assert name.rpartition("-")[0] == "certificates-except"
+    assert certificate_list_in(config_text(layout, Setting(connections_max=1_000))) == name
+    assert shown_by(listed) == hosts
+
+
 def test_challenges_are_answered_before_people_are_sent_to_the_entrance_with_tls() -> None:
     rules = [Rule(host="a.org", target=80, certificate=CERTIFICATE, challenge="t" * 43)]
     machine = replace(PLAIN, certificates=frozenset({CERTIFICATE}))
