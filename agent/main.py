@@ -297,6 +297,7 @@ def _docker(config: AgentConfig, address: str, made: Made) -> Runtime:
         free_at=(lambda _: ()) if config.proxy_address else free_at,
         # A network from blocks may consist of several parts, which only service addresses connect.
         blocks=made.blocks if made.services is not None else Blocks(),
+        routes=made.route,
     )
     if config.container_ranges == CONTAINER_RANGES and made.services is not None:
         made.blocks.ask()
@@ -309,8 +310,7 @@ def _docker(config: AgentConfig, address: str, made: Made) -> Runtime:
 def _process(config: AgentConfig, address: str, made: Made) -> Runtime:
     from agent.runtime.processes.runtime import ProcessRuntime  # noqa: PLC0415 - loaded only if it is used
 
-    places = _places(config, ProcessRuntime.name)
-    data = config.data / "processes"
+    data, places = config.data / "processes", _places(config, ProcessRuntime.name)
     return ProcessRuntime(data, address, _owner(config), _chance(), places, made.variables)
 
 

@@ -35,7 +35,8 @@ from agent.runtime.blocks import Blocks
 from agent.runtime.firewall import Firewall
 from agent.runtime.names import NoCallers, Resolver
 from orb.clock import Clock
-from orb.ids import AppKey
+from orb.ids import AppKey, ServiceKey
+from orb.routes import Route
 
 PROXY_FOLDER: Final = "proxy"
 """In the folder of the agent."""
@@ -58,6 +59,11 @@ class Made:
     def resolver(self) -> Resolver | None:
         """The resolver that containers use."""
         return self.services.resolver if self.services else None
+
+    def route(self, service: ServiceKey) -> Route | None:
+        """The route of a service, if this node knows it."""
+        table = self.services.table if self.services else None
+        return table.routes.get(service) if table else None
 
     def variables(self, app: AppKey) -> Mapping[str, str]:
         """Environment variables with the addresses of an app's services, for tasks without DNS."""

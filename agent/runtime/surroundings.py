@@ -5,7 +5,8 @@ from dataclasses import dataclass, field
 
 from agent.runtime.blocks import Blocks
 from agent.runtime.firewall import Firewall
-from orb.routes import CONTAINER_RANGES
+from orb.ids import ServiceKey
+from orb.routes import CONTAINER_RANGES, Route
 from orb.spec import Port
 
 
@@ -23,3 +24,5 @@ class Surroundings:
     blocks: Blocks = field(default_factory=Blocks)
     free_at: Callable[[Port], Iterable[str]] = field(default=lambda _: ())
     """Returns the addresses of this machine at which a port in host mode can be published."""
+    routes: Callable[[ServiceKey], Route | None] = field(default=lambda _: None)
+    """Returns the route of a service, if this node knows it."""

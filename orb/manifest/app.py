@@ -36,15 +36,12 @@ from orb.spec import (
     NAME_LENGTH_MAX,
     REPLICAS_MAX,
     AppSpec,
-    Protocol,
     ServiceSpec,
     VolumeSpec,
 )
 from orb.volumes import own_data
 
 ALL_PROFILES: Final = "*"
-FOUND_PORTS_END: Final = 32_768
-"""Agents find the lower ports at which a container with its own network listens."""
 _NOT_IN_A_NAME: Final = re.compile(r"[^a-z0-9_-]+")
 
 Entries = Mapping[str, Entry]
@@ -276,20 +273,12 @@ def warn_of_shared_addresses(app: AppSpec, context: Context) -> None:
 
 
 def warn_of_unreachable(app: AppSpec, context: Context) -> None:
-    """Warn of an `ingress` that leads to a service without a network, or to a port that agents do
-    not find by themselves."""
-    for service in (one for one in app.services if one.ingress):
-        mode = service.task.container.networking.mode
-        place = context.place(("services", service.name, "x-orb", "ingress"))
-        named = {0, *(one.target for one in service.task.ports if one.protocol is Protocol.TCP)}
-        others = {one.port for one in service.ingress} - named
-        hidden = sorted(port for port in others if mode == "host" or port >= FOUND_PORTS_END)
-        if mode == "none":
+    """Warn of an `ingress` that leads to a service without a network."""
+    for service in app.services:
+        if service.ingress and service.task.container.networking.mode == "none":
+            place = context.place(("services", service.name, "x-orb", "ingress"))
             message = f"requests do not reach {service.name}: it has an `ingress`, but no network"
             context.problems.warn(place, message, "Remove `network_mode: none`, or the `ingress`.")
-        elif hidden:
-            what = f"requests reach port {hidden[0]} of {service.name} only if its image exposes it"
-            context.problems.warn(place, what, f"Add `expose: {hidden}`.")
 
 
 def note_defaults(app: AppSpec, context: Context) -> None:

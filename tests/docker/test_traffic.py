@@ -208,3 +208,43 @@ async def test_a_service_that_nobody_uses_goes_and_the_next_requests_are_answere
         asking = asyncio.ensure_future(ask_all())
         node.cluster.kill(await node.cluster.leader())
         await asking
+
+
+UNEXPOSED = """
+name: shop
+services:
+  home:
+    image: orb-example:1
+    command: [sh, -c, "echo home > /tmp/index.html; exec httpd -f -p {port} -h /tmp"]
+    network_mode: host
+    x-orb: {{ingress: {{host: home.example, port: {port}, tls: "off"}}}}
+  high:
+    image: orb-example:1
+    command: [sh, -c, "echo high > /tmp/index.html; exec httpd -f -p 51821 -h /tmp"]
+    x-orb: {{ingress: {{host: high.example, port: 51821, tls: "off"}}}}
+"""
+
+
+@pytest.mark.long
+async def test_an_ingress_reaches_a_port_that_nothing_exposes(
+    tmp_path: Path, engine: docker.DockerClient, removed: list[str], network: str
+) -> None:
+    (tmp_path / "compose.yaml").write_text(UNEXPOSED.format(port=free_port()))
+    async with a_node(tmp_path, engine, removed) as node:
+        await until_named(node, network)
+        code, said = await node.cluster.orbctl(
+            "apply", "-f", str(tmp_path / "compose.yaml"), "--timeout=60"
+        )
+        assert code == 0, said + node.cluster.log("n1")[-3000:]
+
+        async def ask(name: str) -> str:
+            reader, writer = await asyncio.open_connection("127.0.0.1", 80)
+            writer.write(f"GET / HTTP/1.0\r\nHost: {name}.example\r\n\r\n".encode())
+            answer = (await reader.read()).decode()
+            writer.close()
+            return answer.rpartition("\r\n")[2]
+
+        async def both_answer() -> bool:
+            return [await ask("home"), await ask("high")] == ["home\n", "high\n"]
+
+        await patiently(both_answer, 30)

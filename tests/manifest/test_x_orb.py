@@ -125,26 +125,6 @@ def test_an_ingress_of_a_service_without_a_network_gets_a_warning(tmp_path: Path
     ]
 
 
-@pytest.mark.parametrize(
-    ("keys", "port", "count"),
-    [
-        ("network_mode: host", 8123, 1),
-        ("network_mode: host, expose: [8123]", 8123, 0),
-        ("expose: [51821/udp]", 51821, 1),
-        ("ports: [51821]", 51821, 0),
-        ("expose: [80]", 32767, 0),
-    ],
-)
-def test_an_ingress_to_a_port_that_agents_do_not_find_gets_a_warning(
-    tmp_path: Path, keys: str, port: int, count: int
-) -> None:
-    ingress = f"x-orb: {{ingress: {{host: a.example, port: {port}}}}}"
-    found = loaded(tmp_path, f"services: {{web: {{image: i, {keys}, {ingress}}}}}")
-    assert [each.message for each in found.warnings] == count * [
-        f"requests reach port {port} of web only if its image exposes it"
-    ]
-
-
 @pytest.mark.parametrize(("p99", "count"), [("10s", 0), ("10001ms", 1)])
 def test_a_gate_beyond_the_measured_times_gets_a_warning(
     tmp_path: Path, p99: str, count: int

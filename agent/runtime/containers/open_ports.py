@@ -25,6 +25,7 @@ from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.connections import has_listener, is_here
 from agent.runtime.containers.body import Owner
 from agent.runtime.containers.host_config import exposed_ports
+from agent.runtime.containers.ingress_ports import IngressPorts, Routes, is_on_node
 from agent.runtime.containers.network_namespaces import within
 from agent.runtime.containers.steady_ports import Found, SteadyPorts
 from agent.runtime.firewall import Firewall, is_behind_people
@@ -78,8 +79,14 @@ class Openings:
     """The redirected ports of one node's containers; other nodes use *address*."""
 
     def __init__(
-        self, owner: Owner, address: str, firewall: Firewall, kernel: Found | None = None
+        self,
+        owner: Owner,
+        address: str,
+        firewall: Firewall,
+        kernel: Found | None = None,
+        routes: Routes = lambda _: None,
     ) -> None:
+        self._ingress = IngressPorts(routes, Sockets())
         self._kernel = kernel or SteadyPorts(Sockets())
         self._chain = chain_of(owner)
         self._address = address
@@ -90,6 +97,8 @@ class Openings:
     @property
     def have_changed(self) -> bool:
         """Whether a container has started or stopped listening at a port."""
+        if self._ingress.have_changed:
+            return True
         known = self._containers.items()
         return any(self._kernel.listening(one.pid, name) != one.listens for name, one in known)
 
@@ -101,6 +110,7 @@ class Openings:
     def keep(self, containers: Iterable[str]) -> None:
         """Drop all other containers."""
         here = frozenset(containers)
+        self._ingress.keep(here)
         for gone in self._containers.keys() - here:
             self._kernel.forget(gone)
         self._containers = {key: one for key, one in self._containers.items() if key in here}
@@ -112,6 +122,10 @@ class Openings:
         address = next((each["IPAddress"] for each in networks if each["IPAddress"]), "")
         self._containers.pop(identity, None)
         running = self._without_lost(running, address)
+        ruled = sorted(self._ingress.look(inspected, running))
+        if ruled and is_on_node(inspected):
+            own = (BoundPort(container=port, host=port, address=self._address) for port in ruled)
+            return replace(running, ports=(*running.ports, *own))
         if not (running.running and address and ip_address(self._address).version == 4):
             self._kernel.forget(identity)
             return running
@@ -119,7 +133,7 @@ class Openings:
         known = {port for port, kind in exposed_ports(inspected["Config"]) if kind == "tcp"}
         bound = {port.container for port in running.ports if port.protocol == "tcp"}
         others = sorted(known - bound)[:NAMED_MAX]
-        openings = tuple(self._openings(identity, address, {*listens, *others} - bound))
+        openings = tuple(self._openings(identity, address, {*listens, *others, *ruled} - bound))
         self._containers[identity] = _Container(pid, listens, openings)
         return replace(running, ports=(*running.ports, *map(self._bound, openings)))
 
@@ -261,16 +275,20 @@ class Sockets:
         self._by: dict[str, socket.socket] = {}
 
     def listening(self, pid: int, container: str) -> tuple[int, ...]:
+        """The open ports that were not assigned at random."""
+        return tuple(sorted(self.all_listening(pid, container, EPHEMERAL)))[:PORTS_MAX]
+
+    def all_listening(self, pid: int, container: str, below: int = 1 << 16) -> frozenset[int]:
         """The TCP ports at which others can reach the container whose first process is *pid*. Empty
         if *pid* is not a process of it, because the engine has its own PID namespace."""
         with contextlib.suppress(OSError):
             if container not in self._by:
                 self._by[container] = within(pid, container, _socket)
             asked = self._by[container]
-            found = {*_ask(asked, socket.AF_INET), *_ask(asked, socket.AF_INET6)}
-            return tuple(sorted(found))[:PORTS_MAX]
+            families = (socket.AF_INET, socket.AF_INET6)
+            return frozenset(port for each in families for port in _ask(asked, each, below))
         self.forget(container)
-        return ()
+        return frozenset()
 
     def forget(self, container: str) -> None:
         """Close the netlink socket of an ended container."""
@@ -285,13 +303,13 @@ def _socket() -> socket.socket:
     return made
 
 
-def _ask(asked: socket.socket, family: int) -> Iterator[int]:
+def _ask(asked: socket.socket, family: int, below: int) -> Iterator[int]:
     body = struct.pack("=BBBBI", family, socket.IPPROTO_TCP, 0, 0, _LISTEN) + bytes(48)
     asked.send(_HEADER.pack(_HEADER.size + len(body), _BY_FAMILY, _DUMP, 1, 0) + body)
     is_over = False
     while not is_over:
         data = asked.recv(65_536)
-        yield from ports_in(data)
+        yield from ports_in(data, below)
         is_over = _ends(data)
 
 
@@ -308,8 +326,8 @@ def _ends(data: bytes) -> bool:
     return not data or any(kind in {_DONE, _ERROR} for kind, _ in _messages(data))
 
 
-def ports_in(data: bytes) -> Iterator[int]:
-    """The ports of an answer that others can reach and that were not assigned at random."""
+def ports_in(data: bytes, below: int = EPHEMERAL) -> Iterator[int]:
+    """The ports of an answer that others can reach; by default not those assigned at random."""
     for kind, body in _messages(data):
         if kind != _BY_FAMILY:
             continue
@@ -317,5 +335,5 @@ def ports_in(data: bytes) -> Iterator[int]:
         address = body[8:12] if body[0] == socket.AF_INET else body[8:24]
         address = address.removeprefix(_MAPPED)
         is_own = address == _LOOPBACK_6 or (len(address) == 4 and address[0] == 127)
-        if port < EPHEMERAL and not is_own:
+        if port < below and not is_own:
             yield port

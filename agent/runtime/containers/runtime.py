@@ -85,7 +85,7 @@ class DockerRuntime:
         self._free_at = has.free_at
         firewall, opened = has.firewall, has.firewall if has.is_reached else None
         self._networks = Networks(self._engine, owner, opened, has.ranges, has.blocks, resolving)
-        self._openings = Openings(owner, address, opened) if opened else None
+        self._openings = Openings(owner, address, opened, routes=has.routes) if opened else None
         self._rules = Rules(firewall, self._networks, self._openings) if firewall else None
         self._images = Images(self._engine)
         self.images: ImageStore = self._images
