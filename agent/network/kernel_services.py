@@ -84,15 +84,21 @@ def _service(
             own = f"{key.environment}/{key.app}/"
             shared = (f"{own}{name}" for name in route.networks if name.startswith("/"))
             zones = (*(name for name in zones if name.startswith(own)), *shared)
-    ports = sorted(Ports(route).of_requests)
     return Service(
         address=address,
         zones=zones,
         by_kernel=True,
-        proxied=tuple(dict.fromkeys((*ports, *(shifted(port, SHIFT) for port in ports)))),
+        proxied=_proxied(Ports(route)),
         backends=tuple(backends),
         is_held=is_held,
     )
+
+
+def _proxied(ports: Ports) -> tuple[int, ...]:
+    """The ports that the proxy serves, and those at which it listens for them."""
+    asked = sorted(ports.of_requests)
+    found = dict.fromkeys((*asked, *(shifted(port, SHIFT) for port in asked)))
+    return (*found, *(spare for port, spare in ports.moved.items() if port in found))
 
 
 def _address(target: Target) -> str:

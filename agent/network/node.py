@@ -280,6 +280,7 @@ class NodeNetwork:
         self._revisions.remember(table)
         self._to_confirm = table, self._machine, layout, refused
         self._is_put.set()
+        await self._parts.services.have(table.network)  # the firewall follows moved ports
 
     async def _confirm(self) -> None:
         """Tell the servers of routes once the kernel uses them too. That may take longer than in

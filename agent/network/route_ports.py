@@ -6,7 +6,7 @@ from functools import cached_property
 from typing import Final
 
 from agent.network.parts import Machine, Place
-from agent.network.service_firewall import shifted
+from agent.network.service_firewall import SHIFT, shifted
 from orb.routes import Listen, Route, Target
 from orb.work import BoundPort
 
@@ -44,13 +44,23 @@ class Ports:
         is_theirs = port == SSH_PORT or (route.on_node and machine.has_containers)
         if machine.network and route.place and (machine.shift or not is_theirs):
             address = address_of(machine.network, route.place)
-            places.append(Place(address, shifted(port, machine.shift)))
+            spare = self.moved.get(port) if machine.shift else None
+            places.append(Place(address, spare or shifted(port, machine.shift)))
         for listen in self._listens.get(port, ()):
             if listen.published:
                 everywhere = listen.host_ip in {"", *EVERYWHERE}
                 addresses = machine.addresses if everywhere else (listen.host_ip,)
                 places += [Place(one, listen.published) for one in addresses if machine.has(one)]
         return list(dict.fromkeys(places))
+
+    @cached_property
+    def moved(self) -> Mapping[int, int]:
+        """The high ports at which the proxy listens for a low one, each with a spare port. The
+        kernel and the engine do not assign the highest ones."""
+        ports = dict.fromkeys(self)
+        used = {shifted(port, SHIFT) for port in ports}
+        spare = (port for port in reversed(range(SHIFT, 2 * SHIFT)) if port not in used)
+        return dict(zip((port for port in ports if port - SHIFT in ports), spare, strict=False))
 
     def application(self, port: int) -> str:
         """The protocol that the manifest names for a port; empty: none."""

@@ -9,6 +9,7 @@ import contextlib
 import errno
 import socket
 import subprocess
+import zlib
 from collections.abc import Iterator
 from typing import Final
 
@@ -88,7 +89,20 @@ async def open_to(network: str, firewall: Firewall, shift: int) -> int:
 
 def close_to(network: str) -> None:
     """Remove the redirection."""
-    _drop((*_let_in(network), *_led(network)))
+    _drop((*_let_in(network), *_led(network), *jumps_to(network)))
+    for verb in ("-F", "-X"):
+        _iptables("nat", verb, chain_of(network))
+
+
+def chain_of(network: str) -> str:
+    """The chain for single ports, see `agent.network.moved_ports`."""
+    return f"ORB-PORTS-{zlib.crc32(network.encode()):08x}"
+
+
+def jumps_to(network: str) -> Iterator[Rule]:
+    """The rules that lead to that chain."""
+    for chain in ("PREROUTING", "OUTPUT"):
+        yield "nat", chain, ("-d", network, "-j", chain_of(network))
 
 
 def _let_in(network: str) -> Iterator[Rule]:
@@ -107,6 +121,10 @@ def _led(network: str) -> Iterator[Rule]:
 
 def _drop(rules: "tuple[Rule, ...] | Iterator[Rule]") -> None:
     for table, chain, rule in rules:
-        with contextlib.suppress(OSError, subprocess.TimeoutExpired):
-            command = ("iptables", PATIENCE, "-t", table, "-D", chain, *rule)
-            subprocess.run(command, capture_output=True, timeout=SECONDS, check=False)  # noqa: S603 - all words are ours
+        _iptables(table, "-D", chain, *rule)
+
+
+def _iptables(table: str, *words: str) -> None:
+    with contextlib.suppress(OSError, subprocess.TimeoutExpired):
+        command = ("iptables", PATIENCE, "-t", table, *words)
+        subprocess.run(command, capture_output=True, timeout=SECONDS, check=False)  # noqa: S603 - all words are ours

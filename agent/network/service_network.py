@@ -18,6 +18,7 @@ from typing import Final
 from agent.network.addresses import own_ipv4, why_not
 from agent.network.dns_server import PORT, Dns, resolvers_in
 from agent.network.kept_port import let_go
+from agent.network.moved_ports import MovedPorts
 from agent.network.names import Members, Names, no_members, not_led
 from agent.network.proxy.left_proxies import close_left, is_served
 from agent.network.route_table import Table
@@ -73,6 +74,7 @@ class ServiceNetwork:
         """The folder of this agent's proxy."""
         self._servers = servers
         self._firewall = firewall
+        self._moved = MovedPorts(firewall) if firewall else None
         self._opened_at = -OPEN_SECONDS
         self._changes = Changes()
         self._having = asyncio.Lock()
@@ -138,6 +140,8 @@ class ServiceNetwork:
             await self._acquire()
         if self._has_route and self._dns is None:
             await self._have_names()
+        if self._moved and self.shift and self.table and self.table.network == self.network:
+            await self._moved.follow(self.table, is_due=is_due)
 
     def release(self) -> None:
         """Stop answering at all addresses."""

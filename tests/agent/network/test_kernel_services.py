@@ -97,6 +97,11 @@ def test_the_kernel_leads_to_ready_tasks_by_their_weight() -> None:
     )
 
 
+def test_the_kernel_lets_connections_pass_to_the_spare_port_of_a_high_one() -> None:
+    db = a_db(routed(1, "10.9.0.34", 1), ports=(8080, 40_848))
+    assert led(db).proxied == (8080, 40_848, 65_535)
+
+
 def test_a_service_stays_with_the_proxy_unless_all_its_tasks_are_reached_directly() -> None:
     near = routed(1, "10.9.0.34")
 

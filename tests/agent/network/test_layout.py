@@ -146,6 +146,18 @@ def test_where_the_firewall_leads_there_ports_of_services_are_higher_up() -> Non
     ]
 
 
+def test_a_high_port_moves_if_a_low_one_has_its_place() -> None:
+    listens = [Listen(target=port) for port in (8080, 32_767, 8080 + SHIFT)]
+    table = a_table(a_route("web", a_target(1), listens=listens))
+
+    def ports(shift: int) -> list[int]:
+        layout = layout_of(table, replace(WITH_NETWORK, shift=shift))
+        return [place.port for one in layout.frontends for place in one.binds]
+
+    assert ports(SHIFT) == [8080 + SHIFT, 65_535, 65_534]
+    assert ports(0) == [8080, 32_767, 8080 + SHIFT]
+
+
 def test_a_port_that_is_published_at_one_address_answers_where_that_is() -> None:
     def binds(address: str, *own: str) -> tuple[list[Place], list[Place]]:
         table = a_table(a_route(listens=[Listen(target=80, published=80, host_ip=address)]))

@@ -7,6 +7,7 @@ import shutil
 import socket
 import subprocess
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from random import Random
 
@@ -15,7 +16,7 @@ import pytest
 from agent.network.addresses import objection
 from agent.network.layout import Place
 from agent.network.proxy.process import HaproxyProcess, state_of
-from agent.network.service_firewall import SHIFT, shifted
+from agent.network.service_firewall import SHIFT, chain_of, shifted
 from agent.network.service_network import (
     LEFT_SECONDS,
     LOOPBACK_NETWORK,
@@ -28,7 +29,8 @@ from agent.runtime.firewall import Firewall
 from agent.runtime.names import Caller, NoCallers
 from orb.clock import SystemClock
 from orb.ids import ServiceKey
-from tests.agent.network.builders import a_network, has_route
+from orb.routes import Listen
+from tests.agent.network.builders import a_network, a_route, a_table, has_route
 
 pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or shutil.which("ip") is None, reason="routes need root, and `ip`"
@@ -248,6 +250,25 @@ def test_programs_of_the_machine_have_the_ports_that_services_have_too() -> None
         services.release()
         await asyncio.to_thread(drop_route, network)
         assert network not in await asyncio.to_thread(rules)
+
+    asyncio.run(main())
+
+
+@pytest.mark.skipif(not Firewall().is_ours, reason="the firewall is not ours")
+def test_a_high_port_is_redirected_while_a_low_one_has_its_place() -> None:
+    async def main() -> None:
+        network, high = a_network(), 7_777 + SHIFT
+        address = network.replace("0/24", "7")
+        services = ServiceNetwork("test", SystemClock(), Containers(), Random(1), (), Firewall())
+        for ports, spare in (((7_777, high), 65_535), ((high,), high), ((7_777, high), 65_535)):
+            route = a_route(listens=[Listen(target=port) for port in ports], place=7)
+            services.know(replace(a_table(route), network=network))
+            await services.have(network)
+            with socket.create_server((address, spare)):
+                (await asyncio.to_thread(socket.create_connection, (address, high), 5)).close()
+        services.release()
+        await asyncio.to_thread(drop_route, network)
+        assert chain_of(network) not in await Firewall().saved()
 
     asyncio.run(main())
 

@@ -1,0 +1,61 @@
+"""Redirects high ports of services whose place at the proxy belongs to a low port.
+
+The proxy listens at 40848 for port 8080 (`service_firewall`). If the service has port 40848 too,
+the proxy listens at a spare port for it.
+"""
+
+from collections.abc import Iterator
+
+from agent.network.route_ports import Ports, address_of
+from agent.network.route_table import Table
+from agent.network.service_firewall import SHIFT, chain_of, jumps_to
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.firewall import Firewall
+from orb.logs import Logger
+from orb.routes import PROTOCOLS
+
+log = Logger("services")
+
+
+class MovedPorts:
+    """The redirections on this machine."""
+
+    def __init__(self, firewall: Firewall) -> None:
+        self._firewall = firewall
+        self._table: Table | None = None
+        self._in_force: tuple[str, ...] | None = None
+        """The chain and its rules; None: unknown."""
+
+    async def follow(self, table: Table, *, is_due: bool) -> None:
+        """Apply the rules for *table*. *is_due*: other programs may have deleted them, or the last
+        attempt has failed."""
+        if table is self._table and not is_due:
+            return
+        self._table, chain = table, chain_of(table.network)
+        rules = tuple(_rules(table, chain))
+        if self._in_force == (chain, *rules) and not (rules and is_due):
+            return
+        try:
+            if rules:
+                await self._firewall.put("\n".join(["*nat", f":{chain} -", *rules, "COMMIT", ""]))
+                for kind, start, jump in jumps_to(table.network):
+                    await self._firewall.have(kind, start, *jump)
+            else:
+                await self._firewall.forget(chain)
+        except RuntimeFailure as failure:
+            log.warning("high ports of services may lead to other ports", why=failure)
+            self._in_force = None
+        else:
+            self._in_force = (chain, *rules)
+
+
+def _rules(table: Table, chain: str) -> Iterator[str]:
+    for route in table.routes.values():
+        ports = [one.target for one in route.listens] + [one.target for one in route.rules]
+        if not route.place or all(port < SHIFT for port in ports):
+            continue
+        address = address_of(table.network, route.place)
+        for protocol in sorted(PROTOCOLS):
+            for port, spare in Ports(route, protocol).moved.items():
+                match = f"-d {address}/32 -p {protocol} --dport {port}"
+                yield f"-A {chain} {match} -j DNAT --to-destination :{spare}"
