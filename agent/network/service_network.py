@@ -83,6 +83,8 @@ class ServiceNetwork:
         self._chance = chance
         self._wanted = ""
         self._has_route = False
+        self._clusters: tuple[str, ...] = ()
+        """Other clusters that had the network at the last attempt."""
         self._lock: socket.socket | None = None
         self._left_at: float | None = None
         """Since when a network that another proxy serves has had no agent."""
@@ -262,7 +264,10 @@ class ServiceNetwork:
 
     async def _route(self, network: str) -> bool:
         """Make every address of the network local. Returns whether they are."""
-        others = (*overlaps(network), *_other_clusters(network, self._mark))
+        # The agent of another cluster leaves its route while it restarts.
+        if not (self._clusters and _is_local(_first(network))):
+            self._clusters = tuple(_other_clusters(network, self._mark))
+        others = (*overlaps(network), *self._clusters)
         if other := next(iter(others), "") or await self._server_in(network):
             self._trouble = (
                 f"containers here do not find services: their network {network} is in use "

@@ -118,6 +118,23 @@ async def test_a_network_that_was_in_use_is_taken_once_it_is_free(*, has_contain
     assert found == (used, used, "", has_containers)
 
 
+async def test_a_network_is_not_taken_while_the_agent_of_another_cluster_restarts() -> None:
+    network = a_network()
+    first = ServiceNetwork("one", SystemClock(), Containers(), Random(1))
+    second = ServiceNetwork("two", SystemClock(), Containers(), Random(1))
+    await first.have(network)
+    await second.have(network)
+    first.release()
+    second._opened_at = -OPEN_SECONDS
+    await second.have(network)
+    await first.have(network)
+    found = (first.network, first.trouble, second.network)
+    first.release()
+    second.release()
+    await asyncio.to_thread(drop_route, network)
+    assert found == (network, "", LOOPBACK_NETWORK)
+
+
 async def test_a_route_that_others_delete_comes_back() -> None:
     network = a_network()
     services = ServiceNetwork("test", SystemClock(), Containers(), Random(1))
