@@ -23,7 +23,7 @@ SIGNAL_NAMES: Final = {
 }
 EXIT_KILLED: Final = EXIT_SIGNAL_BASE + 9
 ENDED_IN_START: Final = "the container ended before its `post_start` was seen to succeed"
-"""Why a task fails whose start an earlier agent has left: its commands cannot run any more."""
+"""Why a task fails whose start was broken off: its commands cannot run any more."""
 
 
 class Container(Protocol):

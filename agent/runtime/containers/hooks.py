@@ -13,7 +13,8 @@ from typing import Any, Final
 import docker.errors
 import msgspec
 
-from agent.runtime.base import RuntimeFailure
+from agent.lifecycle import ENDED_IN_START
+from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.body import LABEL_PRE_STOP
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images
@@ -23,6 +24,7 @@ from orb.clock import SystemClock
 from orb.container import Hook
 from orb.ids import Millis
 from orb.logs import Logger
+from orb.work import Assignment
 
 HOOK_SECONDS_MAX: Final = 600
 """A command after the start that takes longer has failed, and so has the task."""
@@ -54,6 +56,16 @@ async def after_start(engine: Engine, container: str, hooks: tuple[Hook, ...]) -
             raise
         if not code:
             raise RuntimeFailure("the container ended before its `post_start` did") from failure
+
+
+def check_ended(seen: Running, assignment: Assignment) -> Running:
+    """The container of a start that was broken off, which has ended since. Raises RuntimeFailure if
+    it would count as completed although its commands cannot run any more."""
+    if assignment.spec.container.post_start and seen.exit_code == 0 and seen.stopped is False:
+        failure = RuntimeFailure(ENDED_IN_START)
+        failure.ended = seen
+        raise failure
+    return seen
 
 
 async def _exit_code(engine: Engine, container: str) -> int | None:

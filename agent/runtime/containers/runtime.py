@@ -19,7 +19,7 @@ from agent.runtime.containers.engine import Engine, closing
 from agent.runtime.containers.firewall_rules import Rules
 from agent.runtime.containers.health import ask, check_runs, of_engine
 from agent.runtime.containers.hidden_reach import HiddenReach
-from agent.runtime.containers.hooks import CONFLICT, after_start
+from agent.runtime.containers.hooks import CONFLICT, after_start, check_ended
 from agent.runtime.containers.host_config import at_all_addresses, by_engine, known_ports
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.joined import destinations, joined_containers, with_joined
@@ -120,8 +120,9 @@ class DockerRuntime:
         found = await self._containers.find(assignment.task)
         if found and found["State"] in {"running", "paused"}:
             await self._run_hooks(found["Id"], assignment)
-        if found and found["State"] != "created":
             return await self._inspect(found["Id"], assignment.task)
+        if found and found["State"] != "created":
+            return check_ended(await self._inspect(found["Id"], assignment.task), assignment)
         assignment, by_node = await self._connected(as_made(self._owner, assignment))
         async with self._networks.attached(assignment, by_node=by_node) as networks:
             identity = found["Id"] if found else await self._create(assignment, networks)
