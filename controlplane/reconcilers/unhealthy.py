@@ -9,9 +9,10 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from controlplane.state.former_revisions import last_done
+from controlplane.reconcilers.replica_tasks import has_succeeded
+from controlplane.state.former_revisions import earlier_spec, last_done
 from controlplane.state.lost_work import is_awaited
-from controlplane.state.tables import Service, State, Task
+from controlplane.state.tables import ATTEMPTS_COUNTED_MAX, Service, State, Task
 from orb.ids import Millis, ServiceKey, TaskId
 from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
 from orb.spec import Healthcheck, MountKind, RestartCondition, TaskSpec
@@ -41,10 +42,12 @@ def to_end(
     ]
     new = [task for task in given_up if is_unproven(state, service, task)]
     yield from new
+    old = [task for task in given_up if task not in new]
     proven = sorted(
-        (task for task in given_up if task not in new), key=lambda task: (failing[task.id], task.id)
+        (task for task in old if _would_be_replaced(state, service, task)),
+        key=lambda task: (failing[task.id], task.id),
     )
-    if not proven or service.spec.restart.condition is RestartCondition.NONE:
+    if not proven:
         return  # nothing would replace them, and they may recover
     others = [task for task in wanted if task.id not in failing]
     is_replacing = any(_is_recent_replacement(task, now) for task in others)
@@ -57,7 +60,7 @@ def to_end(
     elif len(wanted) == 1:
         if not likely_causes(state, service) or now - failing[proven[0].id] >= TRIAL_MS:
             yield proven[0]
-    elif not is_replacing and not _has_replaced_recently(state, service, proven, now):
+    elif not is_replacing and not _has_replaced_recently(state, service, old, now):
         yield proven[0]
 
 
@@ -70,6 +73,18 @@ def is_unproven(state: State, service: Service, task: Task) -> bool:
     if release is None or release.status is ReleaseStatus.DONE:
         return False
     return task.revision == service.revision == release.number
+
+
+def _would_be_replaced(state: State, service: Service, task: Task) -> bool:
+    """Whether the restart policy of its own revision allows another attempt, now or later."""
+    is_old = task.revision != service.revision
+    spec = (earlier_spec(state, service, task.revision) if is_old else None) or service.spec
+    if spec.restart.condition is RestartCondition.NONE:
+        return False
+    allowed = min(spec.restart.attempts_max, ATTEMPTS_COUNTED_MAX - 1)
+    if is_old or not allowed or spec.restart.window_ms:
+        return True
+    return len(state.replicas[task.replica].failures) < allowed
 
 
 def _prepares_data(state: State, service: Service, task: Task, failing_ms: Millis) -> bool:
@@ -85,12 +100,21 @@ def _prepares_data(state: State, service: Service, task: Task, failing_ms: Milli
 
 
 def _has_foreign_check(state: State, service: Service, task: Task) -> bool:
-    """Whether work that is known to end has never passed a check that only its image has. That of a
+    """Whether work that is meant to end has never passed a check that only its image has. That of a
     migration is often meant for the web service with the same image."""
     spec = state.spec_of(task)
     if task.served_since is not None or spec.healthcheck or spec.healthcheck_times:
         return False
-    return service.spec.is_job or is_awaited(state, service)
+    return service.spec.is_job or is_awaited(state, service) or _may_be_one_time(state, service)
+
+
+def _may_be_one_time(state: State, service: Service) -> bool:
+    """Whether it is never restarted, and nothing shows that it is a server or a worker."""
+    spec = service.spec
+    if spec.restart.condition is not RestartCondition.NONE or spec.task.ports or spec.ingress:
+        return False
+    tasks = _tasks(state, service.key)
+    return all(task.served_since is None or has_succeeded(task) for task in tasks)
 
 
 def _can_be_rolled_back(state: State, service: Service, task: Task) -> bool:

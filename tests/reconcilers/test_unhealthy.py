@@ -22,6 +22,7 @@ from orb.spec import (
     Mode,
     Mount,
     MountKind,
+    Port,
     RestartCondition,
     RestartPolicy,
     ServiceSpec,
@@ -39,6 +40,7 @@ from tests.factories import (
     a_task_spec,
     a_volume,
 )
+from tests.reconcilers.settling import Toy
 
 LATER = Millis(NOW + 2 * TRIAL_MS)
 CHECK = Healthcheck(test=("CMD-SHELL", "wget -qO- http://db:5432/"))
@@ -210,3 +212,54 @@ def test_work_is_not_ended_for_a_check_that_only_its_image_has(
     state = a_state(a_service(spec=work), other, replacement(1, 1), done=False)
     assert ended(state, 1) == expected
     assert ended(a_state(a_service(spec=work), other, was_ready(1), done=False), 1) == [1]
+
+
+@pytest.mark.parametrize(
+    ("failures", "window_ms", "expected"), [(1, 0, [1]), (2, 0, []), (2, 60_000, [1])]
+)
+def test_the_last_attempt_runs_on(failures: int, window_ms: int, expected: list[int]) -> None:
+    """Within a window, another attempt follows later."""
+    policy = RestartPolicy(attempts_max=2, window_ms=Millis(window_ms))
+    web = a_service(spec=a_service_spec(replicas=1, restart=policy))
+    replica = a_replica("web/1", failures=(NOW,) * failures)
+    assert ended(a_state(web, replica, was_ready(1)), 1) == expected
+    assert ended(a_state(web, replica, was_ready(1), done=False), 1) == [1]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_ended"), [(RestartPolicy(), ONCE, True), (ONCE, RestartPolicy(), False)]
+)
+def test_a_task_that_a_release_has_not_reached_is_judged_by_its_own_policy(
+    old: RestartPolicy, new: RestartPolicy, *, is_ended: bool
+) -> None:
+    toy = Toy()
+    toy.apply_app(a_service_spec(replicas=1, restart=old))
+    toy.run(60)
+    (task,) = toy.state.tasks
+    waits = (Dependency(service="db"),)
+    web = a_service_spec(replicas=1, restart=new, image="app:v2", depends_on=waits)
+    toy.behaviour = lambda one: None if one.id == task else a_report(one.id, TaskState.PREPARING)
+    toy.apply_app(web, a_service_spec("db", replicas=1))
+    toy.run(5)
+    long_ago = Millis(toy.now - TRIAL_MS)
+    assert ended(toy.state, task, since=long_ago, now=toy.now) == ([task] if is_ended else [])
+
+
+@pytest.mark.parametrize(
+    ("before", "expected"),
+    [
+        (replace(replacement(1, 1), state=TaskState.FAILED), []),
+        (replace(was_ready(1), state=TaskState.STOPPED, exit_code=0), []),
+        (replace(was_ready(1), state=TaskState.STOPPED, desired=Desired.STOP), [2]),
+    ],
+)
+def test_a_one_time_task_is_not_ended_for_the_check_of_its_image_unless_it_was_a_worker(
+    before: Task, expected: list[int]
+) -> None:
+    once = a_service(spec=a_service_spec(replicas=1, restart=ONCE, task=a_task_spec(ports=())))
+    assert ended(a_state(once, before, replacement(2, 1), done=False), 2) == expected
+
+
+def test_a_server_that_is_never_restarted_is_ended_for_the_check_of_its_image() -> None:
+    spec = a_service_spec(replicas=1, restart=ONCE, task=a_task_spec(ports=(Port(target=80),)))
+    assert ended(a_state(a_service(spec=spec), replacement(1, 1), done=False), 1) == [1]
