@@ -194,16 +194,20 @@ def _has_recovered(survey: Survey, release: Release) -> bool:
     has_recovered = all(has_converged(survey, service) for service in services) and all(
         survey.now >= newest_ready(survey.state, service) + watch_ms(service)
         and not _has_old(survey, service)
-        and not _has_unfinished_work(survey, service)
         for service in services
     )
-    return has_recovered and taken_room(survey, release) is None
+    if not has_recovered or _has_unfinished_work(survey, release):
+        return False
+    return taken_room(survey, release) is None
 
 
-def _has_unfinished_work(survey: Survey, service: Service) -> bool:
-    """Whether a job still runs, or work was lost with a node, even one that is still away."""
-    lasts = (place.last for place in survey.unsettled.get(service.key, ()))
-    return is_at_work(survey, service) or any(last and last.abandoned for last in lasts)
+def _has_unfinished_work(survey: Survey, release: Release) -> bool:
+    """Whether a job of the release still runs, or was lost with a node since the release was made,
+    even with one that is still away."""
+    services = list(_judged_services(survey, release))
+    lasts = (place.last for one in services for place in survey.unsettled.get(one.key, ()))
+    is_lost = any(last and last.abandoned and last.since >= release.at for last in lasts)
+    return is_lost or any(is_at_work(survey, service) for service in services)
 
 
 def _has_old(survey: Survey, service: Service) -> bool:

@@ -12,6 +12,7 @@ from controlplane.state import diffs, indexes
 from controlplane.state.commands import Answer, Applied
 from controlplane.state.drafts import changed
 from controlplane.state.former_revisions import earlier_spec
+from controlplane.state.lost_work import abandoned, is_awaited
 from controlplane.state.own_commands import MarkWorkers
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Service, State, Task
@@ -26,6 +27,7 @@ WORKER_AFTER_MS: Final = Millis(10 * 60_000)
 longer than the monitoring period of a release."""
 
 INTERRUPTED: Final = "something outside of Orb stopped it"
+MAYBE_INTERRUPTED: Final = "something outside of Orb may have stopped it"
 
 
 def is_meant_to_end(spec: ServiceSpec, task: Task) -> bool:
@@ -86,8 +88,12 @@ def judged(state: State, stamp: Stamp, task: Task, *, unseen: bool) -> Task:
         return task
     is_old = task.revision != service.revision
     spec = (earlier_spec(state, service, task.revision) if is_old else None) or service.spec
-    if unseen and _was_interrupted(state, spec, task):
-        return changed(task, state=TaskState.FAILED, exit_code=None, message=INTERRUPTED)
+    if unseen and _was_interrupted(state, task):
+        if spec.restart.condition is RestartCondition.ON_FAILURE:
+            return changed(task, state=TaskState.FAILED, exit_code=None, message=INTERRUPTED)
+        is_once = spec.restart.condition is RestartCondition.NONE
+        if is_once and (spec.is_job or is_awaited(state, service)):
+            return abandoned(changed(task, message=MAYBE_INTERRUPTED))
     if not (service.may_finish and spec.may_finish):
         return task
     if _has_worker(state, stamp, service, task):
@@ -97,13 +103,12 @@ def judged(state: State, stamp: Stamp, task: Task, *, unseen: bool) -> Task:
     return changed(task, finished=True) if is_done and task.desired is Desired.RUN else task
 
 
-def _was_interrupted(state: State, spec: ServiceSpec, task: Task) -> bool:
-    """Whether a task that is only started again after failures was stopped by something else, such
-    as the end of its engine. Many servers then end with exit code 0, like completed work."""
+def _was_interrupted(state: State, task: Task) -> bool:
+    """Whether a task whose end was unseen only looks like completed work: many programs end with
+    exit code 0 when something else stops them, such as the end of their engine."""
     if state.rules < FINISHES_RULES or task.desired is not Desired.RUN:
         return False
-    restarts = spec.restart.condition is RestartCondition.ON_FAILURE
-    return restarts and task.state is TaskState.STOPPED
+    return task.state is TaskState.STOPPED
 
 
 def _has_worker(state: State, stamp: Stamp, service: Service, ended: Task) -> bool:

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.reconcilers.dependencies import what_next
-from controlplane.state.commands import RestartServices
+from controlplane.state.commands import RegisterNode, RestartServices
 from controlplane.state.lost_work import ABANDONS_RULES
 from controlplane.state.tables import Task
 from orb.ids import AppKey
@@ -21,7 +21,7 @@ from orb.spec import (
     UpdateConfig,
 )
 from orb.work import Report
-from tests.factories import a_service_spec
+from tests.factories import a_service_spec, some_facts
 from tests.reconcilers.seeing import a_survey
 from tests.reconcilers.settling import Toy, failed, runs_well
 
@@ -216,3 +216,67 @@ def test_a_release_fails_at_once_if_the_engine_has_stopped_its_only_attempt(
     toy.behaviour = lambda task: replace(failed(task, "exited with 143"), unseen=True)
     toy.run(5)
     assert toy.release() == (1, ReleaseStatus.FAILED, "migrate/1 failed on n1: exited with 143")
+
+
+def recovers(toy: Toy, job: ServiceSpec) -> tuple[int, ReleaseStatus, str]:
+    """The release that adds a service beside the *job*, once that has stopped failing."""
+    before = toy.behaviour
+    toy.behaviour = lambda task: failed(task) if task.replica.service == "web" else before(task)
+    goes_on = UpdateConfig(failure_action=FailureAction.CONTINUE)
+    toy.apply_app(job, a_service_spec(replicas=1, update=goes_on))
+    toy.run(40)
+    assert toy.release()[:2] == (2, ReleaseStatus.FAILED)
+    toy.behaviour = before
+    toy.run(200, 2_000)
+    return toy.release()
+
+
+@pytest.mark.parametrize("version", [1, 2])
+def test_work_that_was_lost_before_a_release_does_not_keep_it_failed(version: int) -> None:
+    toy = Toy()
+    toy.apply_app(migrate(ONCE, Mode.GLOBAL_JOB))
+    toy.run(5)
+    toy.silent.append("n1")
+    toy.behaviour = completes
+    toy.run(60)
+    assert recovers(toy, migrate(ONCE, Mode.GLOBAL_JOB, version)) == (2, ReleaseStatus.DONE, "")
+
+
+def test_a_job_of_a_good_release_does_not_keep_a_later_one_failed_while_it_runs() -> None:
+    toy, job = Toy(behaviour=completes), migrate(ONCE, Mode.GLOBAL_JOB)
+    toy.apply_app(job)
+    toy.run(60)
+    toy.behaviour = runs_well
+    toy.do(RegisterNode(facts=some_facts("n4")))
+    toy.run(5)
+    assert recovers(toy, job) == (2, ReleaseStatus.DONE, "")
+
+
+def ends_on_its_signal(task: Task) -> Report | None:
+    done = completes(task)
+    return done and replace(done, unseen=True)
+
+
+@pytest.mark.parametrize("services", [ONLY_ONCE[0], ONLY_ONCE[2]])
+def test_work_that_ends_with_0_when_its_engine_stops_it_has_not_completed(
+    services: tuple[ServiceSpec, ...],
+) -> None:
+    toy = Toy()
+    toy.apply_app(*services)
+    toy.run(5)
+    toy.behaviour = ends_on_its_signal
+    toy.run(30)
+    why = WHY.replace("node n1 is down", "something outside of Orb may have stopped it")
+    assert (toy.living(), toy.release()) == ([], (1, ReleaseStatus.FAILED, why))
+    toy.behaviour = completes
+    toy.apply_app(*services)
+    toy.run(30)
+    assert (len(runs(toy)), toy.release()) == (2, (1, ReleaseStatus.DONE, ""))
+
+
+def test_under_earlier_rules_work_that_its_engine_has_stopped_counts_as_completed() -> None:
+    toy = Toy(behaviour=ends_on_its_signal)
+    toy.state.rules = ABANDONS_RULES - 1
+    toy.apply_app(*ONLY_ONCE[0])
+    toy.run(30)
+    assert [(task.state, task.exit_code) for task in runs(toy)] == [(TaskState.STOPPED, 0)]
