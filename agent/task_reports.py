@@ -41,6 +41,7 @@ about reading or writing a file."""
 OF_EACH_NODE: Final = "{{.Node.ID}}"
 """Stays in paths with the name of the node: another node has its own, which hides nothing."""
 
+GONE: Final = "its node no longer has it"
 WINDOWS: Final = (
     "a script has Windows line ends: save it with Unix ones, as `dos2unix` does, and build its"
     " image or apply again"
@@ -95,6 +96,13 @@ def cut(message: str) -> str:
         return message
     half = (MESSAGE_CHARACTERS_MAX - len(" … ")) // 2
     return f"{message[:half]} … {message[-half:]}"
+
+
+def if_gone(made: Assignment, seen: Running | None) -> Report | None:
+    """The end of a task without a record here, if it has started before and has no container."""
+    if seen is not None or not made.started or made.desired is not Desired.RUN:
+        return None
+    return Report(task=made.task, state=TaskState.FAILED, message=GONE, unseen=True, gone=True)
 
 
 def run_of(seen: Running | None) -> object:

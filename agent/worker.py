@@ -13,7 +13,7 @@ from agent.reporter import Reporter
 from agent.runner import RETRY_FIRST_MS, RETRY_MAX_MS, Runner, Tools
 from agent.runtime.base import Running, Runtime, RuntimeFailure
 from agent.store import Kept, Store
-from agent.task_reports import Lacks
+from agent.task_reports import Lacks, if_gone
 from orb.clock import Clock
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.concurrency import run_until_set
@@ -135,9 +135,8 @@ class Worker:
         for assignment in assignments:
             runner = self._runners.get(assignment.task)
             if runner is None:
-                self._start_runner(
-                    Runner(self._tools, assignment), self._unassigned.pop(assignment.task, None)
-                )
+                seen = self._unassigned.pop(assignment.task, None)
+                self._start_runner(Runner(self._tools, assignment, if_gone(assignment, seen)), seen)
             else:
                 runner.set_desired(assignment)
         for task in removed:

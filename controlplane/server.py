@@ -124,7 +124,7 @@ class Server:
         configured = {name: str(place.client) for name, place in config.members.items()}
         state, proposer = self._machine.state, Proposer(self._log, clock, self._machine.state)
         self._state, self._proposer = state, proposer
-        scheduler = Scheduler(lambda: self._dispatcher.belonging.volumes)
+        scheduler = Scheduler(lambda: self._dispatcher.belonging.volumes, self._why_data_waits)
         self._leader = Leader(self._log, state, scheduler.schedule, clock)
         self._dispatcher = Dispatcher(self._log, state, proposer, self._leader, clock)
         self._keeper = self._make_keeper()
@@ -157,6 +157,9 @@ class Server:
         self._ends = parts.ends
         self._note_ends()
         self._interceptor = UnreadableMessageInterceptor(edge)
+
+    def _why_data_waits(self) -> str:
+        return self._dispatcher.unknown.why_data_waits()
 
     def _make_keeper(self) -> Keeper:
         """Creates the component that obtains certificates for the host names of services."""

@@ -46,6 +46,9 @@ class Assignment:
     false: the servers know whether other tasks fail too."""
     reserved: tuple[str, ...] = ()
     """Fixed addresses of the app's services on networks with their own ranges."""
+    started: bool = False
+    """The servers know that it has started. An agent that has nothing of it does not start it
+    again: the servers may have been restored from a copy."""
 
 
 def must_end_before(
@@ -129,6 +132,8 @@ class Report:
     """It did not end by itself, as far as known: its machine probably failed, or someone stopped or
     removed its container. It is not at fault. Also true if it was told to stop: servers that were
     recovered with older data do not remember that."""
+    gone: bool = False
+    """It had started, but its node has nothing of it. Its end is unknown, so it counts as lost."""
     keeps: tuple[str, ...] | None = None
     """Folders with data that only its node has: in anonymous volumes and those of some plugins.
     None: unknown to its runtime."""

@@ -87,6 +87,7 @@ def assignment(state: State, task_id: TaskId, desired: Desired) -> Assignment:
         make_paths=may_make_paths(state, task),
         allowed=allowed if spec.container.mounts else None,
         reserved=_reserved(state, task),
+        started=task.state >= TaskState.STARTING,
     )
 
 

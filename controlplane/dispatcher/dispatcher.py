@@ -20,6 +20,7 @@ from controlplane.dispatcher.replaced_machines import ended_tasks, lost_volumes
 from controlplane.dispatcher.sessions import Claim, Session, Sessions
 from controlplane.dispatcher.traffic import Traffic
 from controlplane.dispatcher.unhealthy import Unhealthy
+from controlplane.dispatcher.unknown_tasks import UnknownTasks
 from controlplane.raft.log import Log, LogStatus, Role
 from controlplane.routing.traffic import counted_revisions
 from controlplane.state.blocks import unknown_blocks
@@ -85,6 +86,7 @@ class Dispatcher:
         )
         self.belonging: Final = Belonging(state, clock)
         self.names: Final = NodeNames(state, clock)
+        self.unknown: Final = UnknownTasks(state, clock)
         self.usage: dict[NodeName, Usage] = {}
         """The current usage of the machines of connected agents."""
         self.clocks: dict[NodeName, int] = {}
@@ -156,6 +158,7 @@ class Dispatcher:
         self.sessions.servers = _addresses(self._agreement.status())
         self.sessions.enter(session)
         self.traffic.connected(session.node)
+        self.unknown.connected(session.node, reports)
         for report in reports:
             if report.state >= TaskState.STOPPING:
                 self.traffic.handover.let_go(report.task)
@@ -273,6 +276,7 @@ class Dispatcher:
                 await self._agreement.barrier()
                 await self.traffic.begin()
                 self.names.begin()
+                self.unknown.begin()
                 self._term = status.term
 
     async def _watch(self) -> None:

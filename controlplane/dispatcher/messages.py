@@ -118,6 +118,7 @@ def encoded(record: Assignment, spec: types_pb2.TaskSpec) -> types_pb2.Assignmen
         make_paths=record.make_paths,
         keep_unhealthy=record.keep_unhealthy,
         reserved=record.reserved,
+        started=record.started,
         allowed=None if record.allowed is None else types_pb2.Words(items=record.allowed),
     )
 

@@ -177,7 +177,9 @@ class _SessionStream:
         async for message in requests:
             match message.WhichOneof("message"):
                 case "heartbeat":
-                    dispatcher.heard(session, _usage(message.heartbeat), message.heartbeat.sent_at)
+                    usage = _usage(message.heartbeat)
+                    dispatcher.heard(session, usage, message.heartbeat.sent_at)
+                    dispatcher.unknown.heard(session, message.heartbeat.version, usage)
                 case "reports":
                     dispatcher.heard(session, None)
                     await dispatcher.report(session, _reports(message.reports.reports, "reports"))

@@ -132,6 +132,10 @@ class Session:
         """Whether the node's assignments have changed since they were last compared."""
         return state.assigned_at.get(self.node, 0) > self._looked_at
 
+    def has_only_told(self, version: int, tasks: int) -> bool:
+        """Whether an agent with assignments of that version and so many tasks has no others."""
+        return self._told is not None and version == self._version and tasks <= len(self._told)
+
     def lacks_welcome(self, state: State) -> bool:
         """Whether the agent must be told which cluster this is, or where its servers are."""
         return self.takes_welcome and self._welcomed != (state.cluster, self.servers)

@@ -19,6 +19,7 @@ from controlplane.scheduler.preempt import Preemption, preempted_by
 from controlplane.scheduler.reservations import Reservation, Reservations, coming
 from controlplane.scheduler.room import Room
 from controlplane.scheduler.scores import best
+from controlplane.scheduler.shared_data import hold_back_writers
 from controlplane.scheduler.waiting_joiners import display_name
 from controlplane.state.commands import TASKS_PER_COMMAND_MAX, AssignTasks, Single, StopTasks
 from controlplane.state.tables import State, Task
@@ -351,7 +352,12 @@ def _is_plain(request: PlacementRequest) -> bool:
 class Scheduler:
     """Decides where pending tasks go. Between passes it keeps caches and `ForeignData`."""
 
-    def __init__(self, foreign: Callable[[], Mapping[str, NodeName]] | None = None) -> None:
+    def __init__(
+        self,
+        foreign: Callable[[], Mapping[str, NodeName]] | None = None,
+        why_data_waits: Callable[[], str] = lambda: "",
+    ) -> None:
+        self._why_data_waits = why_data_waits
         self._candidates = Candidates()
         self._demands = Demands()
         self._foreign = None if foreign is None else ForeignData(foreign)
@@ -361,6 +367,8 @@ class Scheduler:
         waiting = placement_requests(state, self._demands)
         if self._foreign is not None:
             self._foreign.hold_back(state, waiting, now)
+        if why := self._why_data_waits():
+            hold_back_writers(state, waiting, why)
         if not waiting:
             self._candidates.refresh(state)
             room = Room(state, self._candidates, self._demands)

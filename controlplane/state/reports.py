@@ -11,6 +11,7 @@ from controlplane.state.commands import (
 from controlplane.state.drafts import changed
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import State, Task
+from controlplane.state.tasks import lose_these
 from orb.lifecycle import TERMINAL, Actor, Desired, TaskState, may_move
 from orb.work import MESSAGE_CHARACTERS_MAX, Report
 
@@ -27,6 +28,9 @@ def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
         before = state.tasks.get(one.task)
         if before is None or before.node != command.node or not _is_news(before, one):
             continue
+        if one.gone:
+            taken += lose_these(state, stamp, [before], one.message[:MESSAGE_CHARACTERS_MAX])
+            continue
         after = finishing.judged(state, stamp, _seen(before, one, stamp), unseen=one.unseen)
         has_folders = last_uses.shows_folders(state, after)
         is_noted = has_folders and borrowed_folders.note(state, after, one.keeps)
@@ -40,7 +44,7 @@ def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
         taken += 1
         if after.ready and not before.ready:
             ready.append(after)
-        elif after.state is not before.state or (before.ready and not after.ready):
+        else:
             _record(state, stamp, before, after)
     events.record_tasks(state, stamp, "task.ready", ready, f"ready on {command.node}", command.node)
     return Applied(number=taken, changed=taken > 0)
@@ -79,6 +83,8 @@ def _seen(task: Task, seen: Report, stamp: Stamp) -> Task:
 
 def _record(state: State, stamp: Stamp, before: Task, task: Task) -> None:
     """Store events for ended tasks, and for running ones that are not ready."""
+    if task.state is before.state and task.ready == before.ready:
+        return
     where, message = f"on {task.node}", f": {task.message}" if task.message else ""
     if task.state is TaskState.FAILED:
         kind, what = "task.failed", f"failed {where}{message}"

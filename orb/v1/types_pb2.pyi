@@ -960,7 +960,7 @@ class AppSpec(_message.Message):
     def __init__(self, name: _Optional[str] = ..., services: _Optional[_Iterable[_Union[ServiceSpec, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[VolumeSpec, _Mapping]]] = ..., configs: _Optional[_Iterable[_Union[ConfigSpec, _Mapping]]] = ..., secrets: _Optional[_Iterable[_Union[SecretSpec, _Mapping]]] = ...) -> None: ...
 
 class Assignment(_message.Message):
-    __slots__ = ("task", "replica", "release", "desired", "spec", "trace", "beside", "make_paths", "allowed", "keep_unhealthy", "reserved")
+    __slots__ = ("task", "replica", "release", "desired", "spec", "trace", "beside", "make_paths", "allowed", "keep_unhealthy", "reserved", "started")
     class BesideEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -979,6 +979,7 @@ class Assignment(_message.Message):
     ALLOWED_FIELD_NUMBER: _ClassVar[int]
     KEEP_UNHEALTHY_FIELD_NUMBER: _ClassVar[int]
     RESERVED_FIELD_NUMBER: _ClassVar[int]
+    STARTED_FIELD_NUMBER: _ClassVar[int]
     task: int
     replica: ReplicaKey
     release: int
@@ -990,7 +991,8 @@ class Assignment(_message.Message):
     allowed: Words
     keep_unhealthy: bool
     reserved: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, task: _Optional[int] = ..., replica: _Optional[_Union[ReplicaKey, _Mapping]] = ..., release: _Optional[int] = ..., desired: _Optional[_Union[Desired, str]] = ..., spec: _Optional[_Union[TaskSpec, _Mapping]] = ..., trace: _Optional[str] = ..., beside: _Optional[_Mapping[str, int]] = ..., make_paths: _Optional[bool] = ..., allowed: _Optional[_Union[Words, _Mapping]] = ..., keep_unhealthy: _Optional[bool] = ..., reserved: _Optional[_Iterable[str]] = ...) -> None: ...
+    started: bool
+    def __init__(self, task: _Optional[int] = ..., replica: _Optional[_Union[ReplicaKey, _Mapping]] = ..., release: _Optional[int] = ..., desired: _Optional[_Union[Desired, str]] = ..., spec: _Optional[_Union[TaskSpec, _Mapping]] = ..., trace: _Optional[str] = ..., beside: _Optional[_Mapping[str, int]] = ..., make_paths: _Optional[bool] = ..., allowed: _Optional[_Union[Words, _Mapping]] = ..., keep_unhealthy: _Optional[bool] = ..., reserved: _Optional[_Iterable[str]] = ..., started: _Optional[bool] = ...) -> None: ...
 
 class BoundPort(_message.Message):
     __slots__ = ("container", "host", "address", "protocol", "direct")
@@ -1007,7 +1009,7 @@ class BoundPort(_message.Message):
     def __init__(self, container: _Optional[int] = ..., host: _Optional[int] = ..., address: _Optional[str] = ..., protocol: _Optional[str] = ..., direct: _Optional[str] = ...) -> None: ...
 
 class Report(_message.Message):
-    __slots__ = ("task", "state", "ready", "message", "exit_code", "oom_killed", "image_missing", "container_id", "image_id", "ports", "started_at", "finished_at", "path_missing", "unseen", "keeps", "unhealthy", "has_paths")
+    __slots__ = ("task", "state", "ready", "message", "exit_code", "oom_killed", "image_missing", "container_id", "image_id", "ports", "started_at", "finished_at", "path_missing", "unseen", "keeps", "unhealthy", "has_paths", "gone")
     TASK_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
@@ -1025,6 +1027,7 @@ class Report(_message.Message):
     KEEPS_FIELD_NUMBER: _ClassVar[int]
     UNHEALTHY_FIELD_NUMBER: _ClassVar[int]
     HAS_PATHS_FIELD_NUMBER: _ClassVar[int]
+    GONE_FIELD_NUMBER: _ClassVar[int]
     task: int
     state: TaskState
     ready: bool
@@ -1042,7 +1045,8 @@ class Report(_message.Message):
     keeps: Words
     unhealthy: bool
     has_paths: bool
-    def __init__(self, task: _Optional[int] = ..., state: _Optional[_Union[TaskState, str]] = ..., ready: _Optional[bool] = ..., message: _Optional[str] = ..., exit_code: _Optional[int] = ..., oom_killed: _Optional[bool] = ..., image_missing: _Optional[bool] = ..., container_id: _Optional[str] = ..., image_id: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[BoundPort, _Mapping]]] = ..., started_at: _Optional[int] = ..., finished_at: _Optional[int] = ..., path_missing: _Optional[bool] = ..., unseen: _Optional[bool] = ..., keeps: _Optional[_Union[Words, _Mapping]] = ..., unhealthy: _Optional[bool] = ..., has_paths: _Optional[bool] = ...) -> None: ...
+    gone: bool
+    def __init__(self, task: _Optional[int] = ..., state: _Optional[_Union[TaskState, str]] = ..., ready: _Optional[bool] = ..., message: _Optional[str] = ..., exit_code: _Optional[int] = ..., oom_killed: _Optional[bool] = ..., image_missing: _Optional[bool] = ..., container_id: _Optional[str] = ..., image_id: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[BoundPort, _Mapping]]] = ..., started_at: _Optional[int] = ..., finished_at: _Optional[int] = ..., path_missing: _Optional[bool] = ..., unseen: _Optional[bool] = ..., keeps: _Optional[_Union[Words, _Mapping]] = ..., unhealthy: _Optional[bool] = ..., has_paths: _Optional[bool] = ..., gone: _Optional[bool] = ...) -> None: ...
 
 class NodeFacts(_message.Message):
     __slots__ = ("name", "address", "os", "arch", "capacity", "disk_bytes", "labels", "runtime", "runtime_version", "agent_version", "kernel", "volumes", "trouble", "proxy", "machine", "can_hold", "blocks", "routed", "disk_full")

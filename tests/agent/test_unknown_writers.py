@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from orb.ids import TaskId
+from orb.lifecycle import TaskState
 from orb.spec import Mount, MountKind
 from orb.work import Assignment
 from tests.agent.builders import an_assignment
@@ -107,3 +108,20 @@ def test_a_shared_folder_does_not_free_the_successor_or_a_new_writer_from_waitin
     assert beside_a_slow_one(reader, a_task(3, BIND, "web/1")) == [1]
     assert beside_a_slow_one(a_task(2, BIND, "web/1"), a_task(3, BIND, "postgres/1")) == [1]
     assert beside_a_slow_one(a_task(2, BIND, "db/2"), a_task(3, BIND, "db/1")) == [1]
+
+
+@pytest.mark.parametrize("has_container", [True, False])
+def test_a_task_that_has_started_before_is_never_created_again(*, has_container: bool) -> None:
+    task = replace(an_assignment(1), started=True)
+
+    async def story() -> tuple[list[tuple[int, bool]], TaskState, bool]:
+        bench = Bench()
+        if has_container:
+            await bench.runtime.start(task)
+        async with bench.working() as worker:
+            worker.take([task])
+            await asyncio.sleep(5)
+            return await bench.here(), bench.reporter.last(1).state, bench.reporter.last(1).gone
+
+    kept, gone = ([(1, True)], TaskState.RUNNING, False), ([], TaskState.FAILED, True)
+    assert run(story()) == (kept if has_container else gone)

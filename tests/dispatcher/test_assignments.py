@@ -87,6 +87,7 @@ def test_an_assignment_is_the_task_with_the_spec_of_its_own_revision() -> None:
         release=1,
         desired=RUN,
         spec=old,
+        started=True,
     )
 
 
@@ -155,6 +156,7 @@ def test_a_node_is_told_all_of_an_assignment() -> None:
         allowed=("devices",),
         keep_unhealthy=True,
         reserved=("10.7.1.2",),
+        started=True,
     )
     message = encoded(record, to_message(spec, types_pb2.TaskSpec))
 

@@ -205,3 +205,13 @@ def test_an_orphan_of_a_deleted_app_may_end_without_a_replica() -> None:
     state = a_state_with(orphan, specs={(key, 1): spec})
     assert report(state, a_report(1, TaskState.FAILED)) == Applied(number=1)
     assert state.replicas == {}
+
+
+def test_a_task_that_is_gone_is_lost_so_that_every_restart_policy_replaces_it() -> None:
+    state = a_state_with(a_service(), a_task(1, node="n1"))
+    gone = Report(task=TaskId(1), state=TaskState.FAILED, message="gone", unseen=True, gone=True)
+    assert report(state, gone) == Applied(number=1)
+    assert state.tasks[TaskId(1)].state is TaskState.LOST
+    assert [(event.kind, event.message) for event in state.events] == [
+        ("task.lost", "web/1 lost: gone")
+    ]

@@ -1,0 +1,129 @@
+"""Servers that continue with an older copy start nothing twice."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from cli.queries import Query
+from tests.cluster.harness import Cluster, a_cluster, patiently
+from tests.cluster.test_backup import copy_running, recovered
+
+pytestmark = [pytest.mark.slow]
+
+DATABASE = """\
+name: shop
+services:
+  db:
+    image: any
+    command:
+      - sh
+      - -c
+      - >-
+        trap 'sleep 3; echo ends >> {log}; exit' TERM; echo starts >> {log};
+        while :; do sleep 0.1; done
+    volumes: [data:/data]
+volumes:
+  data: {{driver_opts: {{type: nfs, o: addr=127.0.0.1, device: ":/data"}}}}
+"""
+MIGRATION = """\
+name: shop
+services:
+  migrate:
+    image: any
+    restart: "no"
+    command: sh -c 'echo starts >> {log}; until [ -e {log}.done ]; do sleep 0.1; done'
+    deploy: {{mode: replicated-job}}
+"""
+
+
+async def done(cluster: Cluster, *words: str) -> str:
+    code, said = await cluster.orbctl(*words)
+    assert code == 0, said
+    return said
+
+
+def words_in(log: Path) -> list[str]:
+    return log.read_text().split() if log.exists() else []
+
+
+async def lines(log: Path, count: int) -> list[str]:
+    async def enough() -> list[str]:
+        found = words_in(log)
+        return found if len(found) >= count else []
+
+    return await patiently(enough)
+
+
+async def until_shown(cluster: Cluster, text: str, *words: str) -> None:
+    async def shows() -> bool:
+        return text in (await cluster.orbctl(*words))[1]
+
+    await patiently(shows)
+
+
+def add_node(cluster: Cluster, name: str) -> None:
+    (cluster.folder / name / "processes/volumes/default.shop.data").mkdir(parents=True)
+    cluster.start_agent(name, "--runtime=process")
+
+
+async def restore(cluster: Cluster) -> None:
+    cluster.kill("s1")
+    shutil.rmtree(cluster.folder / "s1")
+    shutil.copytree(cluster.folder / "copy", cluster.folder / "s1")
+    recovered(cluster, "s1")
+    cluster.start("s1")
+    async with cluster.client() as client:
+        await patiently(lambda: client.get(Query(kind="services")))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("restarts", [0, pytest.param(4, marks=pytest.mark.soak)])
+async def test_a_database_that_has_moved_never_runs_twice(tmp_path: Path, restarts: int) -> None:
+    """After several restarts, its former node knows nothing of the task in the copy."""
+    log, manifest = tmp_path / "log", tmp_path / "shop.yaml"
+    manifest.write_text(DATABASE.format(log=log))
+    with a_cluster(tmp_path, ("s1",)) as cluster:
+        await patiently(cluster.leader)
+        add_node(cluster, "n1")
+        await done(cluster, "apply", str(manifest))
+        copy_running(tmp_path / "s1", tmp_path / "copy")
+        add_node(cluster, "n2")
+        await until_shown(cluster, "n2", "get", "nodes")
+        await done(cluster, "drain", "n1", "--yes")
+        for _ in range(restarts):
+            await done(cluster, "rollout", "restart", "db")
+        before = len(await lines(log, 3 + 2 * restarts))
+
+        await restore(cluster)
+
+        assert (await lines(log, before + 2))[before:] == ["ends", "starts"]
+
+
+async def test_a_migration_that_ran_during_the_copy_is_not_repeated(tmp_path: Path) -> None:
+    log, manifest = tmp_path / "log", tmp_path / "shop.yaml"
+    manifest.write_text(MIGRATION.format(log=log))
+    with a_cluster(tmp_path, ("s1",)) as cluster:
+        await patiently(cluster.leader)
+        add_node(cluster, "n1")
+        await done(cluster, "apply", "--detach", str(manifest))
+        await until_shown(cluster, "ready on n1", "events")
+        copy_running(tmp_path / "s1", tmp_path / "copy")
+        (tmp_path / "log.done").touch()
+        await until_shown(cluster, "has completed", "events")
+        await done(cluster, "delete", "shop", "--yes")
+
+        async def is_forgotten() -> bool:
+            return not any((tmp_path / "n1" / "tasks").iterdir())
+
+        await patiently(is_forgotten)
+
+        await restore(cluster)
+
+        async def has_ended() -> str:
+            said = (await cluster.orbctl("events"))[1]
+            return said if "has completed" in said or "failed on n1" in said else ""
+
+        said = await patiently(has_ended)
+        assert await lines(log, 1) == ["starts"]
+        assert "so it may or may not have finished" in said

@@ -1,0 +1,114 @@
+"""After a restore, shared data gets a new writer only when no node has an unknown one."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from controlplane.dispatcher.messages import Encoder
+from controlplane.dispatcher.unknown_tasks import CONNECT_S, KNOWN_CONNECT_S, STOP_S_MAX
+from controlplane.scheduler import Scheduler
+from controlplane.state.tables import State
+from orb.lifecycle import NodeStatus, TaskState
+from orb.spec import Mount, MountKind, VolumeSpec
+from orb.work import Report, Usage
+from tests.dispatcher.test_dispatcher import Scene
+from tests.dispatcher.traffic_scene import fall_silent
+from tests.factories import (
+    NOW,
+    a_node,
+    a_report,
+    a_service,
+    a_service_spec,
+    a_state_with,
+    a_task,
+    a_volume,
+    some_facts,
+)
+from tests.virtual_time import run
+
+CONNECTS = "waits up to a minute for all nodes to connect: one may still use its data"
+STOPS = "waits until n2 has stopped unknown tasks, which may have its data"
+STOPPED = replace(a_report(1), state=TaskState.STOPPED, unseen=True)
+NFS = replace(a_volume(), volume=VolumeSpec(name="data", driver_opts={"type": "nfs"}))
+BIND = Mount(kind=MountKind.BIND, source="/mnt/db", target="/db")
+
+
+def two_nodes() -> State:
+    return a_state_with(a_node("n1"), a_node("n2"), a_service(), a_task(1, node="n1"))
+
+
+@pytest.mark.parametrize(
+    ("reports", "why"),
+    [
+        ([a_report(1)], ""),
+        ([replace(STOPPED, unseen=False)], ""),
+        ([a_report(1), replace(a_report(9), state=TaskState.STOPPED)], ""),
+        ([STOPPED], CONNECTS),
+        ([], CONNECTS),
+    ],
+    ids=["runs", "has completed", "an unknown one has ended", "was stopped", "is gone"],
+)
+@pytest.mark.parametrize(
+    ("others", "seconds"), [(["n2"], CONNECT_S), ([], KNOWN_CONNECT_S)], ids=["all", "one is late"]
+)
+def test_a_sign_of_a_restore_gives_agents_time_to_connect(
+    reports: list[Report], why: str, others: list[str], seconds: float
+) -> None:
+    async def story() -> list[str]:
+        dispatcher, found = Scene(two_nodes()).dispatcher, []
+        await dispatcher.enter(some_facts("n1"), reports)
+        for name in others:
+            await dispatcher.enter(some_facts(name), [])
+        for pause in (seconds - 1, 2):
+            await asyncio.sleep(pause)
+            found.append(dispatcher.unknown.why_data_waits())
+        return found
+
+    assert run(story()) == [why, ""]
+
+
+@pytest.mark.parametrize("end", ["stops", "goes down", "hangs"])
+def test_an_unknown_task_is_waited_for_until_it(end: str) -> None:
+    async def story() -> None:
+        dispatcher = Scene(two_nodes()).dispatcher
+        unknown = dispatcher.unknown
+        await dispatcher.enter(some_facts("n1"), [STOPPED])
+        session = await dispatcher.enter(some_facts("n2"), [a_report(9)])
+        list(session.messages(dispatcher.state, Encoder()))
+        await asyncio.sleep(KNOWN_CONNECT_S)
+        unknown.heard(session, 0, Usage(tasks=0))
+        unknown.heard(session, 1, Usage(tasks=1))
+        assert unknown.why_data_waits() == STOPS
+
+        if end == "stops":
+            unknown.heard(session, 1, Usage(tasks=0))
+        elif end == "goes down":
+            fall_silent(dispatcher.state, "n2", NodeStatus.DOWN)
+        else:
+            await asyncio.sleep(STOP_S_MAX)
+        assert unknown.why_data_waits() == ""
+
+    run(story())
+
+
+@pytest.mark.parametrize(
+    ("mounts", "waits"),
+    [
+        ((NFS,), True),
+        ((replace(NFS, volume=VolumeSpec(name="data", driver="cloud")),), True),
+        ((a_volume(), BIND), True),
+        ((replace(NFS, read_only=True),), False),
+        ((a_volume(),), False),
+        ((BIND,), False),
+        ((), False),
+    ],
+)
+def test_only_writers_of_shared_data_wait(mounts: tuple[Mount, ...], *, waits: bool) -> None:
+    service = a_service(spec=a_service_spec(replicas=1, mounts=mounts))
+    state = a_state_with(a_node("n1"), service, a_task(1, "web/1"))
+
+    decision = Scheduler(None, lambda: STOPS).schedule(state, NOW)
+
+    assert list(decision.pending.values()) == [STOPS] * waits
+    assert len(decision.commands) == (not waits)
