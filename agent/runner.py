@@ -347,7 +347,7 @@ class Runner:
         message = await explained(
             self._tools.runtime, self._assignment, seen, end, outlasted=self._outlasted
         )
-        report = with_facts(self._report, seen)
+        report = replace(with_facts(self._report, seen), told_to_stop=self._wanted is Desired.STOP)
         if end[0] is TaskState.FAILED and report.exit_code == 0:
             report = replace(report, exit_code=None)  # servers take 0 for completed work
         unseen = self._wanted is not Desired.RUN or seen is None or self._has_ended_unobserved

@@ -134,6 +134,8 @@ class Report:
     recovered with older data do not remember that."""
     gone: bool = False
     """It had started, but its node has nothing of it. Its end is unknown, so it counts as lost."""
+    told_to_stop: bool = False
+    """It has ended on an order. Servers that do not know that order count it as lost."""
     keeps: tuple[str, ...] | None = None
     """Folders with data that only its node has: in anonymous volumes and those of some plugins.
     None: unknown to its runtime."""

@@ -1,5 +1,7 @@
 """Applies the reports of agents to tasks and their replicas."""
 
+from typing import Final
+
 from controlplane.state import borrowed_folders, events, finishing, indexes, last_uses, replicas
 from controlplane.state.commands import (
     TASKS_PER_COMMAND_MAX,
@@ -15,6 +17,8 @@ from controlplane.state.tasks import lose_these
 from orb.lifecycle import TERMINAL, Actor, Desired, TaskState, may_move
 from orb.work import MESSAGE_CHARACTERS_MAX, Report
 
+STOPPED_SINCE_COPY: Final = "it was stopped before the servers were restored"
+
 
 def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
     """Apply an agent's reports about its tasks; a task never returns to an earlier state."""
@@ -28,8 +32,9 @@ def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
         before = state.tasks.get(one.task)
         if before is None or before.node != command.node or not _is_news(before, one):
             continue
-        if one.gone:
-            taken += lose_these(state, stamp, [before], one.message[:MESSAGE_CHARACTERS_MAX])
+        if one.gone or (one.told_to_stop and before.wanted):
+            why = one.message[:MESSAGE_CHARACTERS_MAX] if one.gone else STOPPED_SINCE_COPY
+            taken += lose_these(state, stamp, [before], why)
             continue
         after = finishing.judged(state, stamp, _seen(before, one, stamp), unseen=one.unseen)
         has_folders = last_uses.shows_folders(state, after)

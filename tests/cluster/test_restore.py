@@ -127,3 +127,21 @@ async def test_a_migration_that_ran_during_the_copy_is_not_repeated(tmp_path: Pa
         said = await patiently(has_ended)
         assert await lines(log, 1) == ["starts"]
         assert "so it may or may not have finished" in said
+
+
+async def test_a_service_that_is_never_restarted_comes_back_too(tmp_path: Path) -> None:
+    """Its task in the copy was stopped since, and has not completed."""
+    log, manifest = tmp_path / "log", tmp_path / "shop.yaml"
+    manifest.write_text(MIGRATION.format(log=log).replace("{mode: replicated-job}", "{}"))
+    with a_cluster(tmp_path, ("s1",)) as cluster:
+        await patiently(cluster.leader)
+        add_node(cluster, "n1")
+        await done(cluster, "apply", "--detach", str(manifest))
+        await until_shown(cluster, "ready on n1", "events")
+        copy_running(tmp_path / "s1", tmp_path / "copy")
+        await done(cluster, "scale", "migrate=0", "--detach")
+        await until_shown(cluster, "stopped on n1", "events")
+
+        await restore(cluster)
+
+        assert await lines(log, 2) == ["starts", "starts"]

@@ -215,3 +215,11 @@ def test_a_task_that_is_gone_is_lost_so_that_every_restart_policy_replaces_it() 
     assert [(event.kind, event.message) for event in state.events] == [
         ("task.lost", "web/1 lost: gone")
     ]
+
+
+def test_a_task_that_has_obeyed_an_unknown_order_to_stop_has_not_completed() -> None:
+    known = a_task(2, "web/2", node="n1", desired=Desired.STOP)
+    state = a_state_with(a_service(), a_task(1, node="n1"), known)
+    ended = Report(task=TaskId(1), state=TaskState.STOPPED, unseen=True, told_to_stop=True)
+    report(state, ended, replace(ended, task=known.id))
+    assert [task.state for task in state.tasks.values()] == [TaskState.LOST, TaskState.STOPPED]
