@@ -19,12 +19,11 @@ from controlplane.routing.derive import names_of
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_folders import unnamed
 from controlplane.state.former_revisions import is_outgoing
-from controlplane.state.predecessors import awaited_by
 from controlplane.state.service_addresses import address_of
 from controlplane.state.tables import Service, Task
 from controlplane.state.view import View
 from orb.cluster import ServiceView
-from orb.ids import ReplicaKey, ServiceKey
+from orb.ids import ReplicaKey
 from orb.lifecycle import Desired, TaskState
 
 REPLICAS_PER_STEP: Final = 200
@@ -111,11 +110,10 @@ def _removal(look: Look, service: Service) -> str:
     """A note that the current release removes the service; else empty."""
     if not is_outgoing(look.state, service.key):
         return ""
-    state, app = look.state, service.key.owner
-    for name in state.services_of_app[app]:
-        if service.key.service in awaited_by(state, state.services[ServiceKey(*app, name)]):
-            return f"will be removed when {name} can start"
-    return f"will be removed when release {state.apps[app].release} is done"
+    app = look.state.apps[service.key.owner]
+    if successor := app.successors.get(service.key.service):
+        return f"will be removed when {successor} can start"
+    return f"will be removed when release {app.release} is done"
 
 
 def count_of(look: Look, service: Service) -> Count:

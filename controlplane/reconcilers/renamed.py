@@ -5,21 +5,22 @@ from collections.abc import Iterator
 from controlplane.reconcilers.dependencies import unmet, why_work_waits
 from controlplane.reconcilers.moving_sidecars import lacks_room
 from controlplane.reconcilers.survey import Survey
-from controlplane.state.own_commands import RemovePredecessor
-from controlplane.state.predecessors import awaited_by
+from controlplane.state.own_commands import RemovePredecessors
 from controlplane.state.tables import Service
 from orb.ids import ServiceKey
 
 
-def renamed(survey: Survey) -> Iterator[RemovePredecessor]:
+def renamed(survey: Survey) -> Iterator[RemovePredecessors]:
     """Remove the predecessors of the services that could start without them."""
     state = survey.state
     for app in state.apps.values():
-        for name in state.services_of_app[app.key] if app.outgoing else ():
-            service = state.services[ServiceKey(*app.key, name)]
-            if (awaited := awaited_by(state, service)) and _is_due(survey, service):
-                for old in awaited:
-                    yield RemovePredecessor(service=ServiceKey(*app.key, old), release=app.release)
+        names = tuple(
+            old
+            for old, new in app.successors.items()
+            if _is_due(survey, state.services[ServiceKey(*app.key, new)])
+        )
+        if names:
+            yield RemovePredecessors(app=app.key, release=app.release, names=names)
 
 
 def _is_due(survey: Survey, service: Service) -> bool:

@@ -26,7 +26,6 @@ from controlplane.state.commands import (
     Steering,
     SteerRollout,
 )
-from controlplane.state.predecessors import awaited_by
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Service, State, Task
 from controlplane.state.view import View
@@ -87,7 +86,7 @@ def play(state: State, command: Single, app: AppKey, now: Millis) -> Course:
     if isinstance(answer, Refused) or not answer.changed:
         return course
     if app in copy.apps:
-        first = {name for one in _services(copy, app) for name in awaited_by(copy, one)}
+        first = copy.apps[app].successors
         course.outgoing = tuple(name for name in copy.apps[app].outgoing if name not in first)
     _shorten_waits(course)
     served = [key for key in _replicas(state, app) if _is_served(state, key)]

@@ -14,7 +14,6 @@ from controlplane.routing.moved_entry_points import (
     first_port,
     is_reached,
     is_served,
-    with_moving_sidecars,
 )
 from controlplane.routing.renumbered import Numbered, numbered_anew, renumbered, with_new_numbers
 from controlplane.state import certificates, claims
@@ -57,8 +56,8 @@ def route_of(state: State, key: ServiceKey, moved: MovedEntryPoints | None = Non
     service = state.services.get(key)
     if service is None:
         return None
-    targets = _targets(state, service)
     moved = moved or MovedEntryPoints(state)
+    targets = _targets(state, service, moved)
     left, kept = moved.left_by(service), moved.kept_by(service)
     return Route(
         service=key,
@@ -141,13 +140,14 @@ def networks_of(service: Service) -> tuple[str, ...]:
     return tuple(f"/{outside[name]}" if name in outside else name for name in names)
 
 
-def serving(state: State, service: Service) -> list[Task]:
+def serving(state: State, service: Service, moved: MovedEntryPoints | None = None) -> list[Task]:
     """The tasks that get requests: ready and wanted, on nodes that answer. If none is ready, those
     that once were, because they may still answer. If all their nodes are silent, these tasks too:
     perhaps only the agents have stopped, as during an upgrade."""
     tasks = list(_tasks(state, service))
     found = [task for task in tasks if is_served(state, task)]
-    found = with_moving_sidecars(state, service, _with_sidecars(state, service, found))
+    moved = moved or MovedEntryPoints(state)
+    found = moved.with_moving_sidecars(service, _with_sidecars(state, service, found))
     if not found:
         found = [task for task in tasks if may_serve(task)]
         found = [task for task in found if is_reached(state, task)] or found
@@ -178,8 +178,8 @@ def _tasks(state: State, service: Service) -> Iterator[Task]:
             yield state.tasks[task_id]
 
 
-def _targets(state: State, service: Service) -> tuple[Target, ...]:
-    tasks = serving(state, service)
+def _targets(state: State, service: Service, moved: MovedEntryPoints) -> tuple[Target, ...]:
+    tasks = serving(state, service, moved)
     weighed = target_weights(weights(state, service), [task.revision for task in tasks])
     revisions = dict.fromkeys(task.revision for task in tasks)
     numbers = {revision: renumbered(state, service, revision) for revision in revisions}

@@ -1,6 +1,6 @@
 """Ports and host names that a release moves: which service answers until it is done."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import inf
 from typing import Final, Generic, NamedTuple, TypeVar
 
@@ -70,6 +70,8 @@ class MovedEntryPoints:
         self._state = state
         self._apps: dict[AppKey, _Claims] = {}
         self._moves: dict[AppKey, _Moves] = {}
+        self._good: dict[AppKey, tuple[set[str], ByEntryPoint[bool]]] = {}
+        self._sidecars: dict[AppKey, Mapping[str, Sequence[Service]]] = {}
 
     def left_by(self, service: Service) -> EntryPoints:
         """The entry points in the spec of the service at which others of its app still answer."""
@@ -85,6 +87,20 @@ class MovedEntryPoints:
         """The remaining services between which an entry point moves."""
         moves = self._moves_in(app)
         yield from (ServiceKey(*app, name) for name in {**moves.left, **moves.kept})
+
+    def with_moving_sidecars(self, service: Service, tasks: list[Task]) -> list[Task]:
+        """The tasks without those that lack a sidecar which moves from a removed service to another
+        one. About half of them must remain, so that they are not overloaded."""
+        state, app = self._state, service.key.owner
+        if app not in self._sidecars:
+            self._sidecars[app] = _moving_sidecars(state, app)
+        complete = tasks
+        for sidecar in self._sidecars[app].get(service.key.service, ()):
+            joined = {each for task in _ready_tasks(state, sidecar.key) for each in task.beside}
+            most = inf if sidecar.spec.is_global else sidecar.spec.replicas
+            complete = [t for t in complete if t.id in joined or t.replica.number > most]
+        are_enough = len(complete) >= max(1, len(tasks) // 2)
+        return complete if are_enough and not service.is_stateful else tasks
 
     def _moves_in(self, app: AppKey) -> "_Moves":
         if app not in self._moves:
@@ -119,16 +135,22 @@ class MovedEntryPoints:
     def _left_to_good(self, app: App, service: Service) -> Iterator[EntryPoint]:
         """The entry points that a removed service got in a release that was never done, if their
         owner of the last good release still answers."""
-        state = self._state
-        good = last_done(state, app.key, app.release)
-        names = [] if good is None else [one.name for one in good.spec.services]
-        if service.key.service in names:
-            return
-        old = (state.services[ServiceKey(*app.key, name)] for name in names if name in app.outgoing)
-        held = [e for one in old if any(_served(state, one)) for e in _claimed_by(one)]
-        held += (e for kept in self._moves_in(app.key).kept.values() for e in kept.entry_points)
-        found = ByEntryPoint((one, True) for one in held)
-        yield from filter(found.overlapping, _claimed_by(service))
+        if app.key not in self._good:
+            self._good[app.key] = _of_good(self._state, app, self._moves_in(app.key))
+        names, held = self._good[app.key]
+        if service.key.service not in names:
+            yield from filter(held.overlapping, _claimed_by(service))
+
+
+def _of_good(state: State, app: App, moves: "_Moves") -> tuple[set[str], ByEntryPoint[bool]]:
+    """The services of the last good release, and the entry points that they are losing but at which
+    they still answer."""
+    good = last_done(state, app.key, app.release)
+    names = set() if good is None else {one.name for one in good.spec.services}
+    old = (state.services[ServiceKey(*app.key, name)] for name in app.outgoing if name in names)
+    held = [e for one in old if any(_served(state, one)) for e in _claimed_by(one)]
+    held += (e for kept in moves.kept.values() for e in kept.entry_points)
+    return names, ByEntryPoint((one, True) for one in held)
 
 
 class _Claims(NamedTuple):
@@ -194,25 +216,22 @@ def _share_with_sidecars(
     return share
 
 
-def with_moving_sidecars(state: State, service: Service, tasks: list[Task]) -> list[Task]:
-    """The tasks without those that lack a sidecar which moves from a removed service to another
-    one. About half of them must remain, so that they are not overloaded."""
-    app = state.apps.get(service.key.owner)
-    good = last_done(state, app.key, app.release) if app and app.outgoing else None
-    if app is None or good is None or service.is_stateful:
-        return tasks
-    complete = tasks
+def _moving_sidecars(state: State, key: AppKey) -> Mapping[str, Sequence[Service]]:
+    """The sidecars that move from a removed service to another one, by the names of both."""
+    app = state.apps.get(key)
+    good = last_done(state, key, app.release) if app and app.outgoing else None
+    if app is None or good is None:
+        return {}
+    found: dict[str, list[Service]] = {}
     for before in good.spec.services:
-        sidecar = state.services.get(ServiceKey(*app.key, before.name))
-        left = {name for name, _ in inside_of(before)}.intersection(app.outgoing)
+        sidecar = state.services.get(ServiceKey(*key, before.name))
+        left = [name for name, _ in inside_of(before) if name in app.outgoing]
         if sidecar is None or not left or before.name in app.outgoing:
             continue
-        gets = {name for name, _ in inside_of(sidecar.spec)}
-        if gets and service.key.service in {*left, *gets}:
-            joined = {each for task in _ready_tasks(state, sidecar.key) for each in task.beside}
-            most = inf if sidecar.spec.is_global else sidecar.spec.replicas
-            complete = [t for t in complete if t.id in joined or t.replica.number > most]
-    return complete if len(complete) >= max(1, len(tasks) // 2) else tasks
+        gets = [name for name, _ in inside_of(sidecar.spec)]
+        for name in dict.fromkeys((*left, *gets)) if gets else ():
+            found.setdefault(name, []).append(sidecar)
+    return found
 
 
 def _ready_tasks(state: State, key: ServiceKey) -> list[Task]:

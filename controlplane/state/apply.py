@@ -74,7 +74,7 @@ from controlplane.state.own_commands import (
     PutAccount,
     PutAuthority,
     PutCertificate,
-    RemovePredecessor,
+    RemovePredecessors,
     SetBrake,
     SetContainerNetwork,
     SetIssuer,
@@ -130,7 +130,7 @@ def _handled(state: State, stamp: Stamp, command: Single) -> Answer:
             | OpenService()
             | ChooseReplicas()
             | MarkWorkers()
-            | RemovePredecessor()
+            | RemovePredecessors()
         ):
             return _on_apps(state, stamp, command)
         case (
@@ -190,7 +190,7 @@ def _on_apps(
     | OpenService
     | ChooseReplicas
     | MarkWorkers
-    | RemovePredecessor,
+    | RemovePredecessors,
 ) -> Answer:
     match command:
         case ApplyApp():
@@ -205,8 +205,8 @@ def _on_apps(
             return scaling.choose(state, stamp, command)
         case MarkWorkers():
             return finishing.mark_workers(state, stamp, command)
-        case RemovePredecessor():
-            return steering.remove_predecessor(state, stamp, command)
+        case RemovePredecessors():
+            return steering.remove_predecessors(state, stamp, command)
         case _:
             assert_never(command)
 

@@ -19,7 +19,7 @@ from controlplane.state.own_commands import (
     NameCluster,
     ReapReplicas,
     ReapTasks,
-    RemovePredecessor,
+    RemovePredecessors,
     SetBrake,
     SetContainerNetwork,
     SetNetwork,
@@ -296,7 +296,7 @@ Single = (
     | RollBack
     | AdvanceRollout
     | MarkAnswered
-    | RemovePredecessor
+    | RemovePredecessors
     | AssignTasks
     | Happened
     | CorrectTimes

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from controlplane.state.records import Cause
 from orb.address_blocks import BLOCK_PREFIX
 from orb.certificates import Span
-from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey, TaskId
+from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -160,12 +160,13 @@ class MarkAnswered:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RemovePredecessor:
-    """Remove an outgoing service before *release* is done, because its successor can start now
+class RemovePredecessors:
+    """Remove outgoing services before *release* is done, because their successors can start now
     (controlplane.state.predecessors)."""
 
-    service: ServiceKey
+    app: AppKey
     release: int
+    names: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

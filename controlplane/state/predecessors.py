@@ -3,11 +3,10 @@
 That may take long: it may wait for a migration, which a pause holds or which fails.
 """
 
-from collections.abc import Mapping
-from dataclasses import replace
+from collections.abc import Iterator, Mapping
 from typing import Final
 
-from controlplane.state import diffs
+from controlplane.state import claims, diffs
 from controlplane.state.former_revisions import data_of, last_done, outgoing, successors
 from controlplane.state.tables import Service, State
 from orb.colocation import joined_by
@@ -20,21 +19,23 @@ WAITS_FOR_SUCCESSOR_RULES: Final = 3
 
 def still_serving(
     state: State, app: AppKey, number: int, spec: AppSpec
-) -> Mapping[str, ServiceSpec]:
-    """The removed services that stay when release *number* begins, each with the spec to run."""
-    return {**outgoing(state, app, number, spec), **predecessors(state, app, number, spec)}
+) -> tuple[Mapping[str, ServiceSpec], Mapping[str, str]]:
+    """The removed services that stay when release *number* begins, each with the spec to run; and
+    the value of `App.successors`."""
+    found = list(_predecessors(state, app, number, spec))
+    going = {**outgoing(state, app, number, spec), **{old.name: old for old, _ in found}}
+    return claims.staying(state, app, spec, going), {old.name: new.name for old, new in found}
 
 
-def predecessors(
+def _predecessors(
     state: State, app: AppKey, number: int, spec: AppSpec
-) -> Mapping[str, ServiceSpec]:
-    """The services of the last good release that release *number* removes only later: their
-    successor is a new service that has dependencies and has not started."""
+) -> Iterator[tuple[ServiceSpec, ServiceSpec]]:
+    """The services of the last good release that release *number* removes only later, each with its
+    successor: a new service that has dependencies and has not started."""
     good = last_done(state, app, number)
     if good is None or state.rules < WAITS_FOR_SUCCESSOR_RULES:
-        return {}
+        return
     before, wanted = diffs.by_name(good.spec), diffs.by_name(spec)
-    found: dict[str, ServiceSpec] = {}
     for name in (each for each in before if each not in wanted):
         old = state.services.get(ServiceKey(*app, name))
         if old is None or not _runs_only(state, old, before[name]):
@@ -44,23 +45,14 @@ def predecessors(
             continue
         new = state.services.get(ServiceKey(*app, heirs[0].name))
         if (new is None or not new.opened) and _are_alone(old.spec, heirs[0], spec):
-            found[name] = before[name]
-    return found
+            yield before[name], heirs[0]
 
 
 def awaited_by(state: State, service: Service) -> list[str]:
     """The outgoing services that must be removed before a new service opens."""
-    app = state.apps.get(service.key.owner)
-    if service.opened or app is None or not app.outgoing:
-        return []
-    good = last_done(state, app.key, app.release)
-    if good is None or state.rules < WAITS_FOR_SUCCESSOR_RULES:
-        return []
-    before, new = diffs.by_name(good.spec), replace(good.spec, services=(service.spec,))
-    if service.key.service in before or service.key.service in app.outgoing:
-        return []
-    old = (state.services[ServiceKey(*app.key, name)] for name in app.outgoing if name in before)
-    return [one.key.service for one in old if any(successors(state, one.spec, before, new))]
+    app = None if service.opened else state.apps.get(service.key.owner)
+    pairs = () if app is None else app.successors.items()
+    return [old for old, new in pairs if new == service.key.service]
 
 
 def _runs_only(state: State, service: Service, good: ServiceSpec) -> bool:

@@ -117,13 +117,14 @@ def release(
     if before is not None and before.status in OPEN:
         set_status(state, stamp, before, ReleaseStatus.SUPERSEDED, f"by release {number}")
     environments.have(state, stamp, key.environment)
-    going = claims.staying(state, key, spec, still_serving(state, key, number, spec))
+    going, successors = still_serving(state, key, number, spec)
     state.apps[key] = App(
         key=key,
         release=number,
         created_at=stamp.now if old is None else old.created_at,
         outgoing=tuple(going),
         origin="" if old is None else old.origin,
+        successors=successors,
     )
     made = Release(
         app=key,
@@ -148,8 +149,7 @@ def release(
     _take_effect(state, stamp, made, origin, going)
     replicas.forgive_for_retry(state, before, made)
     what = "; ".join(lines) or "nothing but the release has changed"
-    why = f" ({reason})" if reason else ""
-    told = f"release {number} of {key.app} by {stamp.author}{why}: {what}"
+    told = f"release {number} of {key.app} by {stamp.author}{reason and f' ({reason})'}: {what}"
     events.record(state, stamp, "release.made", told, events.of_app(key))
     signed = certificates.told(state, hosts, certificates.hosts_in(state, key))
     chosen = (*scaling.that_stay(state, made), *scaling.left_without(state, made, earlier))
@@ -309,7 +309,7 @@ def _let_go(state: State, stamp: Stamp, done: Release) -> None:
     app = state.apps[done.app]
     if app.release == done.number and app.outgoing:
         _remove(state, stamp, done, app.outgoing)
-        state.apps[done.app] = replace(app, outgoing=())
+        state.apps[done.app] = replace(app, outgoing=(), successors={})
         indexes.tie(state, done.app)
         tasks.prioritise(state, done.app)
 

@@ -19,7 +19,7 @@ from controlplane.state.commands import (
     SteerRollout,
 )
 from controlplane.state.former_revisions import PAUSES_SERVICES_RULES
-from controlplane.state.own_commands import MarkAnswered, RemovePredecessor
+from controlplane.state.own_commands import MarkAnswered, RemovePredecessors
 from controlplane.state.releases import Blame
 from controlplane.state.shares import is_in_steps, share_of, step_count, weight_of
 from controlplane.state.stamp import Stamp
@@ -137,18 +137,21 @@ def mark_answered(state: State, command: MarkAnswered) -> Answer:
     return Applied(number=1)
 
 
-def remove_predecessor(state: State, stamp: Stamp, command: RemovePredecessor) -> Answer:
-    """Remove an outgoing service, so that its successor gets its data."""
-    app, name = state.apps.get(command.service.owner), command.service.service
-    if app is None or app.release != command.release or name not in app.outgoing:
-        return Refused(f"{name} is not waiting for release {command.release} to remove it")
-    service = state.services[command.service]
-    last_uses.note_running(state, [service])
-    releases.drop(state, stamp, service, f"release {app.release} removes the service")
-    state.apps[app.key] = replace(app, outgoing=tuple(one for one in app.outgoing if one != name))
+def remove_predecessors(state: State, stamp: Stamp, command: RemovePredecessors) -> Answer:
+    """Remove outgoing services, so that their successors get their data."""
+    app, names = state.apps.get(command.app), dict.fromkeys(command.names)
+    if app is None or app.release != command.release or not names.keys() <= app.successors.keys():
+        return Refused(f"release {command.release} is not waiting to remove {', '.join(names)}")
+    services = [state.services[ServiceKey(*app.key, name)] for name in names]
+    last_uses.note_running(state, services)
+    for service in services:
+        releases.drop(state, stamp, service, f"release {app.release} removes the service")
+    outgoing = tuple(name for name in app.outgoing if name not in names)
+    successors = {old: new for old, new in app.successors.items() if old not in names}
+    state.apps[app.key] = replace(app, outgoing=outgoing, successors=successors)
     indexes.tie(state, app.key)
     tasks.prioritise(state, app.key)
-    return Applied(number=1)
+    return Applied(number=len(names), changed=bool(names))
 
 
 def _record_step(state: State, stamp: Stamp, service: Service, command: AdvanceRollout) -> None:

@@ -76,6 +76,8 @@ class App:
     """Services that this release removes; they serve until it is done."""
     origin: str = ""
     """The project after which it is named: `deploy in github.com/a/b`; empty if unknown."""
+    successors: Mapping[str, str] = field(default_factory=dict)
+    """For outgoing services that serve only until a new one can start, the name of that one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -38,7 +38,7 @@ from controlplane.state.own_commands import (
     MarkAnswered,
     MarkWorkers,
     NameCluster,
-    RemovePredecessor,
+    RemovePredecessors,
     SetContainerNetwork,
     SetNetwork,
     SetRules,
@@ -225,8 +225,10 @@ def _other(rng: Random, state: State) -> Single:
         OpenService(service=service, revision=known.revision if known else 1),
         ReapReplicas(replicas=tuple(state.replicas)),
         MarkWorkers(services=(service,)),
-        RemovePredecessor(
-            service=service, release=state.apps[app].release if app in state.apps else 1
+        RemovePredecessors(
+            app=app,
+            release=state.apps[app].release if app in state.apps else 1,
+            names=(service.service,),
         ),
         MarkAnswered(service=service, revision=known.revision if known else 1, by=1),
         SetReleaseStatus(

@@ -50,7 +50,7 @@ from controlplane.state.own_commands import (
     PutAccount,
     PutAuthority,
     PutCertificate,
-    RemovePredecessor,
+    RemovePredecessors,
     SetBrake,
     SetIssuer,
 )
@@ -235,7 +235,12 @@ SINGLES: st.SearchStrategy[Single] = st.one_of(
     st.builds(ReapTasks, tasks=TASK_LISTS),
     CERTIFICATES,
     st.builds(MarkAnswered, service=SERVICES, revision=RELEASES, by=RELEASES),
-    st.builds(RemovePredecessor, service=SERVICES, release=RELEASES),
+    st.builds(
+        RemovePredecessors,
+        app=APPS,
+        release=RELEASES,
+        names=st.tuples(SERVICES.map(lambda key: key.service)),
+    ),
     st.builds(MarkWorkers, services=st.lists(SERVICES, max_size=2).map(tuple)),
     st.builds(ReapReplicas, replicas=st.lists(REPLICAS, max_size=3).map(tuple)),
     st.builds(SetReleaseStatus, app=APPS, number=RELEASES, status=st.sampled_from(ReleaseStatus)),

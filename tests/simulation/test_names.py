@@ -15,5 +15,5 @@ def test_a_service_gets_another_name_and_nobody_goes_unanswered(seed: int) -> No
 
 
 def test_removing_a_service_at_once_would_be_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(releases, predecessors.still_serving.__name__, lambda *_: {})
+    monkeypatch.setattr(releases, predecessors.still_serving.__name__, lambda *_: ({}, {}))
     assert any(simulate_names(seed, nodes=3, seconds=60).wrong for seed in range(4))

@@ -20,7 +20,7 @@ from controlplane.state.own_commands import (
     MarkAnswered,
     MarkWorkers,
     NameCluster,
-    RemovePredecessor,
+    RemovePredecessors,
     SetBrake,
     SetContainerNetwork,
     SetRules,
@@ -63,7 +63,9 @@ THE_COMMANDS_OF_BLOCKS = (
 
 THE_COMMANDS_OF_USERS = (ForgetUser(user="ann"),)
 THE_COMMANDS_OF_ANSWERS = (MarkAnswered(service=a_service_key(), revision=2, by=1),)
-THE_COMMANDS_OF_RENAMES = (RemovePredecessor(service=a_service_key(), release=2),)
+THE_COMMANDS_OF_RENAMES = (
+    RemovePredecessors(app=a_service_key().owner, release=2, names=("web",)),
+)
 THE_COMMANDS_OF_WORKERS = (MarkWorkers(services=(a_service_key(), a_service_key("queue"))),)
 
 
