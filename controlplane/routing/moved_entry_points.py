@@ -170,7 +170,8 @@ def _claims(state: State, app: App) -> _Claims:
     outgoing = [one for one in services if one.key.service in app.outgoing]
     incoming = [one for one in services if one.key.service not in app.outgoing]
     whole = [one for one in incoming if any(_claimed_by(one)) and _is_whole(state, one)]
-    whole = [one for one in whole if not _awaits_sidecars(state, app, one, incoming)]
+    waiting = _awaiting_sidecars(state, app, whole, incoming)
+    whole = [one for one in whole if one.key.service not in waiting]
     return _Claims(
         _claimed(one for one in outgoing if any(_served(state, one))),
         _claimed(whole),
@@ -179,35 +180,44 @@ def _claims(state: State, app: App) -> _Claims:
     )
 
 
-def _awaits_sidecars(state: State, app: App, service: Service, incoming: Iterable[Service]) -> bool:
-    """Whether a new service lacks more of its sidecars than the removed ones. Once these have moved
-    or given up their data, waiting would not save any request."""
+def _awaiting_sidecars(
+    state: State, app: App, whole: Sequence[Service], incoming: Iterable[Service]
+) -> set[str]:
+    """The new ones of the *whole* services that lack more of their sidecars than the removed ones.
+    Once these have moved or given up their data, waiting would not save any request."""
     good = last_done(state, app.key, app.release)
-    if good is None or any(one.name == service.key.service for one in good.spec.services):
-        return False
-    now = {one.key.service: one.spec for one in incoming}
-    share = _share_with_sidecars(state, app.key, [service.key.service], now)
-    before = {one.name: one for one in good.spec.services}
-    return share < 1 and share < _share_with_sidecars(state, app.key, app.outgoing, before)
+    if good is None or not whole:
+        return set()
+    before, now = _Specs(good.spec.services), _Specs(one.spec for one in incoming)
+    had = _share_with_sidecars(state, app.key, app.outgoing, before)
+    new = (one.key.service for one in whole if one.key.service not in before.named)
+    return {name for name in new if _share_with_sidecars(state, app.key, [name], now) < had}
 
 
-def _share_with_sidecars(
-    state: State, app: AppKey, names: Iterable[str], specs: Mapping[str, ServiceSpec]
-) -> float:
+class _Specs:
+    """The services of a release by name, and the sidecars of each one."""
+
+    def __init__(self, services: Iterable[ServiceSpec]) -> None:
+        self.named = {one.name: one for one in services}
+        self.sidecars: dict[str, list[ServiceSpec]] = {}
+        for one in self.named.values():
+            for name, _ in () if one.is_job else inside_of(one):
+                self.sidecars.setdefault(name, []).append(one)
+
+
+def _share_with_sidecars(state: State, app: AppKey, names: Iterable[str], specs: _Specs) -> float:
     """The smallest share of the ready replicas of these services that have a sidecar which *specs*
     give them, or of these that have theirs. One that has completed is not missing."""
     leaders, share = list(names), 1.0
     for name in leaders:
         tasks = _ready_tasks(state, ServiceKey(*app, name))
         count = len({task.replica for task in tasks})
-        for sidecar in specs.values():
-            if sidecar.is_job or all(name != each for each, _ in inside_of(sidecar)):
-                continue
+        for sidecar in specs.sidecars.get(name, ()):
             if not without_finished(state, app, [sidecar.name]):
                 continue
             beside = _ready_tasks(state, ServiceKey(*app, sidecar.name))
             joined = {each for task in beside for each in task.beside}
-            is_in_all = sidecar.is_global or scaled_with(sidecar, specs) is not None
+            is_in_all = sidecar.is_global or scaled_with(sidecar, specs.named) is not None
             wanted = count if is_in_all else min(count, sidecar.replicas)
             if (have := len({task.replica for task in tasks if task.id in joined})) < wanted:
                 share = min(share, have / wanted)

@@ -58,6 +58,7 @@ def costs(count: int, *, has_volumes: bool) -> dict[str, int]:
         "status": calls(lambda: status(a_look(cluster.state), Filter())),
         "pass": calls(lambda: decide(view, cluster.now)),
         "start": calls(lambda: cluster.run(1, step_ms=1_000)),
+        "routes to both": calls(lambda: Routes(cluster.state).catch_up()),
     }
     cluster.apply_app(*app("third", count, "db:2", has_volumes=has_volumes))
     return {**found, "routes again": calls(lambda: Routes(cluster.state).catch_up())}
@@ -66,7 +67,7 @@ def costs(count: int, *, has_volumes: bool) -> dict[str, int]:
 @pytest.mark.parametrize(
     ("has_volumes", "work"),
     [
-        *((False, work) for work in ("routes", "status", "pass", "routes again")),
+        *((False, work) for work in ("routes", "status", "pass", "routes to both", "routes again")),
         *((True, work) for work in ("status", "pass", "start")),
     ],
 )
