@@ -6,6 +6,7 @@ from typing import Final
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import is_opening, unmet, waits_for
 from controlplane.reconcilers.failing import Failure, watch_ms
+from controlplane.reconcilers.first_data import awaited_services
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
 from controlplane.reconcilers.replica_tasks import Place, has_succeeded, runs_once, stops_first
 from controlplane.reconcilers.split_data import why_it_cannot_join, why_old_task_stays
@@ -44,6 +45,7 @@ def overdue(
     last = max(last, *(_last_progress(survey, service) for service in services))
     in_time = [service for service in late if survey.now - last <= allowed_ms(service)]
     waiting = _with_dependents(survey, late, in_time)
+    stuck.sort(key=lambda service: bool(awaited_services(survey, service)))  # the cause first
     return next((service for service in stuck if service.key not in waiting), None)
 
 
@@ -56,7 +58,7 @@ def _excused(survey: Survey, late: Sequence[Service]) -> dict[ServiceKey, None]:
 def _with_dependents(
     survey: Survey, late: Sequence[Service], those: Sequence[Service]
 ) -> dict[ServiceKey, None]:
-    """*those*, and the *late* services that depend on them or wait for their data."""
+    """*those*, and the *late* services that depend on them or wait for their data or tasks."""
     found = {service.key: None for service in those}
     closed = [service for service in late if service.opened != service.revision]
     waits = {
@@ -64,6 +66,7 @@ def _with_dependents(
         + [*survey.data_moves.former_users(service)]
         for service in closed
     }
+    waits |= {one.key: awaited_services(survey, one) for one in late if one.key not in waits}
     while more := [k for k, on in waits.items() if k not in found and any(o in found for o in on)]:
         found.update(dict.fromkeys(more))
     return found

@@ -5,6 +5,7 @@ from itertools import chain, islice
 
 from controlplane.reconcilers.deadlines import allowed_ms, may_end
 from controlplane.reconcilers.failing import gets_another_try, has_failed_with_newest
+from controlplane.reconcilers.first_data import without_early_sidecars
 from controlplane.reconcilers.fitting import (
     finds_data,
     finds_node,
@@ -46,7 +47,7 @@ def rollout(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     if never_ready:
         yield StopTasks(tasks=never_ready, reason="it never became ready: the old version returns")
     yield from _left_by_completed(survey)
-    chosen = list(_chosen(survey))
+    chosen = without_early_sidecars(survey, list(_chosen(survey)))
     withdrawn = list(one_per_node(survey, _withdrawn(survey, chosen)))
     chosen += (place for place in withdrawn if not place.stays_at)
     updates = replacements(

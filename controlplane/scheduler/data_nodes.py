@@ -65,9 +65,7 @@ def node_of_sharers(state: State, key: ReplicaKey) -> NodeName | None:
 def node_of_successor(state: State, key: ReplicaKey) -> NodeName | None:
     """The node to which an update is moving a container that the replica joins, directly or not.
     Data beside the old one could not follow."""
-    leaders = list(colocation.leaders(state, key))
-    for leader in leaders:
-        leaders += [one for one in colocation.leaders(state, leader) if one not in leaders]
+    for leader in colocation.all_leaders(state, key):
         placed = [task for task in state.tasks_in(leader) if task.wanted and task.node]
         new = [task for task in placed if task.revision == state.services[leader.owner].revision]
         if len(new) == 1 and _stays(state, new[0]) and any(t.node != new[0].node for t in placed):

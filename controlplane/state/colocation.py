@@ -29,17 +29,17 @@ def leaders(state: State, key: ReplicaKey) -> tuple[ReplicaKey, ...]:
     return tuple(_on_the_same_node(state, key, others))
 
 
+def all_leaders(state: State, key: ReplicaKey) -> list[ReplicaKey]:
+    """The replicas that *key* follows, directly or not; the nearest first."""
+    found = list(leaders(state, key))
+    for leader in found:
+        found += [one for one in leaders(state, leader) if one not in found]
+    return found
+
+
 def firsts(state: State, key: ReplicaKey) -> list[ReplicaKey]:
     """The replicas at the start of the chain that a replica follows."""
-    found: dict[ReplicaKey, None] = {}
-    waiting = list(leaders(state, key))
-    while waiting:
-        each = waiting.pop()
-        above = leaders(state, each)
-        if not above:
-            found[each] = None
-        waiting.extend(above)
-    return sorted(found)
+    return sorted(one for one in all_leaders(state, key) if not leaders(state, one))
 
 
 def joins_as_before(state: State, task: Task) -> bool:

@@ -1,8 +1,14 @@
 """Services that must be together get each volume on one node, and their releases end."""
 
+from dataclasses import replace
+
 import pytest
 
-from orb.lifecycle import ReleaseStatus
+from controlplane.state.tables import Task
+from orb.ids import Millis
+from orb.lifecycle import ReleaseStatus, TaskState
+from orb.spec import Healthcheck, Placement
+from orb.work import Report
 from tests.reconcilers.sidecar_histories import APP, History, Version, wrong_in
 from tests.soak import blocks
 
@@ -110,3 +116,50 @@ def test_a_sidecar_does_not_stop_for_a_successor_away_from_its_data() -> None:
 @pytest.mark.parametrize("seed", [250, 956])
 def test_a_release_is_not_done_while_a_replica_is_away_from_what_it_joins(seed: int) -> None:
     assert wrong_in(seed) == []
+
+
+def moved_with_first_data(seen: TaskState, volumes: str, start_period_ms: int = 0) -> History:
+    """A release gives `side` a volume and moves `web` from n1 to n2, where it stays unready."""
+    history = History()
+    cluster, starts = history.cluster, history.cluster.behaviour
+    history.release(80, web=PLAIN, side=Version(volumes, "web"))
+
+    def behaviour(task: Task) -> Report | None:
+        is_new = (task.replica.service, task.revision) == ("web", 2)
+        return Report(task=task.id, state=seen) if is_new else starts(task)
+
+    cluster.behaviour, cluster.stops_slowly = behaviour, True
+    web, check = PLAIN.spec("web", 1), Healthcheck(test=("CMD", "true"))
+    task = replace(
+        web.task,
+        placement=Placement(constraints=("node.name == n2",)),
+        healthcheck=replace(check, start_period_ms=Millis(start_period_ms)),
+    )
+    cluster.apply_app(replace(web, task=task), Version("b", "web").spec("side", 1))
+    history.wait(5)
+    history.wait(80)
+    return history
+
+
+@pytest.mark.parametrize("volumes", ["", "a"])
+@pytest.mark.parametrize("seen", [TaskState.PREPARING, TaskState.RUNNING])
+def test_a_sidecar_with_a_new_volume_does_not_leave_for_a_version_that_is_never_ready(
+    seen: TaskState, volumes: str
+) -> None:
+    history = moved_with_first_data(seen, volumes)
+    assert history.cluster.living() == [
+        "side/1@n1 r1 RUNNING",
+        "web/1@n1 r1 RUNNING",
+        f"web/1@n2 r2 {seen.name}",
+    ]
+    assert verdict(history, 2) == (ReleaseStatus.FAILED, "web/1 is not ready")
+
+
+def test_a_sidecar_with_a_new_volume_waits_as_long_as_its_service_may_start() -> None:
+    history = moved_with_first_data(TaskState.RUNNING, "", start_period_ms=1_200_000)
+    history.wait(800)
+    history.cluster.behaviour = lambda task: Report(
+        task=task.id, state=TaskState.RUNNING, ready=True
+    )
+    assert verdict(history, 2) == (ReleaseStatus.DONE, "")
+    assert history.cluster.living() == ["side/1@n2 r2 RUNNING", "web/1@n2 r2 RUNNING"]
