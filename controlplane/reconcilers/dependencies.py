@@ -148,7 +148,7 @@ def _why_data_is_apart(survey: Survey, ring: Services) -> str | None:
     several nodes."""
     kept = chain.from_iterable(survey.kept.get(key, ()) for key in ring)
     reasons = (why_it_finds_no_data(survey, place) for place in kept if place.wanted)
-    return next(filter(None, reasons), None)
+    return next((f"waits for its data: {why}" for why in reasons if why), None)
 
 
 def _waits_for_others(survey: Survey, service: Service, ring: Services) -> bool:

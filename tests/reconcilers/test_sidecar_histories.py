@@ -163,3 +163,13 @@ def test_a_sidecar_with_a_new_volume_waits_as_long_as_its_service_may_start() ->
     )
     assert verdict(history, 2) == (ReleaseStatus.DONE, "")
     assert history.cluster.living() == ["side/1@n2 r2 RUNNING", "web/1@n2 r2 RUNNING"]
+
+
+def test_an_exchange_that_would_split_data_fails_with_a_whole_sentence() -> None:
+    history = apart(Version("yz"), Version("x"))
+    history.release(80, db=Version("xz"), web=Version("y"))
+    status, why = verdict(history, 3)
+    assert (status, why.partition(",")[0]) == (
+        ReleaseStatus.FAILED,
+        "db waits for its data: db/1 must run on n1",
+    )
