@@ -83,7 +83,7 @@ def drain(
     """Move all tasks off nodes, and wait until these are empty.
 
     Each new task is ready before the old one stops, unless its service stops first. Running jobs
-    are not interrupted: they finish first, or stop after --job-timeout. If only tasks are left
+    are not interrupted: they finish first, or stop after --job-timeout. If only replicas are left
     whose volumes lie there, it fails and names them.
     """
     import asyncio
@@ -251,7 +251,7 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
             most[view.name] = max(most.get(view.name, 0), view.tasks)
         lines = [_line(view, most[view.name], bars=screen.live) for view in draining]
         lines += [_awaited(view) for view in draining if view.jobs]
-        is_empty = not any(view.tasks for view in draining)
+        is_empty = not any(view.tasks or view.obstacles for view in draining)
         obstacles = [] if is_empty else [plain(why) for why in await _obstacles(client, draining)]
         is_stuck = not is_empty and all(view.tasks == view.tied_tasks for view in draining)
         lines += [] if is_stuck else [f"  {why}" for why in obstacles]

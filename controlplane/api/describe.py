@@ -20,6 +20,7 @@ from controlplane.api.replicas import (
 from controlplane.api.rollouts import awaited
 from controlplane.api.services import service_view, services
 from controlplane.api.traffic import NO_PROXY, endpoint_views, without_proxy
+from controlplane.metrics.backlog import bounds_at
 from controlplane.scheduler import explain_task
 from controlplane.state import scaling
 from controlplane.state.records import Cause
@@ -170,6 +171,12 @@ def _of_service(look: Look, service: Service) -> Iterator[str]:
         what = awaited(service)
         yield f"its newest version waits for {what}" if what else "its newest version begins"
     yield from scaling.explained(service, scaling.followers_of(state, service))
+    if (autoscale := service.spec.autoscale) is not None:
+        least, most = bounds_at(autoscale, look.now)
+        if (least, most) != (autoscale.least, autoscale.most):
+            yield f"its `schedule` sets other limits now: {least} to {most} replicas"
+    if unknown := look.unknown_lags.get(service.key):
+        yield unknown
     yield from scaling.of_sidecar(state, service)
     yield from without_proxy(state, service)
     yield from certificates.of_service(look, service)

@@ -46,6 +46,8 @@ class Look:
     """Reconcilers of the leader that fail because of a bug in Orb."""
     refusals: Sequence[tuple[NodeName, Refusal]] = ()
     """Registries that refuse images to nodes."""
+    unknown_lags: Mapping[ServiceKey, str] = field(default_factory=dict)
+    """Why autoscaling does not know how much work waits for a service."""
     of_others: Sequence[NodeName] = ()
     """Nodes that try to connect but belong to another cluster."""
     forgotten: Sequence[NodeName] = ()

@@ -8,6 +8,7 @@ from controlplane.api.mesh import mesh_of
 from controlplane.api.traffic import troubles_of_node
 from controlplane.reconcilers.blocks import routes_all
 from controlplane.reconcilers.drain import is_awaited, why_it_is_kept
+from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.reconcilers.survey import look as survey
 from controlplane.state import homes
 from controlplane.state.scaling import TURNED_OFF
@@ -15,7 +16,7 @@ from controlplane.state.tables import Node, State, Task
 from controlplane.state.view import View
 from orb.address_blocks import OFF, span_of
 from orb.cluster import Amounts, NodeView
-from orb.ids import ServiceKey
+from orb.ids import ReplicaKey, ServiceKey
 from orb.lifecycle import Availability
 from orb.resources import Resources
 
@@ -115,23 +116,43 @@ def _to_move(look: Look, node: Node) -> list[Task]:
     ]
 
 
+def _returning(look: Look, node: Node) -> Iterator[ReplicaKey]:
+    """The replicas that do not run on a draining node now, but will start there by themselves
+    because of their data: with the next request, after a failure, or once there is room."""
+    state = look.state
+    if node.availability is not Availability.DRAINING:
+        return
+    for service in state.services.values():
+        spec = service.spec
+        if spec.is_global or spec.is_job or not homes.has_local_data(state, service):
+            continue
+        for number in range(1, max(spec.replicas, spec.autoscale is not None) + 1):
+            key = ReplicaKey(*service.key, number)
+            place = place_of(state, service, key)
+            if place is None or homes.data_home(state, key) != node.name:
+                continue
+            if not is_over(place, look.now) and all(task.node is None for task in place.wanted):
+                yield key
+
+
 def obstacles(look: Look, node: Node) -> Iterator[str]:
-    """Why tasks cannot leave a draining node: their data is there, or no other node has room."""
+    """Why replicas cannot leave a draining node: their data is there, or no other node has room."""
     tasks = _to_move(look, node)
-    bound = [task for task in tasks if homes.ties_to_node(look.state, task)]
-    movable = [task for task in tasks if task not in bound]
+    tied = [task for task in tasks if homes.ties_to_node(look.state, task)]
+    movable = [task for task in tasks if task not in tied]
     waits = dict(_waiting(look, movable)) if movable else {}
-    if bound:
-        yield f"the volumes of {_names(bound)} lie there{_way_out(look, node, bound)}"
+    if bound := [*(task.replica for task in tied), *_returning(look, node)]:
+        names = listed([key.name for key in bound])
+        yield f"the volumes of {names} lie there{_way_out(look, node, bound)}"
     if movable and not any(other.schedulable for other in look.state.nodes.values()):
         yield f"no node takes {_names(movable)}"
     elif waits:
         yield f"no other node takes {listed(list(waits))}: {next(iter(waits.values()))}"
 
 
-def _way_out(look: Look, node: Node, bound: Sequence[Task]) -> str:
+def _way_out(look: Look, node: Node, bound: Sequence[ReplicaKey]) -> str:
     """How to move services whose data is on a node that needs repair."""
-    keys = dict.fromkeys(task.replica.owner for task in bound)
+    keys = dict.fromkeys(key.owner for key in bound)
     specs = {key: own.spec for key in keys if (own := look.state.services.get(key))}
     counts = {key: spec.replicas for key, spec in specs.items() if spec.autoscale is None}
     told = ""

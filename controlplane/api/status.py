@@ -177,6 +177,8 @@ def _of_service(look: Look, view: ServiceView) -> Iterator[str]:
     key = ServiceKey(view.environment, view.app, view.name)
     if refused := refusal(look.state, look.proxies, key):
         yield f"{_name(view)}: {refused}"
+    if unknown := look.unknown_lags.get(key):
+        yield f"{_name(view)}: {unknown}"
     if is_in_trouble(view):
         yield f"{_name(view)}: {view.message}"
     elif again := _fails_repeatedly(look, view):

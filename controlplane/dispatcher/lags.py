@@ -6,7 +6,7 @@ of no use, such as the number of partitions of a topic.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager
 from typing import Final, Protocol
 
@@ -26,6 +26,8 @@ WITHIN_S: Final = 10.0
 """The timeout of a command, in seconds."""
 ASKED_MAX: Final = 100
 """Commands that run at the same time; the others wait."""
+FAILURES_MIN: Final = 3
+"""So many failed measurements in a row are a problem; one may fail because its task stops."""
 OUTPUT_BYTES_MAX: Final = 4_096
 """The output of a command; more is an error."""
 AMOUNT_MAX: Final = 1e15
@@ -65,7 +67,13 @@ class Lags:
         self._state, self._streams, self._clock = state, streams, clock
         self._waiting, self._tell = waiting, tell
         self._room = asyncio.Semaphore(ASKED_MAX)
-        self._failing: dict[ServiceKey, None] = {}
+        self._failing: dict[ServiceKey, tuple[int, str]] = {}
+        """The number of failed measurements in a row, and the last message."""
+
+    @property
+    def problems(self) -> Mapping[ServiceKey, str]:
+        """Why the waiting work of services has been unknown for a while."""
+        return {key: why for key, (times, why) in self._failing.items() if times >= FAILURES_MIN}
 
     async def ask_all(self) -> None:
         """Measure each service once."""
@@ -74,13 +82,15 @@ class Lags:
             for key, service in self._state.services.items()
             if service.spec.autoscale is not None and service.spec.autoscale.lag is not None
         }
-        self._failing = {key: None for key in self._failing if key in lags}
+        self._failing = {key: one for key, one in self._failing.items() if key in lags}
         await asyncio.gather(*(self._ask(key, lag) for key, lag in lags.items()))
 
     async def _ask(self, key: ServiceKey, lag: Lag) -> None:
         task = self._somebody(key)
         if task is None or task.node is None:
             self._waiting(key, None, None)  # its replicas are starting, which is reported elsewhere
+            if key in self._failing:
+                self._failing[key] = (1, "")  # no second event if the next replica fails too
             return
         most = None
         try:
@@ -110,10 +120,12 @@ class Lags:
             raise Conflict(f"the group {lag.group} has committed nothing yet in {where}")
 
     def _fails(self, key: ServiceKey, task: Task, lag: Lag, why: str) -> None:
-        if key not in self._failing:
-            self._failing[key] = None
-            who = "Kafka" if lag.kafka else task.replica.name
-            told = f"{who} does not report how much work waits, so no replica is removed: {why}"
+        who = "Kafka" if lag.kafka else task.replica.name
+        unknown = f"{who} does not report how much work waits"
+        times = self._failing.get(key, (0, ""))[0] + 1
+        self._failing[key] = (times, f"{unknown}, so autoscaling cannot follow the queue: {why}")
+        if times == 1:
+            told = f"{unknown}, so no replica is removed: {why}"
             self._tell(
                 Happened(
                     kind="autoscale.trouble",
@@ -146,7 +158,8 @@ class Lags:
                     case "error":
                         raise Conflict(f"the command could not be started: {message.error}")
                     case "exit_code" if message.exit_code:
-                        why = error.decode(errors="replace").strip().partition("\n")[0][:200]
+                        said = error or output  # the engine reports a missing program as output
+                        why = said.decode(errors="replace").strip().partition("\n")[0][:200]
                         is_told = start.HasField("kafka") and why
                         raise Conflict(why if is_told else f"exit code {message.exit_code}: {why}")
                     case "exit_code":

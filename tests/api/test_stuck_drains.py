@@ -1,11 +1,27 @@
-"""A drain names the tasks that it keeps because their successors would have no node."""
+"""A drain names the replicas that cannot leave: for lack of another node, or because of data."""
+
+from dataclasses import replace
 
 import pytest
 
 from controlplane.api.look import Filter
+from controlplane.api.nodes import nodes
 from controlplane.api.status import status
-from orb.lifecycle import Availability
+from controlplane.state.tables import Task
+from orb.autoscale import Autoscale
+from orb.lifecycle import Availability, Desired, TaskState
+from orb.spec import RestartCondition, RestartPolicy, ServiceSpec
 from tests.api.looks import a_look
+from tests.factories import (
+    a_node,
+    a_replica,
+    a_service,
+    a_service_spec,
+    a_state_with,
+    a_task,
+    a_task_spec,
+    a_volume,
+)
 from tests.reconcilers.test_taken_room import STEP_MS, STOP_FIRST, running, sized
 
 
@@ -28,3 +44,37 @@ def test_but_none_that_is_about_to_move() -> None:
     cluster = running(sized("web", 40, update=STOP_FIRST), nodes=2)
     cluster.set_availability("n1", Availability.DRAINING)
     assert status(a_look(cluster.state), Filter()).problems == ()
+
+
+DB = a_service_spec("db", replicas=1, mounts=(a_volume(),))
+ASLEEP = replace(DB, replicas=0, autoscale=Autoscale(least=0, most=1))
+STOPPED = a_task(1, "db/1", node="n1", state=TaskState.STOPPED)
+CRASHED = a_task(1, "db/1", node="n1", state=TaskState.FAILED, exit_code=1)
+COMPLETED = replace(STOPPED, desired=Desired.RUN, exit_code=0)
+ONCE = replace(DB, restart=RestartPolicy(condition=RestartCondition.NONE))
+
+
+@pytest.mark.parametrize(
+    ("spec", "task", "is_named"),
+    [
+        pytest.param(ASLEEP, STOPPED, True, id="waits for a request"),
+        pytest.param(DB, CRASHED, True, id="waits for its restart"),
+        pytest.param(DB, a_task(1, "db/1"), True, id="waits for room"),
+        pytest.param(replace(DB, replicas=0), STOPPED, False, id="turned off"),
+        pytest.param(ONCE, COMPLETED, False, id="completed"),
+        pytest.param(replace(ASLEEP, task=a_task_spec()), STOPPED, False, id="without data"),
+    ],
+)
+def test_a_drain_names_a_replica_that_will_start_again_with_its_data_there(
+    spec: ServiceSpec, task: Task, *, is_named: bool
+) -> None:
+    state = a_state_with(
+        a_service("db", spec=spec),
+        a_replica("db/1", home="n1"),
+        task,
+        *(a_node(name, availability=Availability.DRAINING) for name in ("n1", "n2")),
+    )
+
+    told = [[why.split(". ")[0] for why in one.obstacles] for one in nodes(a_look(state), Filter())]
+
+    assert told == [["the volumes of db/1 lie there"] if is_named else [], []]

@@ -388,11 +388,13 @@ def test_a_drain_names_the_jobs_that_it_waits_for_and_takes_a_time_limit(
     assert [request.job_timeout_ms for request in cluster.asked("SetAvailability")] == [300_000]
 
 
-def test_a_drain_ends_when_only_tasks_with_local_data_are_left(
-    orbctl: Orbctl, cluster: FakeCluster
+@pytest.mark.parametrize("tasks", [1, 0])
+def test_a_drain_ends_when_only_replicas_with_local_data_are_left(
+    orbctl: Orbctl, cluster: FakeCluster, tasks: int
 ) -> None:
     why = "the volumes of db/1 lie there. `orbctl scale shop.db=0` stops them"
-    cluster.nodes = [a_node_view("n1", tasks=1, tied_tasks=1, obstacles=(why,)), a_node_view("n2")]
+    drained = a_node_view("n1", tasks=tasks, tied_tasks=tasks, obstacles=(why,))
+    cluster.nodes = [drained, a_node_view("n2")]
     result = orbctl("drain", "n1", "-y")
     assert result.exit_code == 1
     assert result.stderr == (

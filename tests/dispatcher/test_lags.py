@@ -108,6 +108,23 @@ def test_a_command_that_fails_is_told_once_and_nothing_is_known() -> None:
     assert [one.message for one in scene.told] == [told]
 
 
+def test_a_command_that_keeps_failing_is_a_problem_until_it_answers() -> None:
+    scene = Scene(COMMAND, pb.ExecFromTask(stdout=b"not found\n"), pb.ExecFromTask(exit_code=126))
+    problems = []
+
+    for attempt in range(4):
+        if attempt == 3:
+            scene.containers.says = (pb.ExecFromTask(stdout=b"7"), DONE)
+        run(scene.lags.ask_all())
+        problems.append(scene.lags.problems)
+
+    why = (
+        "web/2 does not report how much work waits, so autoscaling cannot follow the queue: exit "
+        "code 126: not found"
+    )
+    assert problems == [{}, {}, {WEB: why}, {}]
+
+
 def test_a_command_that_hangs_holds_up_nothing() -> None:
     scene = Scene(COMMAND)
 
