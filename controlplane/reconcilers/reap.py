@@ -10,6 +10,7 @@ from controlplane.reconcilers.replica_tasks import (
     needs_no_more,
 )
 from controlplane.reconcilers.survey import Survey
+from controlplane.state.choices import IDLE
 from controlplane.state.commands import ReapReplicas, ReapTasks
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import good_revisions, retained_revision
@@ -79,13 +80,21 @@ def _unwanted(survey: Survey) -> Iterator[ReplicaKey]:
 def _is_remembered(survey: Survey, place: Place) -> bool:
     """Whether to keep the replica: it is wanted, it records where its data is or that its work is
     done, or its output can still be read."""
-    if survey.keeps(place.service, place.replica):
+    if survey.keeps(place.service, place.replica) or _awaits_request_with_data(survey, place):
         return True
     spec, home = place.service.spec, place.replica.home
     if _is_readable(survey, place) or _may_return_as_it_was(survey, place):
         return True
     is_of_use = place.service.is_stateful or (spec.is_global and _has_done_its_work(survey, place))
     return is_of_use and home is not None and home in survey.state.nodes
+
+
+def _awaits_request_with_data(survey: Survey, place: Place) -> bool:
+    """Whether the next request starts this replica with its data. It must wait for a removed node
+    too: only a person who scales it to 0 gives that data up."""
+    service, choice = place.service, place.service.choice
+    is_idle = service.spec.autoscale is not None and choice is not None and choice.metric == IDLE
+    return is_idle and place.number == 1 and survey.data_home(place.replica.key) is not None
 
 
 def _may_return_as_it_was(survey: Survey, place: Place) -> bool:

@@ -1,15 +1,20 @@
 from dataclasses import replace
 
+import pytest
+
 from controlplane.reconcilers.reap import reap
-from controlplane.state.commands import ReapReplicas, ReapTasks
+from controlplane.state.choices import CALLED, IDLE, ChooseReplicas
+from controlplane.state.commands import ReapReplicas, ReapTasks, RemoveNode
 from controlplane.state.tables import Task
-from orb.ids import Millis, TaskId
+from orb.autoscale import Autoscale
+from orb.ids import Millis, NodeName, TaskId
 from orb.lifecycle import Availability, TaskState
 from orb.spec import (
     Condition,
     Dependency,
     FailureAction,
     Mode,
+    Port,
     RestartCondition,
     RestartPolicy,
     UpdateConfig,
@@ -155,3 +160,25 @@ def test_the_next_version_that_waits_does_not_repeat_finished_work_on_a_drained_
         toy.run(10)
     after = {task.id for task in toy.state.tasks.values() if task.replica.service == "work"}
     assert (len(before), after) == (3, before)
+
+
+@pytest.mark.parametrize(("metric", "nodes"), [(IDLE, []), ("", ["n2"])])
+def test_data_on_a_removed_node_is_only_given_up_if_a_person_scales_to_0(
+    metric: str, nodes: list[str]
+) -> None:
+    task = replace(a_task_spec(mounts=(a_volume(),)), ports=(Port(target=5432),))
+    database = replace(a_service_spec("db", replicas=1), task=task)
+    cluster, key = Toy(nodes=2), a_service_key("db")
+    cluster.apply_app(replace(database, autoscale=Autoscale(least=0, most=1)))
+    cluster.run(5)
+    assert cluster.where("db/1") == ["n1"]
+    cluster.do(ChooseReplicas(service=key, old=1, new=0, metric=metric))
+    cluster.silent.append("n1")
+    cluster.run(20)
+    cluster.do(RemoveNode(node=NodeName("n1")))
+    cluster.run(5)
+
+    cluster.do(ChooseReplicas(service=key, old=0, new=1, metric=CALLED))
+    cluster.run(5)
+
+    assert [one.node for one in cluster.state.tasks.values() if one.ready] == nodes
