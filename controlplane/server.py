@@ -194,6 +194,7 @@ class Server:
                         "log": self._log.run(),
                         "leader": self._leader.run(),
                         "dispatcher": self._dispatcher.run(),
+                        "unknown tasks": self._dispatcher.unknown.run(self._config.data),
                         "reading": self._reading.run(),
                         "history": self._recorder.run(),
                         "monitoring": self._endpoint.run(),

@@ -33,6 +33,9 @@ TERMS_SKIPPED_MAX: Final = 2**20
 """A server that continues alone skips a random number of terms, less than this. Otherwise it and
 the others could use one term for different entries, and would take their logs for equal."""
 
+RECOVERED: Final = "recovered"
+"""An empty file that `recover` leaves in the data folder: nodes may be ahead of that data."""
+
 
 class Founding(Core):
     """The part of a server that decides whether a first leader may be elected."""
@@ -111,7 +114,9 @@ def recover(
         raise NotFound(f"there is no folder {directory}", remedy="check the option `data`")
     disk = FolderDisk(directory)
     try:
-        return go_on_alone(disk, name, member, salt, runs)
+        last = go_on_alone(disk, name, member, salt, runs)
+        (directory / RECOVERED).touch()
+        return last
     finally:
         disk.close()
 

@@ -1,12 +1,17 @@
 """After a restore, shared data gets a new writer only when no node has an unknown one."""
 
 import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
+from controlplane.dispatcher.dispatcher import Dispatcher
 from controlplane.dispatcher.messages import Encoder
-from controlplane.dispatcher.unknown_tasks import CONNECT_S, KNOWN_CONNECT_S, STOP_S_MAX
+from controlplane.dispatcher.unknown_tasks import CONNECT_S, KNOWN_CONNECT_S, WAIT_S_MAX
+from controlplane.raft.founding import RECOVERED
 from controlplane.scheduler import Scheduler
 from controlplane.state.tables import State
 from orb.lifecycle import NodeStatus, TaskState
@@ -38,58 +43,102 @@ def two_nodes() -> State:
     return a_state_with(a_node("n1"), a_node("n2"), a_service(), a_task(1, node="n1"))
 
 
+@asynccontextmanager
+async def started(folder: Path, *, is_recovered: bool = True) -> AsyncIterator[Dispatcher]:
+    """The dispatcher of a server with this data folder."""
+    if is_recovered:
+        (folder / RECOVERED).touch()
+    dispatcher = Scene(two_nodes()).dispatcher
+    async with asyncio.TaskGroup() as group:
+        running = group.create_task(dispatcher.unknown.run(folder))
+        await asyncio.sleep(0)
+        yield dispatcher
+        running.cancel()
+
+
 @pytest.mark.parametrize(
-    ("reports", "why"),
+    "reports",
+    [[STOPPED], [], [a_report(1), a_report(9)]],
+    ids=["a reboot", "a lost store", "a return with a reaped task"],
+)
+def test_without_a_restore_nothing_waits_after(reports: list[Report], tmp_path: Path) -> None:
+    async def story() -> str:
+        async with started(tmp_path, is_recovered=False) as dispatcher:
+            await dispatcher.enter(some_facts("n1"), reports)
+            return dispatcher.unknown.why_data_waits()
+
+    assert run(story()) == ""
+
+
+@pytest.mark.parametrize(
+    "reports",
     [
-        ([a_report(1)], ""),
-        ([replace(STOPPED, unseen=False)], ""),
-        ([a_report(1), replace(a_report(9), state=TaskState.STOPPED)], ""),
-        ([STOPPED], CONNECTS),
-        ([], CONNECTS),
+        [a_report(1)],
+        [replace(STOPPED, state=TaskState.FAILED, unseen=False)],
+        [a_report(1), replace(a_report(9), state=TaskState.STOPPED)],
+        [STOPPED],
+        [],
     ],
-    ids=["runs", "has completed", "an unknown one has ended", "was stopped", "is gone"],
+    ids=["runs", "has crashed", "an unknown one has ended", "was stopped", "is gone"],
 )
 @pytest.mark.parametrize(
     ("others", "seconds"), [(["n2"], CONNECT_S), ([], KNOWN_CONNECT_S)], ids=["all", "one is late"]
 )
-def test_a_sign_of_a_restore_gives_agents_time_to_connect(
-    reports: list[Report], why: str, others: list[str], seconds: float
+def test_a_recovered_server_gives_agents_time_from_the_first_call_on(
+    reports: list[Report], others: list[str], seconds: float, tmp_path: Path
 ) -> None:
     async def story() -> list[str]:
-        dispatcher, found = Scene(two_nodes()).dispatcher, []
-        await dispatcher.enter(some_facts("n1"), reports)
-        for name in others:
-            await dispatcher.enter(some_facts(name), [])
-        for pause in (seconds - 1, 2):
-            await asyncio.sleep(pause)
-            found.append(dispatcher.unknown.why_data_waits())
-        return found
+        async with started(tmp_path) as dispatcher:
+            await asyncio.sleep(2 * WAIT_S_MAX)
+            found = [dispatcher.unknown.why_data_waits()]
+            await dispatcher.enter(some_facts("n1"), reports)
+            for name in others:
+                await dispatcher.enter(some_facts(name), [])
+            for pause in (seconds - 1, 2):
+                await asyncio.sleep(pause)
+                found.append(dispatcher.unknown.why_data_waits())
+            return found
 
-    assert run(story()) == [why, ""]
+    assert run(story()) == [CONNECTS, CONNECTS, ""]
 
 
 @pytest.mark.parametrize("end", ["stops", "goes down", "hangs"])
-def test_an_unknown_task_is_waited_for_until_it(end: str) -> None:
+def test_an_unknown_task_is_waited_for_until_it(end: str, tmp_path: Path) -> None:
     async def story() -> None:
-        dispatcher = Scene(two_nodes()).dispatcher
-        unknown = dispatcher.unknown
-        await dispatcher.enter(some_facts("n1"), [STOPPED])
-        session = await dispatcher.enter(some_facts("n2"), [a_report(9)])
-        list(session.messages(dispatcher.state, Encoder()))
-        await asyncio.sleep(KNOWN_CONNECT_S)
-        unknown.heard(session, 0, Usage(tasks=0))
-        unknown.heard(session, 1, Usage(tasks=1))
-        assert unknown.why_data_waits() == STOPS
+        async with started(tmp_path) as dispatcher:
+            unknown = dispatcher.unknown
+            await dispatcher.enter(some_facts("n1"), [STOPPED])
+            session = await dispatcher.enter(some_facts("n2"), [a_report(9)])
+            list(session.messages(dispatcher.state, Encoder()))
+            await asyncio.sleep(KNOWN_CONNECT_S)
+            unknown.heard(session, 0, Usage(tasks=0))
+            unknown.heard(session, 1, Usage(tasks=1))
+            assert unknown.why_data_waits() == STOPS
 
-        if end == "stops":
-            unknown.heard(session, 1, Usage(tasks=0))
-        elif end == "goes down":
-            fall_silent(dispatcher.state, "n2", NodeStatus.DOWN)
-        else:
-            await asyncio.sleep(STOP_S_MAX)
-        assert unknown.why_data_waits() == ""
+            if end == "stops":
+                unknown.heard(session, 1, Usage(tasks=0))
+            elif end == "goes down":
+                fall_silent(dispatcher.state, "n2", NodeStatus.DOWN)
+            else:
+                await asyncio.sleep(WAIT_S_MAX)
+            assert unknown.why_data_waits() == ""
 
     run(story())
+
+
+@pytest.mark.parametrize(("seconds", "why"), [(WAIT_S_MAX - 1, STOPS), (WAIT_S_MAX + 1, "")])
+def test_only_a_restart_soon_after_the_restore_waits_again(
+    seconds: float, why: str, tmp_path: Path
+) -> None:
+    async def story() -> str:
+        async with started(tmp_path) as dispatcher:
+            await dispatcher.enter(some_facts("n2"), [a_report(9)])
+            await asyncio.sleep(seconds)
+        async with started(tmp_path, is_recovered=False) as dispatcher:
+            await dispatcher.enter(some_facts("n2"), [a_report(9)])
+            return dispatcher.unknown.why_data_waits()
+
+    assert run(story()) == why
 
 
 @pytest.mark.parametrize(
