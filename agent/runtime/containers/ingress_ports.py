@@ -6,7 +6,7 @@ can change while a task runs, unlike the assignment.
 """
 
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, Protocol
 
 from agent.runtime.base import Running
@@ -27,6 +27,10 @@ class Listeners(Protocol):
         """All TCP ports at which others can reach the network of a container."""
         ...
 
+    def own_listening(self, pid: int, container: str, ports: Collection[int]) -> frozenset[int]:
+        """Those of the *ports* at which a process of the container listens."""
+        ...
+
     def forget(self, container: str) -> None:
         """Release the resources for a container."""
         ...
@@ -38,6 +42,7 @@ class _Known:
 
     pid: int
     service: ServiceKey
+    is_on_node: bool
     skipped: frozenset[int]
     found: frozenset[int]
 
@@ -72,8 +77,9 @@ class IngressPorts:
         skipped |= OF_THE_PROXY if is_on_node(inspected) else frozenset()
         known = self._known.get(identity)
         before = known.found if known else self._reported(service, running)
-        found = self._open(identity, _Known(pid, service, skipped, before))
-        self._known[identity] = _Known(pid, service, skipped, found)
+        known = _Known(pid, service, is_on_node(inspected), skipped, before)
+        found = self._open(identity, known)
+        self._known[identity] = replace(known, found=found)
         return found
 
     def _reported(self, service: ServiceKey, running: Running) -> frozenset[int]:
@@ -86,6 +92,9 @@ class IngressPorts:
         route = self._routes(known.service)
         wanted = known.found.union(rule.target for rule in (route.rules if route else ()))
         wanted -= known.skipped
+        if wanted and known.is_on_node:
+            # The rule may be of a release that has no permission for the node's network.
+            return self._sockets.own_listening(known.pid, identity, wanted)
         return wanted and wanted & self._sockets.all_listening(known.pid, identity)
 
     def _forget(self, identity: str) -> None:

@@ -14,8 +14,9 @@ import errno
 import hashlib
 import socket
 import struct
+import sys
 import zlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from pathlib import Path
@@ -27,6 +28,7 @@ from agent.runtime.containers.body import Owner
 from agent.runtime.containers.host_config import exposed_ports
 from agent.runtime.containers.ingress_ports import IngressPorts, Routes, is_on_node
 from agent.runtime.containers.network_namespaces import within
+from agent.runtime.containers.own_sockets import OwnSockets
 from agent.runtime.containers.steady_ports import Found, SteadyPorts
 from agent.runtime.firewall import Firewall, is_behind_people
 from orb.logs import Logger
@@ -273,25 +275,35 @@ class Sockets:
 
     def __init__(self) -> None:
         self._by: dict[str, socket.socket] = {}
+        self._own = OwnSockets()
 
     def listening(self, pid: int, container: str) -> tuple[int, ...]:
         """The open ports that were not assigned at random."""
-        return tuple(sorted(self.all_listening(pid, container, EPHEMERAL)))[:PORTS_MAX]
+        return tuple(sorted({*ports_in(self._answer(pid, container))}))[:PORTS_MAX]
 
-    def all_listening(self, pid: int, container: str, below: int = 1 << 16) -> frozenset[int]:
-        """The TCP ports at which others can reach the container whose first process is *pid*. Empty
-        if *pid* is not a process of it, because the engine has its own PID namespace."""
+    def all_listening(self, pid: int, container: str) -> frozenset[int]:
+        """The TCP ports at which others can reach the network of a container."""
+        return frozenset(port for _, port in _listeners_in(self._answer(pid, container)))
+
+    def own_listening(self, pid: int, container: str, ports: Collection[int]) -> frozenset[int]:
+        """Those of the *ports* at which a process of the container listens."""
+        found = _listeners_in(self._answer(pid, container))
+        return self._own.ports(container, {inode: port for inode, port in found if port in ports})
+
+    def _answer(self, pid: int, container: str) -> bytes:
+        """The listening sockets in the network of the container whose first process is *pid*.
+        Empty if *pid* is not a process of it, because the engine has its own PID namespace."""
         with contextlib.suppress(OSError):
             if container not in self._by:
                 self._by[container] = within(pid, container, _socket)
             asked = self._by[container]
-            families = (socket.AF_INET, socket.AF_INET6)
-            return frozenset(port for each in families for port in _ask(asked, each, below))
+            return b"".join((*_ask(asked, socket.AF_INET), *_ask(asked, socket.AF_INET6)))
         self.forget(container)
-        return frozenset()
+        return b""
 
     def forget(self, container: str) -> None:
         """Close the netlink socket of an ended container."""
+        self._own.forget(container)
         if (known := self._by.pop(container, None)) is not None:
             known.close()
 
@@ -303,13 +315,13 @@ def _socket() -> socket.socket:
     return made
 
 
-def _ask(asked: socket.socket, family: int, below: int) -> Iterator[int]:
+def _ask(asked: socket.socket, family: int) -> Iterator[bytes]:
     body = struct.pack("=BBBBI", family, socket.IPPROTO_TCP, 0, 0, _LISTEN) + bytes(48)
     asked.send(_HEADER.pack(_HEADER.size + len(body), _BY_FAMILY, _DUMP, 1, 0) + body)
     is_over = False
     while not is_over:
         data = asked.recv(65_536)
-        yield from ports_in(data, below)
+        yield data
         is_over = _ends(data)
 
 
@@ -326,8 +338,13 @@ def _ends(data: bytes) -> bool:
     return not data or any(kind in {_DONE, _ERROR} for kind, _ in _messages(data))
 
 
-def ports_in(data: bytes, below: int = EPHEMERAL) -> Iterator[int]:
-    """The ports of an answer that others can reach; by default not those assigned at random."""
+def ports_in(data: bytes) -> Iterator[int]:
+    """The ports of an answer that others can reach and that were not assigned at random."""
+    return (port for _, port in _listeners_in(data) if port < EPHEMERAL)
+
+
+def _listeners_in(data: bytes) -> Iterator[tuple[int, int]]:
+    """The inode and the port of each socket of an answer that others can reach."""
     for kind, body in _messages(data):
         if kind != _BY_FAMILY:
             continue
@@ -335,5 +352,5 @@ def ports_in(data: bytes, below: int = EPHEMERAL) -> Iterator[int]:
         address = body[8:12] if body[0] == socket.AF_INET else body[8:24]
         address = address.removeprefix(_MAPPED)
         is_own = address == _LOOPBACK_6 or (len(address) == 4 and address[0] == 127)
-        if port < below and not is_own:
-            yield port
+        if not is_own:
+            yield int.from_bytes(body[68:72], sys.byteorder), port
