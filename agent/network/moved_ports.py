@@ -1,7 +1,8 @@
 """Redirects high ports of services whose place at the proxy belongs to a low port.
 
 The proxy listens at 40848 for port 8080 (`service_firewall`). If the service has port 40848 too,
-the proxy listens at a spare port for it.
+the proxy listens at a spare port for it. So it does for all high ports of tasks in the node's
+network, which could not listen otherwise.
 """
 
 from collections.abc import Iterator

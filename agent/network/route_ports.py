@@ -55,12 +55,14 @@ class Ports:
 
     @cached_property
     def moved(self) -> Mapping[int, int]:
-        """The high ports at which the proxy listens for a low one, each with a spare port. The
-        kernel and the engine do not assign the highest ones."""
+        """The high ports at which the proxy listens for a low one, or a task in the node's network,
+        each with a spare port. The kernel and the engine do not assign the highest ones."""
         ports = dict.fromkeys(self)
         used = {shifted(port, SHIFT) for port in ports}
         spare = (port for port in reversed(range(SHIFT, 2 * SHIFT)) if port not in used)
-        return dict(zip((port for port in ports if port - SHIFT in ports), spare, strict=False))
+        high = (port for port in ports if port >= SHIFT)
+        needed = (port for port in high if self._route.on_node or port - SHIFT in ports)
+        return dict(zip(needed, spare, strict=False))
 
     def application(self, port: int) -> str:
         """The protocol that the manifest names for a port; empty: none."""

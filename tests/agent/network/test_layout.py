@@ -142,7 +142,7 @@ def test_where_the_firewall_leads_there_ports_of_services_are_higher_up() -> Non
     assert [one.binds for one in layout_of(table, machine).frontends] == [
         (Place("10.210.0.2", 22 + SHIFT),),
         (Place("10.210.0.2", 80 + SHIFT), Place(ANYWHERE, 80)),
-        (Place("10.210.0.2", 50_051),),
+        (Place("10.210.0.2", 65_535),),
     ]
 
 
@@ -156,6 +156,14 @@ def test_a_high_port_moves_if_a_low_one_has_its_place() -> None:
 
     assert ports(SHIFT) == [8080 + SHIFT, 65_535, 65_534]
     assert ports(0) == [8080, 32_767, 8080 + SHIFT]
+
+
+def test_a_high_port_is_left_to_a_task_in_the_network_of_the_node() -> None:
+    route = a_route("web", a_target(1), listens=[Listen(target=8123), Listen(target=40_001)])
+    for on_node, high in ((True, 65_535), (False, 40_001)):
+        table = a_table(replace(route, on_node=on_node))
+        layout = layout_of(table, replace(WITH_NETWORK, shift=SHIFT))
+        assert [at.port for one in layout.frontends for at in one.binds] == [8123 + SHIFT, high]
 
 
 def test_a_port_that_is_published_at_one_address_answers_where_that_is() -> None:
