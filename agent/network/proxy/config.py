@@ -59,6 +59,13 @@ class Balancers:
     """Balancers that use `X-Forwarded-For`, for requests to ingress hosts; they also say whether
     the client used TLS."""
 
+    @property
+    def single(self) -> tuple[str, ...]:
+        """Those of `by_protocol` that are named by their IPv4 address. Processes of all services
+        may come from 127.0.0.1."""
+        named = (one for one in self.by_protocol if one.endswith("/32") and ":" not in one)
+        return tuple(one for one in named if one != "127.0.0.1/32")
+
 
 NO_BALANCERS: Final = Balancers()
 
@@ -113,6 +120,7 @@ def lists_of(layout: Layout, setting: Setting) -> Iterator[Listed]:
     """The other files that the configuration refers to."""
     yield certificates(layout, setting.certificates)
     yield networks(setting.balancers.by_protocol)
+    yield networks(setting.balancers.single)
     yield networks(setting.balancers.by_header)
     yield from (sticky.LEAVING, late_requests.places(layout))
     held = layout.backends.values() if setting.can_hold else ()
@@ -237,10 +245,12 @@ def _binds(places: Iterable[Place], more: str) -> Iterator[str]:
 
 def _who_asks(setting: Setting, services: str = "") -> Iterator[str]:
     """Connections to the network of *services* come from tasks, although the network of the
-    balancers, such as 10.0.0.0/8, may contain their addresses."""
+    balancers, such as 10.0.0.0/8, may contain their addresses. A single address is a balancer."""
     if setting.balancers.by_protocol:
         known = f"{{ src -f {networks(setting.balancers.by_protocol).name} }}"
         outside = f" !{{ dst {services} }}" if services else ""
+        if services and setting.balancers.single:
+            outside += f" || {{ src -f {networks(setting.balancers.single).name} }}"
         yield f"    tcp-request connection expect-proxy layer4 if {known}{outside}"
 
 

@@ -161,6 +161,29 @@ def test_services_reach_each_other_from_within_the_network_of_balancers(tmp_path
     with_bench(tmp_path, story, Balancers(by_protocol=("127.0.0.0/8",)))
 
 
+def test_a_balancer_that_is_named_alone_tells_the_client_at_a_service_address(
+    tmp_path: Path,
+) -> None:
+    async def story(bench: Bench) -> None:
+        async with a_web() as web:
+            port = free_port()
+            target = a_target(1, web.port, container=port, address=HERE)
+            route = a_route("web", target, listens=[Listen(target=port)], place=9)
+            machine = Machine(addresses=(), network="127.77.0.0/24")
+            await bench.proxy.put(layout_of(a_table(route), machine))
+            reader, writer = await asyncio.open_connection(
+                "127.77.0.9", port, local_addr=("127.0.0.5", 0)
+            )
+            writer.write(b"PROXY TCP4 198.51.100.1 127.77.0.9 1 80\r\nGET / HTTP/1.0\r\n\r\n")
+            assert (await reader.readline()).split()[1] == b"200"
+            writer.close()
+            assert web.headers()["x-forwarded-for"] == "198.51.100.1"
+            await ask(port, a_request(), address="127.77.0.9")
+            assert web.headers()["x-forwarded-for"] == HERE
+
+    with_bench(tmp_path, story, Balancers(by_protocol=("127.0.0.5/32", f"{HERE}/32")))
+
+
 def test_paths_in_raw_utf_8_and_large_headers_pass_as_requests(tmp_path: Path) -> None:
     async def story(bench: Bench) -> None:
         async with a_web() as web:
