@@ -3,7 +3,7 @@ services: it would start with an empty volume."""
 
 from collections.abc import Collection, Iterator
 
-from controlplane.state import colocation, last_uses
+from controlplane.state import colocation, last_uses, taken_over
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName
 from orb.lifecycle import NodeStatus
@@ -18,6 +18,8 @@ def why_it_waits(state: State, task: Task, home: NodeName | None) -> str:
     if home is None or service.spec.is_global:
         return ""
     for data, node in last_uses.missing_at(state, task.replica, spec, home):
+        return _would_be_empty(data.words, home, node)
+    for data, node in taken_over.shared_elsewhere(state, task.replica, spec, home):
         return _would_be_empty(data.words, home, node)
     if not state.left_on:
         return ""

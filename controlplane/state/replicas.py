@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import colocation, finishing, homes, indexes, last_uses
+from controlplane.state import colocation, finishing, homes, indexes, last_uses, taken_over
 from controlplane.state.commands import (
     TASKS_PER_COMMAND_MAX,
     Answer,
@@ -57,13 +57,14 @@ def occupy(state: State, key: ReplicaKey, home: NodeName | None, *, is_restart: 
     old = state.replicas.get(key)
     is_own = state.rules < homes.OTHER_APPS_RULES or state.services[key.owner].spec.is_global
     replica = old or Replica(key=key, home=home if is_own else None)
+    newest = state.services[key.owner].spec.task
     if replica.home is None and state.ties:
-        replica = replace(replica, home=colocation.shared_home(state, key))
+        taken = taken_over.node_apart(state, key, newest) if old is None else None
+        replica = replace(replica, home=taken or colocation.shared_home(state, key))
     if replica.home is None and old is None and not _shares_new_data(state, key):
         replica = replace(replica, home=homes.from_before(state, key) or home)
     if replica.home is None and old is not None and state.rules >= FOLLOWS_OTHER_APPS_RULES:
         replica = replace(replica, home=home)
-    newest = state.services[key.owner].spec.task
     if replica.home is None and (found := last_uses.node_of(state, key, newest)) is not None:
         replica = replace(replica, home=found)
     if is_restart:

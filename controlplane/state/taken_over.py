@@ -1,0 +1,52 @@
+"""Keeps a new replica with the data that it takes over from a removed service, as after a rename.
+
+Replicas that share a volume with a single one start on its node. Those that already have data on
+other nodes stay there, so they must do that under a new name too, and after its rollback.
+"""
+
+from collections.abc import Iterator
+
+from controlplane.state import colocation, last_uses
+from controlplane.state.former_revisions import last_done
+from controlplane.state.tables import State
+from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
+from orb.spec import TaskSpec
+
+
+def node_apart(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
+    """The node with such data of the replica, if those with which it shares data have another."""
+    node = last_uses.node_of(state, key, spec) if state.ties else None
+    if node is None or colocation.shared_home(state, key) in {None, node}:
+        return None
+    volumes = _of_removed(state, key.owner.owner).intersection(spec.local_volumes)
+    is_there = any(node in last_uses.nodes_of_volume(state, key, spec, one) for one in volumes)
+    return node if is_there else None
+
+
+def shared_elsewhere(
+    state: State, key: ReplicaKey, spec: TaskSpec, home: NodeName
+) -> Iterator[tuple[last_uses.Data, NodeName]]:
+    """The volumes that would be empty at *home* because the replica stays with such data, each with
+    the node of a service that shares it."""
+    if node_apart(state, key, spec) != home:
+        return
+    others = [state.replicas.get(one) for one in colocation.sharing(state, key)]
+    for data in last_uses.named(key, spec):
+        for other in () if last_uses.has_copy(state, key, data, home) else filter(None, others):
+            has_it = data.name in state.services[other.key.owner].spec.task.local_volumes
+            if has_it and other.key.owner != key.owner and other.home and other.home != home:
+                yield data, other.home
+
+
+def _of_removed(state: State, app: AppKey) -> set[str]:
+    """The volumes of the services that were removed since the last good release. Older data may be
+    outdated."""
+    good = last_done(state, app, state.apps[app].release)
+    return {
+        volume
+        for number, release in state.releases[app].items()
+        if good is None or number >= good.number
+        for one in release.spec.services
+        if not one.is_global and ServiceKey(*app, one.name) not in state.services
+        for volume in one.task.local_volumes
+    }

@@ -1,0 +1,97 @@
+"""Replicas with data on several nodes keep it when they are renamed while a volume is shared."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import yaml
+
+from controlplane.scheduler import schedule
+from controlplane.state.commands import ApplyApp, RegisterNode, UndoRelease
+from controlplane.state.homes import tracked_volumes
+from controlplane.state.tables import Task
+from orb.lifecycle import ReleaseStatus
+from orb.work import Report
+from tests.manifest.loading import loaded
+from tests.reconcilers.test_down_in_pause import SHOP
+from tests.reconcilers.unnamed_volumes import WithVolumes, service
+
+APART = [["n1"], ["n2"], ["n3"]]
+DONE = ReleaseStatus.DONE
+FILES, ROWS = "files:/files", "rows:/rows"
+
+
+class Shop(WithVolumes):
+    """Three replicas of `web` have their files on three nodes. `db` has its rows on the first."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder)
+        self.change("web", [FILES], [ROWS])
+        assert (self.users("web"), self.where("db/1")) == (APART, ["n1"])
+
+    def _step(self, task: Task) -> Report | None:
+        assert task.node is not None
+        facts = self.state.nodes[task.node].facts
+        names = tracked_volumes(task.replica.owner, self.state.spec_of(task))
+        if not {*names} <= {*facts.volumes}:
+            volumes = tuple(sorted({*facts.volumes, *names}))
+            self.do(RegisterNode(facts=replace(facts, volumes=volumes)))
+        return super()._step(task)
+
+    def change(
+        self, name: str, own: Sequence[str], of_db: Sequence[str], image: str = "plain:1"
+    ) -> None:
+        self.release_of(**{name: service(image, 3, volumes=own), "db": service(volumes=of_db)})
+
+    def release_of(self, **services: object) -> None:
+        volumes: dict[str, object] = {"files": {}, "rows": {}}
+        text = yaml.safe_dump({"name": "shop", "services": services, "volumes": volumes})
+        self.do(ApplyApp(environment="default", spec=loaded(self.folder, text).app))
+        self.wait()
+        self.wait()
+
+    def undo(self) -> None:
+        self.do(UndoRelease(app=SHOP))
+        self.wait()
+
+    def users(self, name: str) -> list[list[str]]:
+        return [self.where(f"{name}/{number}") for number in (1, 2, 3)]
+
+
+@pytest.mark.parametrize("name", ["api", "site"])
+@pytest.mark.parametrize("shared_before", [False, True])
+def test_they_stay_with_their_data(tmp_path: Path, name: str, *, shared_before: bool) -> None:
+    shop = Shop(tmp_path)
+    if shared_before:
+        shop.change("web", [FILES], [ROWS, FILES])
+    shop.change(name, [FILES], [ROWS, FILES])
+    assert (shop.users(name), shop.release()[1]) == (APART, DONE)
+    shop.undo()
+    assert (shop.users("web"), shop.release()[1]) == (APART, DONE)
+
+
+def test_a_rollback_finds_their_data(tmp_path: Path) -> None:
+    shop = Shop(tmp_path)
+    shop.change("site", [FILES], [ROWS, FILES], "crash:1")
+    shop.wait()
+    assert (shop.users("web"), shop.release()) == (APART, (3, DONE, ""))
+
+
+def test_they_do_not_start_with_an_empty_copy_of_a_shared_volume(tmp_path: Path) -> None:
+    shop = Shop(tmp_path)
+    shop.change("site", [FILES, ROWS], [ROWS])
+    why = sorted(schedule(shop.state, shop.now).pending.values())
+    assert [each.partition(". ")[0] for each in why] == [
+        "its volume rows would be empty on n2: that data is on n1",
+        "its volume rows would be empty on n3: that data is on n1",
+    ]
+    shop.undo()
+    assert (shop.users("web"), shop.release()) == (APART, (3, DONE, ""))
+
+
+def test_data_that_was_given_up_earlier_does_not_keep_them_apart(tmp_path: Path) -> None:
+    shop = Shop(tmp_path)
+    shop.release_of(db=service(volumes=[ROWS, FILES]))
+    shop.change("site", [FILES], [ROWS, FILES])
+    assert shop.users("site") == [["n1"], ["n1"], ["n1"]]
