@@ -8,9 +8,11 @@ from controlplane.reconcilers.replica_tasks import (
     has_succeeded,
     is_asked_for_health,
     is_over,
+    place_of,
 )
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.sweep import PROVE_MS
+from controlplane.state import colocation
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import has_been_good, last_done
 from controlplane.state.lost_work import is_awaited
@@ -57,6 +59,22 @@ def has_failed_with_newest(survey: Survey, release: Release, place: Place) -> bo
     return _has_tried_enough(survey, release, place) or _failed_while_monitored(
         survey, release, place
     )
+
+
+def joins_failed(survey: Survey, release: Release, place: Place) -> bool:
+    """Whether the replica cannot run because one that it joins, directly or not, has failed and has
+    no task. Each attempt of that one starts it again, which must not keep the release open. Only a
+    service that has changed counts: the release is not judged by the failures of others."""
+    state, good = survey.state, last_done(survey.state, release.app, release.number)
+    for key in colocation.leaders(state, place.replica.key):
+        leader = place_of(state, state.services[key.owner], key)
+        if leader is None or any(task.node is not None for task in leader.wanted):
+            continue
+        has_changed = good is None or leader.service.release > good.number
+        is_failing = has_changed and has_failed_with_newest(survey, release, leader)
+        if is_failing or joins_failed(survey, release, leader):
+            return True
+    return False
 
 
 def _has_tried_enough(survey: Survey, release: Release, place: Place) -> bool:

@@ -11,6 +11,7 @@ from controlplane.reconcilers.failing import (
     failed_at_first,
     has_failed_with_newest,
     is_watched,
+    joins_failed,
     may_relapse,
     relapse,
     was_added,
@@ -346,7 +347,11 @@ def _is_settled_except_failed(survey: Survey, release: Release, service: Service
     if has_converged(survey, service):
         return True
     places = survey.unsettled.get(service.key, ())
-    given_up = [place for place in places if has_failed_with_newest(survey, release, place)]
+    given_up = [
+        place
+        for place in places
+        if has_failed_with_newest(survey, release, place) or joins_failed(survey, release, place)
+    ]
     if not given_up or service.opened != service.revision or survey.untried.get(service.key):
         return False
     return all(

@@ -31,6 +31,7 @@ from controlplane.reconcilers.surplus_tasks import is_joined, may_replace
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import directed, waits_for_renamed
 from controlplane.reconcilers.withdrawn import to_replace
+from controlplane.state.colocation import leaders_of
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import PROVEN_FIRST_RULES, has_been_good, is_outgoing
 from controlplane.state.records import Cause
@@ -118,9 +119,13 @@ def _in_turn(survey: Survey, service: Service, places: Sequence[Place]) -> list[
 
 
 def _waits_in_vain(survey: Survey, place: Place) -> bool:
-    """Whether the old task finds no node, but a new one would: its update costs no running task."""
-    if is_in_steps(place.service) or not survey.lacks_node(place):
+    """Whether the old task finds no node, but a new one would: its update costs no running task.
+    In steps only if it can never run, because it joins a service that was removed."""
+    if not survey.lacks_node(place):
         return False
+    if is_in_steps(place.service):
+        leaders = leaders_of(survey.state, place.wanted[-1])
+        return any(each.owner not in survey.state.services for each in leaders)
     return finds_node(survey, place)
 
 

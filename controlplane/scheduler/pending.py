@@ -9,6 +9,7 @@ from controlplane.scheduler.anonymous_data import AnonymousData, preferring
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.preempt import room_being_made
 from controlplane.scheduler.split_volumes import why_it_waits
+from controlplane.scheduler.waiting_joiners import why_global_waits
 from controlplane.state import homes, last_uses
 from controlplane.state.cordons import cordoned_home
 from controlplane.state.former_revisions import is_outgoing
@@ -39,7 +40,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
                 copies[task.replica] = copies.get(task.replica, 0) + 1
             home, stays = _home(state, task), cordoned_home(state, task.replica)
             gives_way = absent.why_it_waits(task, home) if home else ""
-            if why := why_it_waits(state, task, home) or gives_way:
+            if why := why_it_waits(state, task, home) or why_global_waits(state, task) or gives_way:
                 siblings = siblings[0], why
             left = returns and _has_left_room(state, task.replica)
             smaller = left and not siblings[0] and _may_return_smaller(state, task)

@@ -2,8 +2,9 @@
 
 from controlplane.scheduler.data_nodes import data_nodes
 from controlplane.state import last_uses
-from controlplane.state.tables import State
-from orb.ids import NodeName, ReplicaKey
+from controlplane.state.tables import State, Task
+from orb.colocation import joined_by
+from orb.ids import NodeName, ReplicaKey, ServiceKey
 
 
 def display_name(key: ReplicaKey) -> str:
@@ -22,6 +23,18 @@ def why_not_there(state: State, key: ReplicaKey, node: NodeName | None) -> str:
         f"must be with the data of {display_name(other)} on {there}, but the container that it "
         f"joins is on {node}"
     )
+
+
+def why_global_waits(state: State, task: Task) -> str:
+    """Why a global task has nothing to join; empty if it may have. Without replicas, the other
+    service gives it no leader to wait for."""
+    key = task.replica.owner
+    if not state.services[key].spec.is_global:
+        return ""
+    for name in joined_by(state.spec_of(task).container):
+        if not state.replicas_of_service.get(ServiceKey(*key.owner, name)):
+            return f"waits until {key.app}.{name} runs, whose container it joins"
+    return ""
 
 
 def why_it_waits(state: State, home: NodeName | None, leader: ReplicaKey) -> str:
