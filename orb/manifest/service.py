@@ -29,7 +29,7 @@ from orb.manifest.service_keys import LOGGING, SERVICE
 from orb.manifest.shared_namespaces import read_volumes_from
 from orb.manifest.variables import read_environment, read_labels
 from orb.manifest.x_orb import read_x_orb
-from orb.manifest.x_orb_autoscale import fitted
+from orb.manifest.x_orb_autoscale import fitted, warn_of_default_memory
 from orb.resources import Resources
 from orb.spec import (
     DEFAULT_RESERVATION,
@@ -97,7 +97,12 @@ def read_service(name: str, node: Node, context: Context) -> ServiceSpec:
         autoscale=x_orb.autoscale,
     )
     service = _with_own_values(replace(service, may_finish=_may_finish(service, entries, deploy)))
-    return fitted(service, entries["x-orb"].key_place, context) if x_orb.autoscale else service
+    if not x_orb.autoscale:
+        return service
+    service = fitted(service, entries["x-orb"].key_place, context)
+    if "mem_reservation" not in entries and "memory" not in amounts_in(deploy, "reservations"):
+        warn_of_default_memory(service, entries["x-orb"].key_place, context)
+    return service
 
 
 def _may_finish(service: ServiceSpec, entries: Entries, deploy: Entries) -> bool:

@@ -69,6 +69,20 @@ def fitted(service: ServiceSpec, place: Place, context: Context) -> ServiceSpec:
     return replace(service, autoscale=replace(autoscale, least=1))
 
 
+def warn_of_default_memory(service: ServiceSpec, place: Place, context: Context) -> None:
+    """Warn if `memory` is a share of the default reservation: a larger program gets `max` replicas
+    without any load. A limit below the default is the reservation, as people expect."""
+    share, reserved = service.autoscale and service.autoscale.memory, service.task.reservations
+    if share and reserved.memory_bytes != service.task.limits.memory_bytes:
+        context.problems.warn(
+            place,
+            f"`memory` of `autoscale` is a share of the reservation, by default "
+            f"{reserved.memory_bytes >> 20}M: {service.name} grows to `max` if each replica uses "
+            f"more than {share * reserved.memory_bytes / 2**20:.0f}M",
+            "Set `deploy.resources.reservations.memory`; a limit does not count.",
+        )
+
+
 def _bounds(
     entries: Entries, node: Node, context: Context, what: str
 ) -> tuple[int | None, int | None]:

@@ -205,3 +205,24 @@ def test_a_sidecar_that_limits_the_nodes_of_all_replicas_is_noted(
     said = f"all replicas of web run only where its sidecar side can, which {why}"
     notes = [one.message for one in loaded(tmp_path, text).notes if "sidecar" in one.message]
     assert notes == ([said] if why else [])
+
+
+@pytest.mark.parametrize(
+    ("more", "is_warned"),
+    [
+        ("", True),
+        ("mem_limit: 1g", True),
+        ("mem_limit: 48m", False),
+        ("mem_reservation: 64m", False),
+        ("deploy: {resources: {reservations: {memory: 1g}}}", False),
+    ],
+)
+def test_a_share_of_memory_that_nobody_has_reserved_is_warned_of(
+    tmp_path: Path, more: str, *, is_warned: bool
+) -> None:
+    text = f"services: {{web: {{image: i, x-orb: {{autoscale: {{max: 4, memory: 50%}}}}, {more}}}}}"
+    said = (
+        "`memory` of `autoscale` is a share of the reservation, by default 64M: web grows to `max` "
+        "if each replica uses more than 32M"
+    )
+    assert [one.message for one in loaded(tmp_path, text).warnings] == ([said] if is_warned else [])
