@@ -9,7 +9,7 @@ from controlplane.api.services import counting
 from controlplane.metrics.latest import Total
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.tables import Node, SpecKey
-from orb.lifecycle import NodeStatus, TaskState
+from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
 from orb.metric_tables import Distribution, Family, Kind, Row, Table, Value, single
 from orb.metrics import TaskMetrics
 from orb.resources import Resources
@@ -44,6 +44,7 @@ def cluster_tables(look: Look, totals: Mapping[SpecKey, Total]) -> Iterator[Tabl
     )
     yield Table(["node"], _NODE, _nodes(look))
     yield Table(SERVICE, _SERVICE, _services(look))
+    yield Table(["environment", "app"], _APP, _apps(look))
     yield Table(["node", "path"], _DISK, _disks(look))
     tasks = Counter(task.state for task in list(state.tasks.values()))
     yield Table(
@@ -67,6 +68,7 @@ def cluster_tables(look: Look, totals: Mapping[SpecKey, Total]) -> Iterator[Tabl
 
 _NODE: Final = (
     Family("orb_node_up", "1: the agent of the node answers."),
+    Family("orb_node_runtime_up", "1: its engine answered when the agent last reported."),
     Family("orb_node_schedulable", "1: the node accepts new tasks."),
     Family("orb_node_cpu_cores", "CPUs that the node offers."),
     Family("orb_node_cpu_reserved_cores", "CPUs that its tasks reserve."),
@@ -85,6 +87,7 @@ def _of_node(look: Look, node: Node) -> list[Value]:
     offered, reserved = node.facts.capacity, look.state.reserved.get(node.name, Resources())
     return [
         int(node.status is NodeStatus.READY),
+        int(not node.facts.trouble),
         int(node.schedulable),
         offered.milli_cpus / 1000,
         reserved.milli_cpus / 1000,
@@ -149,6 +152,24 @@ def _services(look: Look) -> Iterator[Row | None]:
         if service is not None and not is_outgoing(look.state, key):
             for count in counting(look, service):
                 yield None if count is None else (key, [count.desired, count.running, count.ready])
+
+
+_APP: Final = (
+    Family("orb_app_release_failed", "1: its current release has failed, or failures paused it."),
+    Family(
+        "orb_app_rollback_timestamp_seconds",
+        "When its current release began, if that is an automatic rollback.",
+    ),
+)
+
+
+def _apps(look: Look) -> Iterator[Row]:
+    for key in list(look.state.apps):
+        if (app := look.state.apps.get(key)) is not None:
+            release = look.state.releases[key][app.release]
+            is_halted = release.status is ReleaseStatus.PAUSED and not release.paused_by
+            has_failed = is_halted or release.status is ReleaseStatus.FAILED
+            yield key, [int(has_failed), release.at // 1000 if release.automatic else None]
 
 
 _TRAFFIC: Final = (

@@ -40,6 +40,14 @@ groups:
           summary: The node {{ $labels.node }} does not answer
           description: Its tasks have been replaced on other nodes, except those with local volumes. See `orbctl describe {{ $labels.node }}`.
 
+      - alert: OrbNodeEngineDown
+        expr: max by (node) (orb_node_runtime_up) == 0 and max by (node) (orb_node_up) == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: The engine of the node {{ $labels.node }} does not answer
+          description: No task can start there, and its replicas may count as ready although they have ended. See `orbctl status`.
+
       - alert: OrbEvictionsPaused
         expr: orb_brake_engaged == 1
         for: 1m
@@ -68,6 +76,22 @@ groups:
         annotations:
           summary: "{{ $labels.app }}.{{ $labels.service }} in {{ $labels.environment }} fails more than 5 % of its requests"
           description: See `orbctl -e {{ $labels.environment }} logs {{ $labels.app }}.{{ $labels.service }}`. Errors of revision 0 mean that no replica was ready or accepted connections.
+
+      - alert: OrbReleaseFailed
+        expr: max by (environment, app) (orb_app_release_failed) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The release of {{ $labels.app }} in {{ $labels.environment }} has failed
+          description: It was not rolled back. See `orbctl -e {{ $labels.environment }} rollout status {{ $labels.app }}`.
+
+      # It ends after an hour, because the good version runs again.
+      - alert: OrbReleaseRolledBack
+        expr: time() - max by (environment, app) (orb_app_rollback_timestamp_seconds) < 3600
+        labels: { severity: warning }
+        annotations:
+          summary: A release of {{ $labels.app }} in {{ $labels.environment }} has failed and is rolled back
+          description: See `orbctl -e {{ $labels.environment }} rollout status {{ $labels.app }}`.
 
       - alert: OrbReplicaRestarts
         expr: increase(orb_replica_restarts_total[15m]) > 3

@@ -114,3 +114,38 @@ tests:
               description: Alerts about nodes and services cannot fire. Set `metrics-listen` on all servers, and check the firewall. `orbctl status` names the leader.
       - alertname: OrbLeaderNotScraped
         eval_time: 12m
+
+  # All replicas count as ready in these cases. n2 is down altogether, which has its own alert.
+  - interval: 1m
+    input_series:
+      - { series: 'orb_node_up{node="n1"}', values: "1x10" }
+      - { series: 'orb_node_runtime_up{node="n1"}', values: "0x10" }
+      - { series: 'orb_node_up{node="n2"}', values: "0x10" }
+      - { series: 'orb_node_runtime_up{node="n2"}', values: "0x10" }
+      - { series: 'orb_app_release_failed{environment="prod",app="shop"}', values: "1x10" }
+      - { series: 'orb_app_release_failed{environment="prod",app="blog"}', values: "0x70" }
+      - { series: 'orb_app_rollback_timestamp_seconds{environment="prod",app="blog"}', values: "_ 60x70" }
+    alert_rule_test:
+      - alertname: OrbNodeEngineDown
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: n1 }
+            exp_annotations:
+              summary: The engine of the node n1 does not answer
+              description: No task can start there, and its replicas may count as ready although they have ended. See `orbctl status`.
+      - alertname: OrbReleaseFailed
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: warning, environment: prod, app: shop }
+            exp_annotations:
+              summary: The release of shop in prod has failed
+              description: It was not rolled back. See `orbctl -e prod rollout status shop`.
+      - alertname: OrbReleaseRolledBack
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: warning, environment: prod, app: blog }
+            exp_annotations:
+              summary: A release of blog in prod has failed and is rolled back
+              description: See `orbctl -e prod rollout status blog`.
+      - alertname: OrbReleaseRolledBack
+        eval_time: 65m

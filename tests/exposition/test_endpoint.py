@@ -67,6 +67,8 @@ def test_the_leader_tells_of_the_cluster(tmp_path: Path) -> None:
         'orb_nodes{status="ready"}': 1,
         'orb_nodes{status="down"}': 0,
         'orb_node_up{node="n1"}': 1,
+        'orb_node_runtime_up{node="n1"}': 1,
+        'orb_app_release_failed{environment="default",app="shop"}': 0,
         'orb_node_tasks{node="n1"}': 2,
         'orb_tasks{state="running"}': 2,
         f"orb_service_desired_replicas{{{web}}}": 2,

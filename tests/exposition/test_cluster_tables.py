@@ -1,0 +1,52 @@
+"""Failures that leave all replicas ready have metrics of their own."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.exposition.cluster_tables import cluster_tables
+from controlplane.state.tables import State
+from orb.lifecycle import ReleaseStatus
+from tests.api.looks import a_look
+from tests.factories import a_node, a_service_spec, a_state_with
+from tests.reconcilers.settling import Toy
+
+
+def values(state: State, name: str) -> list[object]:
+    return [
+        row[1][number]
+        for table in cluster_tables(a_look(state), {})
+        for number, family in enumerate(table.families)
+        if family.name == name
+        for row in table.rows
+        if row is not None
+    ]
+
+
+@pytest.mark.parametrize(
+    ("status", "paused_by", "automatic", "failed"),
+    [
+        (ReleaseStatus.DONE, "", False, 0),
+        (ReleaseStatus.DONE, "", True, 0),
+        (ReleaseStatus.FAILED, "", False, 1),
+        (ReleaseStatus.PAUSED, "", False, 1),
+        (ReleaseStatus.PAUSED, "ann", False, 0),
+    ],
+)
+def test_failed_releases_and_rollbacks_are_reported(
+    status: ReleaseStatus, paused_by: str, failed: int, *, automatic: bool
+) -> None:
+    toy = Toy()
+    toy.apply_app(a_service_spec())
+    (releases,) = toy.state.releases.values()
+    releases[1] = replace(releases[1], status=status, paused_by=paused_by, automatic=automatic)
+
+    assert values(toy.state, "orb_app_release_failed") == [failed]
+    began = toy.now // 1000 if automatic else None
+    assert values(toy.state, "orb_app_rollback_timestamp_seconds") == [began]
+
+
+def test_an_engine_that_does_not_answer_is_reported() -> None:
+    broken = a_node("n2")
+    broken = replace(broken, facts=replace(broken.facts, trouble="connection refused"))
+    assert values(a_state_with(a_node("n1"), broken), "orb_node_runtime_up") == [1, 0]
