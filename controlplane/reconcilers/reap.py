@@ -10,7 +10,6 @@ from controlplane.reconcilers.replica_tasks import (
     needs_no_more,
 )
 from controlplane.reconcilers.survey import Survey
-from controlplane.state.choices import IDLE
 from controlplane.state.commands import ReapReplicas, ReapTasks
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import good_revisions, retained_revision
@@ -93,7 +92,7 @@ def _awaits_request_with_data(survey: Survey, place: Place) -> bool:
     """Whether the next request starts this replica with its data. It must wait for a removed node
     too: only a person who scales it to 0 gives that data up."""
     service, choice = place.service, place.service.choice
-    is_idle = service.spec.autoscale is not None and choice is not None and choice.metric == IDLE
+    is_idle = service.spec.autoscale is not None and not (choice and choice.author)
     return is_idle and place.number == 1 and survey.data_home(place.replica.key) is not None
 
 

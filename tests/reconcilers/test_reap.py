@@ -4,7 +4,7 @@ import pytest
 
 from controlplane.reconcilers.reap import reap
 from controlplane.state.choices import CALLED, IDLE, ChooseReplicas
-from controlplane.state.commands import ReapReplicas, ReapTasks, RemoveNode
+from controlplane.state.commands import ReapReplicas, ReapTasks, RemoveNode, ScaleService
 from controlplane.state.tables import Task
 from orb.autoscale import Autoscale
 from orb.ids import Millis, NodeName, TaskId
@@ -162,17 +162,25 @@ def test_the_next_version_that_waits_does_not_repeat_finished_work_on_a_drained_
     assert (len(before), after) == (3, before)
 
 
-@pytest.mark.parametrize(("metric", "nodes"), [(IDLE, []), ("", ["n2"])])
+@pytest.mark.parametrize(("why", "nodes"), [("idle", []), ("repair", []), ("person", ["n2"])])
 def test_data_on_a_removed_node_is_only_given_up_if_a_person_scales_to_0(
-    metric: str, nodes: list[str]
+    why: str, nodes: list[str]
 ) -> None:
     task = replace(a_task_spec(mounts=(a_volume(),)), ports=(Port(target=5432),))
-    database = replace(a_service_spec("db", replicas=1), task=task)
+    fixed = replace(a_service_spec("db", replicas=1), task=task)
+    database = replace(fixed, autoscale=Autoscale(least=0, most=1))
     cluster, key = Toy(nodes=2), a_service_key("db")
-    cluster.apply_app(replace(database, autoscale=Autoscale(least=0, most=1)))
+    cluster.apply_app(database)
     cluster.run(5)
     assert cluster.where("db/1") == ["n1"]
-    cluster.do(ChooseReplicas(service=key, old=1, new=0, metric=metric))
+    if why == "idle":
+        cluster.do(ChooseReplicas(service=key, old=1, new=0, metric=IDLE))
+    elif why == "repair":  # as a drain advises; it then waits for a request
+        cluster.apply_app(replace(fixed, replicas=0))
+        cluster.run(5)
+        cluster.apply_app(database)
+    else:
+        cluster.do(ScaleService(service=key, replicas=0))
     cluster.silent.append("n1")
     cluster.run(20)
     cluster.do(RemoveNode(node=NodeName("n1")))
