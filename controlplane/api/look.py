@@ -1,6 +1,6 @@
 """What queries read: the replicated state and the data that only a running server has."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from controlplane.api.traffic import Proxies
@@ -46,6 +46,8 @@ class Look:
     """Reconcilers of the leader that fail because of a bug in Orb."""
     refusals: Sequence[tuple[NodeName, Refusal]] = ()
     """Registries that refuse images to nodes."""
+    image_holders: Mapping[str, Collection[NodeName]] = field(default_factory=dict)
+    """The nodes on which this leader has seen each image."""
     unknown_lags: Mapping[ServiceKey, str] = field(default_factory=dict)
     """Why autoscaling does not know how much work waits for a service."""
     of_others: Sequence[NodeName] = ()

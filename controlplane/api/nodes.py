@@ -17,8 +17,10 @@ from controlplane.state.view import View
 from orb.address_blocks import OFF, span_of
 from orb.cluster import Amounts, NodeView
 from orb.ids import ReplicaKey, ServiceKey
+from orb.images import is_identity
 from orb.lifecycle import Availability
 from orb.resources import Resources
+from orb.spec import REPLICAS_MAX
 
 NAMES_MAX: Final = 5
 """Names in one sentence; the rest are counted."""
@@ -117,33 +119,68 @@ def _to_move(look: Look, node: Node) -> list[Task]:
 
 
 def _returning(look: Look, node: Node) -> Iterator[ReplicaKey]:
-    """The replicas that do not run on a draining node now, but will start there by themselves
-    because of their data: with the next request, after a failure, or once there is room."""
+    """The replicas that do not run on a node now, but will start there by themselves because of
+    their data: with the next request, under load, after a failure, or once there is room."""
     state = look.state
-    if node.availability is not Availability.DRAINING:
-        return
-    for service in state.services.values():
-        spec = service.spec
-        if spec.is_global or spec.is_job or not homes.has_local_data(state, service):
+    for key in sorted(key for key, one in state.replicas.items() if one.home == node.name):
+        service = state.services.get(key.owner)
+        if service is None or service.spec.is_global or service.spec.is_job:
             continue
-        for number in range(1, max(spec.replicas, spec.autoscale is not None) + 1):
-            key = ReplicaKey(*service.key, number)
-            place = place_of(state, service, key)
-            if place is None or homes.data_home(state, key) != node.name:
-                continue
-            if not is_over(place, look.now) and all(task.node is None for task in place.wanted):
-                yield key
+        spec, place = service.spec, place_of(state, service, key)
+        most = spec.replicas if spec.autoscale is None else spec.autoscale.bounded(REPLICAS_MAX)
+        if place is None or key.number > most or homes.data_home(state, key) != node.name:
+            continue
+        if not is_over(place, look.now) and all(task.node is None for task in place.wanted):
+            yield key
+
+
+def _is_spare(state: State, key: ReplicaKey) -> bool:
+    """Whether only more load brings the replica back."""
+    return key.number > max(1, state.services[key.owner].spec.replicas)
+
+
+def _with_last_image(look: Look, node: Node) -> Iterator[ServiceKey]:
+    """The idle services whose image may leave with the node: no task takes it to another one."""
+    state = look.state
+    for key, service in state.services.items():
+        pin = service.spec.task.container.image_digest
+        if service.spec.replicas or service.spec.autoscale is None or not is_identity(pin):
+            continue
+        made = (task for task in state.tasks_in(ReplicaKey(*key, 1)) if task.container_id)
+        ran = [task.node for task in made if state.spec_of(task).container.image_digest == pin]
+        copies = look.image_holders.get(pin, ())
+        holders = [state.nodes[name] for name in (*ran, *copies) if name and name in state.nodes]
+        may_have_it = not copies or node.name in (*ran, *copies)  # a new leader knows no copies
+        if may_have_it and all(one.availability is Availability.DRAINING for one in holders):
+            yield key
 
 
 def obstacles(look: Look, node: Node) -> Iterator[str]:
-    """Why replicas cannot leave a draining node: their data is there, or no other node has room."""
-    tasks = _to_move(look, node)
+    """Why replicas cannot leave a draining node: their data or image is there, or no other node
+    has room."""
+    if node.availability is not Availability.DRAINING:
+        return
+    tasks, returning = _to_move(look, node), list(_returning(look, node))
+    needed = [key for key in returning if not _is_spare(look.state, key)]
     tied = [task for task in tasks if homes.ties_to_node(look.state, task)]
     movable = [task for task in tasks if task not in tied]
     waits = dict(_waiting(look, movable)) if movable else {}
-    if bound := [*(task.replica for task in tied), *_returning(look, node)]:
+    if bound := [*(task.replica for task in tied), *needed]:
         names = listed([key.name for key in bound])
         yield f"the volumes of {names} lie there{_way_out(look, node, bound)}"
+    if spare := [key.name for key in returning if _is_spare(look.state, key)]:
+        yield (
+            f"the volumes of {listed(spare)} lie there. Autoscaling has removed these replicas, "
+            "and starts them there again under load unless you lower its `max`; after "
+            "`orbctl forget` they start with empty volumes"
+        )
+    with_data = {key.owner for key in needed}  # they cannot start on another node anyway
+    if idle := [key for key in _with_last_image(look, node) if key not in with_data]:
+        yield (
+            "no registry, and no other node as far as is known, has the image of "
+            f"{listed([f'{key.app}.{key.service}' for key in idle])}, which has no replica now: "
+            f"{_scaling(look, dict.fromkeys(idle, 1))} copies it"
+        )
     if movable and not any(other.schedulable for other in look.state.nodes.values()):
         yield f"no node takes {_names(movable)}"
     elif waits:

@@ -113,6 +113,7 @@ class Reading:
             mesh=parts.dispatcher.mesh,
             faults=tuple(fault.words for fault in parts.leader.faults),
             refusals=parts.dispatcher.images.refusals(),
+            image_holders=parts.dispatcher.images.known,
             unknown_lags=parts.dispatcher.lags.problems,
             of_others=parts.dispatcher.belonging.others,
             forgotten=parts.dispatcher.belonging.forgotten,

@@ -144,6 +144,11 @@ class Images:
                 except TimeoutError:
                     continue
 
+    @property
+    def known(self) -> Mapping[str, Mapping[NodeName, str]]:
+        """The nodes that have received or reported each pin."""
+        return self._known
+
     def nodes(self) -> list[NodeName]:
         """The connected nodes that run containers, by name."""
         nodes = self._state.nodes

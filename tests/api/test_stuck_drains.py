@@ -9,6 +9,7 @@ from controlplane.api.nodes import nodes
 from controlplane.api.status import status
 from controlplane.state.tables import Task
 from orb.autoscale import Autoscale
+from orb.ids import NodeName
 from orb.lifecycle import Availability, Desired, TaskState
 from orb.spec import RestartCondition, RestartPolicy, ServiceSpec
 from tests.api.looks import a_look
@@ -78,3 +79,62 @@ def test_a_drain_names_a_replica_that_will_start_again_with_its_data_there(
     told = [[why.split(". ")[0] for why in one.obstacles] for one in nodes(a_look(state), Filter())]
 
     assert told == [["the volumes of db/1 lie there"] if is_named else [], []]
+
+
+@pytest.mark.parametrize(("most", "is_named"), [(2, True), (1, False)])
+def test_a_drain_names_a_further_replica_that_autoscaling_may_add_again(
+    most: int, *, is_named: bool
+) -> None:
+    state = a_state_with(
+        a_service("db", spec=replace(DB, autoscale=Autoscale(least=1, most=most))),
+        a_replica("db/2", home="n1"),
+        a_task(1, "db/2", node="n1", state=TaskState.STOPPED),
+        a_node("n1", availability=Availability.DRAINING),
+    )
+
+    told = status(a_look(state), Filter()).problems
+
+    expected = (
+        "n1 cannot be drained: the volumes of db/2 lie there. Autoscaling has removed these "
+        "replicas, and starts them there again under load unless you lower its `max`; after "
+        "`orbctl forget` they start with empty volumes"
+    )
+    assert [one for one in told if one.startswith("n1")] == ([expected] if is_named else [])
+
+
+BUILT = "sha256:" + "ab" * 32
+
+
+@pytest.mark.parametrize(
+    ("pin", "ran_on", "holders", "is_named"),
+    [
+        pytest.param(BUILT, "n1", (), True, id="ran there"),
+        pytest.param(BUILT, "n3", ("n1",), True, id="only on drained nodes"),
+        pytest.param(BUILT, "n3", (), True, id="a new leader knows no copy"),
+        pytest.param(BUILT, "n1", ("n2",), False, id="has a copy"),
+        pytest.param(BUILT, "n2", ("n1",), False, id="ran elsewhere"),
+        pytest.param(BUILT, "n3", ("n3",), False, id="another node's matter"),
+        pytest.param(f"app@{BUILT}", "n1", (), False, id="in a registry"),
+    ],
+)
+def test_a_drain_names_an_idle_service_whose_image_would_leave_with_the_node(
+    pin: str, ran_on: str, holders: tuple[NodeName, ...], *, is_named: bool
+) -> None:
+    task = a_task_spec()
+    task = replace(task, container=replace(task.container, image_digest=pin))
+    state = a_state_with(
+        a_service("db", spec=replace(ASLEEP, task=task)),
+        a_replica("db/1"),
+        replace(a_task(1, "db/1", node=ran_on, state=TaskState.STOPPED), container_id="c1"),
+        a_node("n2"),
+        *(a_node(name, availability=Availability.DRAINING) for name in ("n1", "n3")),
+    )
+    look = replace(a_look(state), image_holders={pin: holders})
+
+    (view,) = nodes(look, Filter(name="n1"))
+
+    expected = (
+        "no registry, and no other node as far as is known, has the image of shop.db, which has "
+        "no replica now: `orbctl scale shop.db=1` copies it"
+    )
+    assert view.obstacles == ((expected,) if is_named else ())
