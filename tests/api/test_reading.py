@@ -32,14 +32,22 @@ class NoLeader:
     faults = ()
 
 
+class NoLags:
+    problems: dict[Any, str] = {}  # noqa: RUF012 - a stand-in
+
+
 class NoImages:
+    known: dict[Any, Any] = {}  # noqa: RUF012 - a stand-in
+
     def refusals(self) -> tuple[()]:
         return ()
 
 
 class NoDispatcher:
     usage: dict[Any, Any] = {}  # noqa: RUF012 - a stand-in
+    clocks: dict[Any, int] = {}  # noqa: RUF012 - a stand-in
     images = NoImages()
+    lags = NoLags()
     mesh = None
 
     def __init__(self) -> None:
