@@ -5,6 +5,7 @@ import random
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -125,8 +126,9 @@ def serve(
 class Agent:
     """An agent that a test speaks for."""
 
-    def __init__(self, served: Serving, name: str = "n1") -> None:
+    def __init__(self, served: Serving, name: str = "n1", runtime: str = "") -> None:
         self.name = name
+        self._facts = replace(some_facts(name), runtime=runtime)
         self.stub = served.agents(f"node:{name}")
         self.call: Any = None
         self.desired: dict[int, Desired] = {}
@@ -138,7 +140,7 @@ class Agent:
         """Say hello; the first set."""
         self.call = self.stub.Session()
         hello = agent_pb2.Hello(
-            facts=to_message(some_facts(self.name), types_pb2.NodeFacts),
+            facts=to_message(self._facts, types_pb2.NodeFacts),
             reports=[to_message(report, types_pb2.Report) for report in reports],
         )
         await self.call.write(agent_pb2.AgentMessage(hello=hello))

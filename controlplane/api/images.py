@@ -2,8 +2,11 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import suppress
 from typing import Final
 
+from controlplane.api.look import Look
+from controlplane.api.nodes import with_last_image
 from controlplane.api.reading import Parts, Reading
 from controlplane.dispatcher import logins
 from controlplane.dispatcher.image_transfers import SourceFailed, is_loaded, words_of
@@ -31,6 +34,8 @@ REGISTRY_TRIES_MAX: Final = 3
 """Nodes that ask a registry, one after the other, until one gets an answer."""
 SEEDS: Final = 2
 """Nodes that receive an image before a release needs it; other nodes copy it from them."""
+COPIES_WITHIN_S: Final = 1.0
+"""How long a drain waits for nodes to report their images, in seconds; later answers are lost."""
 START_WITHIN_S: Final = 10.0
 NAME_CHARACTERS_MAX: Final = 512
 LAYERS_MAX: Final = 1_000
@@ -49,6 +54,25 @@ async def find_images(
     finder = _Finder(images, nodes, look.state, environment)
     answers = await asyncio.gather(*map(finder.answer, request.questions))
     return pb.FindImagesReply(answers=answers)
+
+
+async def find_copies(images: Images, look: Look, name: NodeName) -> None:
+    """Ask nodes for the images that seem to leave with a draining node. The leader knows only the
+    copies that it has seen, so the drain would fail although other nodes have them."""
+    node, services = look.state.nodes.get(name), look.state.services
+    if node is None or node.availability is not Availability.DRAINING:
+        return
+    pins = {services[key].spec.task.container.image_digest for key in with_last_image(look, node)}
+
+    async def ask(other: NodeName) -> None:
+        with suppress(Unavailable, TimeoutError):
+            async with asyncio.timeout(COPIES_WITHIN_S):
+                for pin in sorted(pins):
+                    found = await images.questions.ask(other, agent_pb2.AskImage(pin=pin))
+                    if found.pin == pin:
+                        images.hold(pin, other, found.identity)
+
+    await asyncio.gather(*map(ask, images.nodes()[:ASKED_FIRST] if pins else ()))
 
 
 class _Finder:

@@ -10,6 +10,7 @@ from controlplane.reconcilers.blocks import routes_all
 from controlplane.reconcilers.drain import is_awaited, why_it_is_kept
 from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.reconcilers.survey import look as survey
+from controlplane.scheduler.process_volumes import PROCESSES
 from controlplane.state import homes
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.tables import Node, State, Task
@@ -139,9 +140,11 @@ def _is_spare(state: State, key: ReplicaKey) -> bool:
     return key.number > max(1, state.services[key.owner].spec.replicas)
 
 
-def _with_last_image(look: Look, node: Node) -> Iterator[ServiceKey]:
+def with_last_image(look: Look, node: Node) -> Iterator[ServiceKey]:
     """The idle services whose image may leave with the node: no task takes it to another one."""
     state = look.state
+    if node.facts.runtime == PROCESSES:  # it has no images
+        return
     for key, service in state.services.items():
         pin = service.spec.task.container.image_digest
         if service.spec.replicas or service.spec.autoscale is None or not is_identity(pin):
@@ -175,7 +178,7 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
             "`orbctl forget` they start with empty volumes"
         )
     with_data = {key.owner for key in needed}  # they cannot start on another node anyway
-    if idle := [key for key in _with_last_image(look, node) if key not in with_data]:
+    if idle := [key for key in with_last_image(look, node) if key not in with_data]:
         yield (
             "no registry, and no other node as far as is known, has the image of "
             f"{listed([f'{key.app}.{key.service}' for key in idle])}, which has no replica now: "

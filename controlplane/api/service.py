@@ -12,7 +12,7 @@ from controlplane.api.changes import Changes
 from controlplane.api.execution import execute
 from controlplane.api.get import description, get
 from controlplane.api.history import history
-from controlplane.api.images import find_images, push_image
+from controlplane.api.images import find_copies, find_images, push_image
 from controlplane.api.logs import LogReader
 from controlplane.api.plan import Plans
 from controlplane.api.reading import Parts, Reading
@@ -24,6 +24,7 @@ from controlplane.state import snapshots
 from controlplane.state.tables import EVENTS_MAX, State
 from orb.cluster import LogLine
 from orb.concurrency import Work
+from orb.ids import NodeName
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.v1.control_pb2_grpc import ControlServicer
@@ -117,7 +118,10 @@ class Control(ControlServicer):
 
         async def work() -> pb.SetAvailabilityReply:
             author = str(self._who(context, Verb.CHANGE))
-            return await self._changes.set_availability(request, author)
+            reply = await self._changes.set_availability(request, author)
+            look = await self._reading.look(stale=True)
+            await find_copies(self._parts.dispatcher.images, look, NodeName(request.node))
+            return reply
 
         return await self._edge.answer(context, work())
 
