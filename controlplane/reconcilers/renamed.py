@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from controlplane.reconcilers.dependencies import unmet, why_work_waits
+from controlplane.reconcilers.dependencies import unmet
 from controlplane.reconcilers.moving_sidecars import lacks_room
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.own_commands import RemovePredecessors
@@ -24,8 +24,10 @@ def renamed(survey: Survey) -> Iterator[RemovePredecessors]:
 
 
 def _is_due(survey: Survey, service: Service) -> bool:
-    """Whether its dependencies are met, or may need the room of its predecessor for that."""
-    if why_work_waits(survey, service):
+    """Whether its dependencies are met, or may need the room of its predecessor for that. A
+    person's pause keeps the predecessor: services that still use its name are not updated."""
+    release = survey.release_of(service)
+    if release is not None and release.paused_by:
         return False
     if not any(unmet(survey, service)):
         return True

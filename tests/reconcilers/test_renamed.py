@@ -114,3 +114,17 @@ def test_the_plan_says_that_it_stops_first(tmp_path: Path) -> None:
     shop = Shop(tmp_path)
     plan = plan_of(play(shop.state, shop.version("site", 2), SHOP, shop.now))
     assert plan.down == ("web: the service is removed first; site replaces it when ready",)
+
+
+def test_it_serves_if_the_migration_completes_during_a_pause(tmp_path: Path) -> None:
+    shop = Shop(tmp_path)
+    shop.pulling = True
+    shop.do(shop.version("site", 2))
+    shop.run(5)
+    shop.do(SteerRollout(app=SHOP, wish=Steering.PAUSE))
+    shop.pulling = False
+    shop.wait()
+    assert shop.ids() == shop.old
+    shop.do(SteerRollout(app=SHOP, wish=Steering.RESUME))
+    shop.wait()
+    assert (shop.ids(), shop.users("site"), shop.release()) == ([], shop.homes, (2, DONE, ""))
