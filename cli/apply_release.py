@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING, Final, TypeVar, cast
 from cli.apply_arguments import without_missing_dependencies
 from cli.attached_files import with_known_names
 from cli.formatting import duration
-from cli.kept_services import running_services, with_kept, with_linked_names
+from cli.kept_services import finished_services, running_services, with_kept, with_linked_names
 from cli.merging import clashes, merged, touched, with_held_reservations
 from cli.older_servers import changed_parts, is_outdated, newer_parts, paused_by
 from cli.queries import AppliedRelease, Query, StillGoing, Unreachable
 from cli.screen import note
+from cli.second_writers import refuse_second_writers
 from orb.errors import Conflict, NotFound, Unavailable
 from orb.spec import AppSpec
 
@@ -72,10 +73,13 @@ def with_other_services(
 ) -> AppSpec:
     """The spec with services of the current app that no enabled profile selects. *keep* also adds
     those that are missing in the manifest, and *only* all that the user did not name. Unchanged
-    services keep their reservations."""
+    services keep their reservations. Raises InvalidInput."""
     if seen.spec is not None:
         spec = with_known_names(spec, seen.spec, loaded.given.attached)
     spec = _with_others(seen, spec, loaded, keep=keep or only)
+    if seen.spec is not None and (keep or only):
+        ended = finished_services(seen.spec, seen.services)
+        refuse_second_writers(spec, seen.spec, loaded, ended, keep=keep)
     if only:
         spec = without_missing_dependencies(spec)
     return spec if seen.spec is None else with_held_reservations(spec, seen.spec, loaded.reserving)

@@ -37,6 +37,7 @@ from controlplane.state.tables import Release, State
 from orb import trust
 from orb.ids import ServiceKey
 from orb.lifecycle import ReleaseStatus
+from orb.second_writers import second_writers
 from orb.spec import AppSpec
 
 NAMES_TRUST_RULES: Final = 3
@@ -69,6 +70,8 @@ def undo(state: State, stamp: Stamp, command: UndoRelease) -> Answer:
     found = replace(found, spec=complete)
     spec = found.spec if command.with_secrets else with_current_secrets(state, found)
     refused = objections.to_spec(state, command.app, spec, command.reason)
+    if not refused and command.services:
+        refused = _why_not_alone(spec, now, state.releases[now.app][found.number])
     if refused:
         return Refused(refused)
     if spec == now.spec:
@@ -83,6 +86,17 @@ def undo(state: State, stamp: Stamp, command: UndoRelease) -> Answer:
     stays = _note_on_version(state, now, replace(found, spec=then)) if command.to is None else ()
     data = _notes_on_data(now.spec, found.spec)
     return replace(made, details=(*made.details, *data, *late, *stays))
+
+
+def _why_not_alone(spec: AppSpec, now: Release, then: Release) -> str | None:
+    """Why some services cannot return to *then* without the others."""
+    for old, new, data in second_writers(spec, now.spec, then.spec):
+        return (
+            f"{old.name} would return beside {new.name}, which has taken over {data}: both would "
+            f"write to it; undo the whole app with `orbctl undo {now.app.app} {then.number}`, or "
+            "apply a manifest with what you want"
+        )
+    return None
 
 
 def _undo_reason(command: UndoRelease, found: Release) -> str:
@@ -231,7 +245,8 @@ def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
     but = "" if spec == good.spec else ", with the replicas that were asked for since"
     if command.service:
         part = without_failed(state, good, now, spec, command.service)
-        if not diffs.same(part, spec) and not _objection_to_return(state, good, part):
+        is_enough = not diffs.same(part, spec) and not any(second_writers(part, now.spec, spec))
+        if is_enough and not _objection_to_return(state, good, part):
             spec, who = part, f"{command.service} "
     if state.rules >= externals.KEEPS_SECRETS_RULES:
         spec = externals.as_stored(state, now.app.environment, spec)

@@ -1,0 +1,67 @@
+"""A renamed database must not start beside the old one, which `apply SERVICE` or --keep leaves."""
+
+from pathlib import Path
+
+import pytest
+import yaml
+
+from cli.apply_arguments import selected
+from cli.apply_release import Seen, with_other_services
+from orb.errors import InvalidInput
+from tests.cli.test_keeping import loaded
+
+Services = dict[str, dict[str, object]]
+
+
+def writer(mount: str = "rows:/data", image: str = "pg:15", **keys: object) -> dict[str, object]:
+    return {"image": image, "volumes": [mount], **keys}
+
+
+def applied(folder: Path, old: Services, new: Services, *names: str, keep: bool) -> list[str]:
+    """The services of the app after the second manifest."""
+    texts = (
+        yaml.safe_dump({"name": "shop", "services": each, "volumes": {"rows": {}, "other": {}}})
+        for each in (old, new)
+    )
+    before, whole = (loaded(folder, text) for text in texts)
+    after = selected(whole, names, with_needs=True)
+    spec = with_other_services(Seen(1, before.app), after.app, after, keep=keep, only=bool(names))
+    return sorted(one.name for one in spec.services)
+
+
+@pytest.mark.parametrize("data", ["rows", "/srv/rows"])
+@pytest.mark.parametrize(("names", "keep"), [(["pg"], False), (["web"], False), ([], True)])
+def test_a_rename_is_refused(tmp_path: Path, data: str, names: list[str], *, keep: bool) -> None:
+    old = {"db": writer(f"{data}:/data")}
+    new = {"pg": writer(f"{data}:/data", "pg:16"), "web": {"image": "web", "depends_on": ["pg"]}}
+    with pytest.raises(InvalidInput) as refused:
+        applied(tmp_path, old, new, *names, keep=keep)
+    assert refused.value.message == (
+        f"pg takes over {data} from db, which would keep running: both would write to it"
+    )
+    assert applied(tmp_path, old, new, keep=False) == ["pg", "web"]
+
+
+def test_a_volume_moves_only_if_both_services_are_named(tmp_path: Path) -> None:
+    old, new = {"db": writer()}, {"db": writer("other:/data"), "pg": writer()}
+    with pytest.raises(InvalidInput):
+        applied(tmp_path, old, new, "pg", keep=False)
+    assert applied(tmp_path, old, new, "db", "pg", keep=False) == ["db", "pg"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "keep"),
+    [
+        ({"db": writer()}, {"db": writer(), "pg": writer()}, False),
+        ({"db": writer()}, {"db": writer(profiles=["data"]), "pg": writer()}, False),
+        ({"db": writer(), "pg": writer()}, {"pg": writer(image="pg:16")}, False),
+        ({"db": writer()}, {"pg": writer("rows:/data:ro")}, False),
+        ({"db": writer(deploy={"replicas": 0})}, {"pg": writer()}, False),
+        ({"db": writer(deploy={"mode": "replicated-job"})}, {"pg": writer()}, False),
+        ({"db": writer()}, {"pg": writer(command="backup")}, True),
+    ],
+)
+def test_services_may_still_share_data(
+    tmp_path: Path, old: Services, new: Services, *, keep: bool
+) -> None:
+    assert applied(tmp_path, old, new, "pg", keep=keep) == ["db", "pg"]
