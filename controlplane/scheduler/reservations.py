@@ -369,7 +369,7 @@ def _home_of_unit(state: State, key: ReplicaKey, known: _Homes) -> NodeName | No
     if key in known:
         return known[key]
     members = colocation.group(state, key)
-    home = next(filter(None, (data_node(state, each) for each in members)), None)
+    home = known[key] = next(filter(None, (data_node(state, each) for each in members)), None)
     if not state.apps[key.owner.owner].outgoing:  # else members may have other units
         known.update(dict.fromkeys(members, home))
     return home

@@ -1,22 +1,22 @@
-"""Hundreds of replicas may share a volume with one service."""
+"""Hundreds of replicas may share a volume with one service, or join it."""
 
 import cProfile
+
+import pytest
 
 from controlplane.reconcilers import decide
 from controlplane.scheduler.placement_request import Demands
 from controlplane.scheduler.reservations import coming
 from controlplane.state.view import View
-from tests.factories import a_service_spec, a_volume
 from tests.reconcilers.settling import Toy
+from tests.reconcilers.sidecar_histories import Version
 
 
-def calls_for(replicas: int) -> int:
+def calls_for(replicas: int, *, joins: bool) -> int:
     """The function calls that find the room to keep while all replicas wait for a node."""
-    cluster, mounts = Toy(), (a_volume("x", "/x"),)
-    cluster.apply_app(
-        a_service_spec("db", replicas=1, mounts=mounts),
-        a_service_spec("worker", replicas=replicas, mounts=mounts),
-    )
+    cluster = Toy()
+    db, worker = (Version(), Version("x", "db")) if joins else (Version("x"), Version("x"))
+    cluster.apply_app(db.spec("db", 1), worker.spec("worker", replicas))
     cluster.beat()
     for _ in range(2):
         view = View(state=cluster.state, heard=cluster.heard, leading_since=cluster.now)
@@ -27,5 +27,8 @@ def calls_for(replicas: int) -> int:
     return sum(entry.callcount for entry in profile.getstats())
 
 
-def test_the_search_for_their_data_grows_with_their_number_and_not_with_its_square() -> None:
-    assert calls_for(100) < 2.5 * calls_for(50)
+@pytest.mark.parametrize("joins", [False, True])
+def test_the_search_for_their_data_grows_with_their_number_and_not_with_its_square(
+    *, joins: bool
+) -> None:
+    assert calls_for(100, joins=joins) < 2.5 * calls_for(50, joins=joins)
