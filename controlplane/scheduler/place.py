@@ -21,6 +21,7 @@ from controlplane.scheduler.room import Room
 from controlplane.scheduler.scores import best
 from controlplane.scheduler.shared_data import hold_back_writers
 from controlplane.scheduler.waiting_joiners import display_name
+from controlplane.state import colocation
 from controlplane.state.commands import TASKS_PER_COMMAND_MAX, AssignTasks, Single, StopTasks
 from controlplane.state.tables import State, Task
 from controlplane.state.view import Gain
@@ -316,6 +317,9 @@ class Pass:
         victims, row = found
         stopped = tuple(victim.task for victim in victims)
         stopped += tuple(affinity.tasks_joining(self.state, stopped))
+        joined = colocation.leaders_of(self.state, task)
+        if any(self.state.tasks[each].replica in joined for each in stopped):
+            return None  # it could not start without that container
         self.commands.append(
             StopTasks(tasks=stopped, reason=preempted_by(task), makes_room_for=task.id)
         )
