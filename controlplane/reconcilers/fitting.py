@@ -17,7 +17,7 @@ from controlplane.state import colocation
 from controlplane.state.cordons import takes
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import data_home, home_of
-from controlplane.state.tables import Node, Task
+from controlplane.state.tables import Node, State, Task
 from orb.ids import NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, ReleaseStatus
 from orb.resources import Resources
@@ -111,6 +111,26 @@ def would_fit(
     gone = {**_tasks_of([place]), **{task.id: None for task in going}}
     then = _Successor(survey, place, revision, gone, added, is_patient=True)
     return then.home in {None, node.name} and not then.of_node(node)
+
+
+def takes_all(survey: Survey, members: Sequence[ReplicaKey], node: Node) -> bool:
+    """Whether the node suits all of them and has enough room: with their newest revisions, and with
+    those that they have now, which a release may not replace yet."""
+    state = survey.state
+    newest = [state.services[each.owner].spec.task for each in members]
+    present = [_present_spec(state, each) for each in members]
+    free = node.facts.capacity - state.reserved[node.name]
+    return all(
+        all(survey.suitability.suits(spec.placement, node.name) for spec in specs)
+        and sum((spec.reservations for spec in specs), Resources()).fits(free)
+        for specs in (newest, present)
+    )
+
+
+def _present_spec(state: State, key: ReplicaKey) -> TaskSpec:
+    """The spec of the replica's newest wanted task; without one, that of its service."""
+    wanted = [task for task in state.tasks_in(key) if task.wanted]
+    return state.spec_of(wanted[-1]) if wanted else state.services[key.owner].spec.task
 
 
 def fitting_together(survey: Survey, stuck: Sequence[Place]) -> Sequence[Place]:

@@ -6,7 +6,7 @@ from itertools import chain
 from typing import Final
 
 from controlplane.reconcilers.dependencies import starts_no_tasks
-from controlplane.reconcilers.fitting import why_it_fits_nowhere
+from controlplane.reconcilers.fitting import takes_all, why_it_fits_nowhere
 from controlplane.reconcilers.replica_tasks import (
     Place,
     creation,
@@ -16,6 +16,7 @@ from controlplane.reconcilers.replica_tasks import (
 )
 from controlplane.reconcilers.replicas import FINDS_ROOM_MS
 from controlplane.reconcilers.split_data import cannot_follow
+from controlplane.reconcilers.stranded_sidecars import moves_to_sidecars
 from controlplane.reconcilers.surplus_tasks import follows, surplus_tasks
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import must_stop, serving_without, waiting_for
@@ -27,8 +28,6 @@ from controlplane.state.tables import Node, Replica, Service, State, Task
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired, TaskState
-from orb.resources import Resources
-from orb.spec import TaskSpec
 
 REGROUP_AFTER_MS: Final = Millis(15_000)
 """How long a task may find no room on its required node, before all tasks that must be together are
@@ -66,6 +65,7 @@ def joiners(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
         if not stops or _takes_its_turn(survey, place.service, room):
             yield _replaced(found, leaders, beside, stops=stops)
     yield from _regroup(survey)
+    yield from moves_to_sidecars(survey)
 
 
 def _places(survey: Survey) -> Iterator[tuple[Place, Sequence[ReplicaKey]]]:
@@ -276,7 +276,7 @@ def _leaders_in_the_way(survey: Survey, task: Task) -> list[Task]:
     if len(nodes) != 1 or not settled or not all(_is_full(state, task, name) for name in nodes):
         return []
     members = (key, *colocation.group(state, key))
-    return there if any(_takes(survey, members, node) for node in _others(state, nodes)) else []
+    return there if any(takes_all(survey, members, node) for node in _others(state, nodes)) else []
 
 
 def _is_full(state: State, task: Task, name: NodeName) -> bool:
@@ -291,23 +291,3 @@ def _is_full(state: State, task: Task, name: NodeName) -> bool:
 
 def _others(state: State, nodes: Mapping[NodeName, None]) -> Iterator[Node]:
     return (n for n in state.nodes.values() if n.schedulable and n.name not in nodes)
-
-
-def _takes(survey: Survey, members: Sequence[ReplicaKey], node: Node) -> bool:
-    """Whether the node suits all of them and has enough room: with their newest revisions, and with
-    those that they have now, which a release may not replace yet."""
-    state = survey.state
-    newest = [state.services[each.owner].spec.task for each in members]
-    present = [_present_spec(state, each) for each in members]
-    free = node.facts.capacity - state.reserved[node.name]
-    return all(
-        all(survey.suitability.suits(spec.placement, node.name) for spec in specs)
-        and sum((spec.reservations for spec in specs), Resources()).fits(free)
-        for specs in (newest, present)
-    )
-
-
-def _present_spec(state: State, key: ReplicaKey) -> TaskSpec:
-    """The spec of the replica's newest wanted task; without one, that of its service."""
-    wanted = [task for task in state.tasks_in(key) if task.wanted]
-    return state.spec_of(wanted[-1]) if wanted else state.services[key.owner].spec.task

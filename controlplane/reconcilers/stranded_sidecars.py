@@ -1,0 +1,96 @@
+"""Moves a service without data to the data of a sidecar that is down.
+
+They get apart if the service is replaced while a release ties it to other data, or to none.
+"""
+
+from collections.abc import Iterator
+
+from controlplane.reconcilers.dependencies import starts_no_tasks
+from controlplane.reconcilers.fitting import takes_all, why_it_fits_nowhere
+from controlplane.reconcilers.replica_tasks import (
+    Place,
+    creation,
+    next_try_at,
+    place_of,
+    repeats_work,
+    stops_first,
+)
+from controlplane.reconcilers.replicas import FINDS_ROOM_MS
+from controlplane.reconcilers.survey import Survey
+from controlplane.scheduler.affinity import last_served
+from controlplane.scheduler.data_nodes import data_node
+from controlplane.state import colocation
+from controlplane.state.commands import CreateTasks
+from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.homes import has_local_data, home_of
+from controlplane.state.records import Cause
+from controlplane.state.tables import State, Task
+from orb.ids import NodeName, ReplicaKey
+
+
+def moves_to_sidecars(survey: Survey) -> Iterator[CreateTasks]:
+    """Create a second task, which the scheduler places with the data; `handover` keeps that one."""
+    state = survey.state
+    stranded: dict[tuple[ReplicaKey, NodeName], ReplicaKey] = {}
+    for task in map(state.tasks.__getitem__, state.unplaced if state.ties else ()):
+        firsts = colocation.firsts(state, task.replica)
+        if firsts and _is_down(survey, task) and (home := _former_home(state, task)) is not None:
+            stranded.update(((first, home), task.replica) for first in firsts)
+    for (key, home), sidecar in stranded.items():
+        place = place_of(state, state.services[key.owner], key)
+        if place is None or not _may_move(survey, place, home):
+            continue
+        if _has_all_data(state, key, home) and _all_fit(survey, place, home):
+            yield creation(place, Cause.FOLLOW, f"moves to the data of {sidecar.name}")
+
+
+def _is_down(survey: Survey, task: Task) -> bool:
+    """Whether its replica has had no task on a node for a while."""
+    state, key = survey.state, task.replica
+    if not task.wanted or survey.now - task.since <= FINDS_ROOM_MS:
+        return False
+    if is_outgoing(state, key.owner) or colocation.joins_as_before(state, task):
+        return False
+    return not any(t.wanted and t.node for t in state.tasks_in(key))
+
+
+def _former_home(state: State, task: Task) -> NodeName | None:
+    """The node with its data, if the replica has served there last. After a move to other data, an
+    undo could not bring it back."""
+    served = last_served(state, task.replica)
+    return served.node if served is not None and served.node == home_of(state, task) else None
+
+
+def _may_move(survey: Survey, place: Place, home: NodeName) -> bool:
+    """Whether the replica serves elsewhere, and can do so until a second task is ready at *home*.
+    One that has an update ahead moves with that."""
+    state, service, node = survey.state, place.service, survey.state.nodes.get(home)
+    if len(place.wanted) != 1 or node is None or not node.schedulable:
+        return False
+    (task,) = place.wanted
+    if (
+        task.node == home
+        or not task.ready
+        or not task.revision == place.revision == service.revision
+    ):
+        return False
+    if service.spec.is_global or has_local_data(state, service) or repeats_work(service):
+        return False
+    if stops_first(state, place) or starts_no_tasks(survey, service):
+        return False
+    return survey.keeps(service, place.replica) and survey.now >= next_try_at(place)
+
+
+def _has_all_data(state: State, key: ReplicaKey, home: NodeName) -> bool:
+    """Whether the replicas that must be with this one have data at *home*, and only there."""
+    return {data_node(state, one) for one in colocation.group(state, key)} - {None} == {home}
+
+
+def _all_fit(survey: Survey, place: Place, home: NodeName) -> bool:
+    """Whether the replica and all that must be with it fit there. Otherwise another sidecar would
+    stop in vain, or a task would wait and hold up releases."""
+    state, key = survey.state, place.replica.key
+    there = {task.replica: None for task in state.tasks_at(home) if task.wanted}
+    members = [one for one in (key, *colocation.group(state, key)) if one not in there]
+    fits = takes_all(survey, members, state.nodes[home])
+    return fits and not why_it_fits_nowhere(survey, place, place.revision)
