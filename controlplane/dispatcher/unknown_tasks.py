@@ -73,8 +73,11 @@ class UnknownTasks:
 
     def heard(self, session: Session, version: int, usage: Usage | None) -> None:
         """Process a heartbeat of an agent that has the assignments of this *version*. Agents do not
-        report the end of a task without an assignment, but they count it until then."""
-        if usage is not None and not usage.trouble and session.has_only_told(version, usage.tasks):
+        report the end of a task without an assignment, but they count it until then. One whose
+        engine does not answer may not have taken its assignments. Only the facts tell that: the
+        usage has other problems too."""
+        can_work = session.facts is not None and not session.facts.trouble
+        if usage is not None and can_work and session.has_only_told(version, usage.tasks):
             self._stopping.discard(session.node)
 
     def why_data_waits(self) -> str:

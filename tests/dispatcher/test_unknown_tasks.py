@@ -126,6 +126,23 @@ def test_an_unknown_task_is_waited_for_until_it(end: str, tmp_path: Path) -> Non
     run(story())
 
 
+@pytest.mark.parametrize(("of_engine", "why"), [("", ""), ("no answer", STOPS)])
+def test_only_a_problem_of_the_engine_puts_the_count_of_tasks_in_doubt(
+    of_engine: str, why: str, tmp_path: Path
+) -> None:
+    async def story() -> str:
+        async with started(tmp_path) as dispatcher:
+            facts = replace(some_facts("n2"), trouble=of_engine)
+            session = await dispatcher.enter(facts, [a_report(9)])
+            list(session.messages(dispatcher.state, Encoder()))
+            await asyncio.sleep(KNOWN_CONNECT_S)
+            usage = Usage(tasks=0, trouble=of_engine or "do not delete /var/lib/docker")
+            dispatcher.unknown.heard(session, 1, usage)
+            return dispatcher.unknown.why_data_waits()
+
+    assert run(story()) == why
+
+
 @pytest.mark.parametrize(("seconds", "why"), [(WAIT_S_MAX - 1, STOPS), (WAIT_S_MAX + 1, "")])
 def test_only_a_restart_soon_after_the_restore_waits_again(
     seconds: float, why: str, tmp_path: Path
