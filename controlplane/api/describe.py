@@ -154,7 +154,7 @@ def _of_tasks(look: Look, tasks: Sequence[Task]) -> Iterator[str]:
 def _place_of(look: Look, task: Task) -> str:
     """Why the task waits, as of the last scheduler pass, or why it is on its node."""
     if task.node is None:
-        return f"waits: {message_of(look, task)}"
+        return f"is pending: {message_of(look, task)}"
     return f"is {explain_task(look.state, task.id)}"
 
 

@@ -552,7 +552,7 @@ def test_a_waiting_replica_is_explained() -> None:
     found = describe(look, Asked("default", "web/1"))
     assert found.kind == "replica"
     assert [task.task for task in found.tasks] == ["1"]
-    assert found.explanation == ("web/1 waits: 1 of 1 node: 0.05 CPUs short",)
+    assert found.explanation == ("web/1 is pending: 1 of 1 node: 0.05 CPUs short",)
 
 
 def test_a_service_is_described_with_the_releases_that_changed_it() -> None:
