@@ -9,7 +9,8 @@ from collections.abc import Iterator
 from controlplane.state import colocation, last_uses
 from controlplane.state.former_revisions import last_done
 from controlplane.state.tables import State
-from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
+from orb.ids import NodeName, ReplicaKey, ServiceKey
+from orb.lifecycle import ReleaseStatus
 from orb.spec import TaskSpec
 
 
@@ -18,7 +19,7 @@ def node_apart(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None
     node = last_uses.node_of(state, key, spec) if state.ties else None
     if node is None or colocation.shared_home(state, key) in {None, node}:
         return None
-    volumes = _of_removed(state, key.owner.owner).intersection(spec.local_volumes)
+    volumes = _of_removed(state, key).intersection(spec.local_volumes)
     is_there = any(node in last_uses.nodes_of_volume(state, key, spec, one) for one in volumes)
     return node if is_there else None
 
@@ -38,15 +39,24 @@ def shared_elsewhere(
                 yield data, other.home
 
 
-def _of_removed(state: State, app: AppKey) -> set[str]:
-    """The volumes of the services that were removed since the last good release. Older data may be
-    outdated."""
+def _of_removed(state: State, key: ReplicaKey) -> set[str]:
+    """The volumes of the services that were removed since the last good release, if they have had a
+    replica of that number, or if its own service returns. Older data may be outdated."""
+    app = key.owner.owner
     good = last_done(state, app, state.apps[app].release)
+    had_it = {
+        one.name
+        for release in state.releases[app].values()
+        for one in release.spec.services
+        if one.autoscale or one.replicas >= key.number
+        if one.name != key.service or release.status is ReleaseStatus.DONE
+    }
     return {
         volume
         for number, release in state.releases[app].items()
         if good is None or number >= good.number
         for one in release.spec.services
         if not one.is_global and ServiceKey(*app, one.name) not in state.services
+        if one.name in had_it or key.service in had_it
         for volume in one.task.local_volumes
     }

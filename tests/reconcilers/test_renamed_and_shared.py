@@ -95,3 +95,27 @@ def test_data_that_was_given_up_earlier_does_not_keep_them_apart(tmp_path: Path)
     shop.release_of(db=service(volumes=[ROWS, FILES]))
     shop.change("site", [FILES], [ROWS, FILES])
     assert shop.users("site") == [["n1"], ["n1"], ["n1"]]
+
+
+def test_the_removal_of_a_single_replica_does_not_revive_copies_that_were_given_up(
+    tmp_path: Path,
+) -> None:
+    shop = Shop(tmp_path)
+    shop.release_of(db=service(volumes=[ROWS, FILES]), backup=service(volumes=[FILES]))
+    shop.change("site", [FILES], [ROWS, FILES])
+    assert shop.users("site") == [["n1"], ["n1"], ["n1"]]
+
+
+def test_they_find_their_data_if_they_were_turned_off_before_the_rename(tmp_path: Path) -> None:
+    shop = Shop(tmp_path)
+    shop.release_of(db=service(volumes=[ROWS, FILES]), web=service(replicas=0, volumes=[FILES]))
+    shop.change("site", [FILES], [ROWS, FILES])
+    assert shop.users("site") == APART
+
+
+def test_an_undo_finds_their_data_after_a_rename_with_fewer_replicas(tmp_path: Path) -> None:
+    shop = Shop(tmp_path)
+    shop.change("web", [FILES], [ROWS, FILES])
+    shop.release_of(db=service(volumes=[ROWS, FILES]), site=service(volumes=[FILES]))
+    shop.undo()
+    assert shop.users("web") == APART
