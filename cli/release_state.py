@@ -86,7 +86,7 @@ def outcome(known: ReleaseState) -> str:
         return "superseded"
     if release.status == "done":
         return _of_app(known, release)
-    if paused_by(release) and not known.is_served:
+    if paused_by(release) and known.changed and not known.is_served:
         return ""  # a paused app can still be scaled, and people wait for that
     return "" if release.status == "rolling" else release.status
 

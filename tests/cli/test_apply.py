@@ -411,6 +411,17 @@ def test_a_release_that_a_person_has_paused_still_goes_on(
     ]
 
 
+@pytest.mark.parametrize("words", ["rollout status", "wait"])
+def test_who_only_watches_learns_of_a_pause_though_replicas_are_missing(
+    orbctl: Orbctl, cluster: FakeCluster, words: str
+) -> None:
+    _rolling(cluster)
+    cluster.releases = [a_release_view(2, status="paused", message="by user:ann")]
+    result = orbctl(*words.split(), "shop", "--timeout", "5s")
+    said = result.stderr.splitlines()[0]
+    assert (result.exit_code, said) == (3, "error: release 2 of shop is paused by user:ann")
+
+
 def test_who_scales_what_is_paused_waits_for_the_replicas_all_the_same(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
