@@ -12,9 +12,10 @@ from controlplane.state.indexes import DISKS_RULES
 from controlplane.state.tables import Release, State
 from controlplane.state.undone_services import beside_others
 from orb.colocation import ties_of
-from orb.combined_specs import with_services
+from orb.combined_specs import needed_by, with_services
 from orb.equivalent_specs import means_the_same
 from orb.lifecycle import ReleaseStatus
+from orb.second_writers import second_writers
 from orb.spec import AppSpec, ServiceSpec
 
 KNOWS_GOOD_RULES: Final = 2
@@ -177,12 +178,20 @@ def is_restored(state: State, now: Release, name: str) -> bool:
 
 def without_failed(state: State, good: Release, now: Release, spec: AppSpec, name: str) -> AppSpec:
     """The app with the failed service restored to *spec*, the one of the *good* release, together
-    with services that were changed with it or must be on its node. Changes of others stay."""
-    names = _changed_together(state, good, now, name)
-    return with_services(now.spec, spec, names)
+    with services that were changed with it or must be on its node. Changes of others stay, unless
+    they need a service that has taken over the data of one that returns."""
+    part = with_services(now.spec, spec, _changed_together(state, good, now, {name}))
+    heirs = {one.staying.name for one in second_writers(part, now.spec, spec)}
+    if not heirs:
+        return part
+    has = diffs.by_name(now.spec)
+    users = (one for one in has if heirs.intersection(needed_by([one], has)))
+    return with_services(now.spec, spec, _changed_together(state, good, now, {name, *users}))
 
 
-def _changed_together(state: State, good: Release, now: Release, name: str) -> Collection[str]:
+def _changed_together(
+    state: State, good: Release, now: Release, names: Collection[str]
+) -> Collection[str]:
     kept = state.releases[now.app]
     numbers = [number for number in sorted(kept) if good.number <= number <= now.number]
     specs = [with_current_secrets(state, kept[number]) for number in numbers]
@@ -191,7 +200,7 @@ def _changed_together(state: State, good: Release, now: Release, name: str) -> C
     for spec in (good.spec, now.spec):
         if (ties := ties_of(spec.services, disks=disks)) is not None:
             groups += [frozenset(ties.related_services(each)) for each in ties.counts]
-    found = frozenset({name})
+    found = frozenset(names)
     while more := frozenset().union(*(group for group in groups if group & found)) - found:
         found |= more
     return found

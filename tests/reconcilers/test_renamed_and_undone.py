@@ -61,3 +61,14 @@ def test_a_rollback_removes_it_though_a_later_service_needs_it(tmp_path: Path) -
     shop.release_of(**renamed, worker=service(depends_on=["pg"]))
     shop.wait()
     assert (shop.names(), shop.release()) == (["db", "web"], (4, ReleaseStatus.DONE, ""))
+
+
+def test_such_a_rollback_keeps_the_release_of_an_unrelated_service(tmp_path: Path) -> None:
+    shop = Shop(tmp_path)
+    renamed = {"pg": service(volumes=ROWS), "web": service("crash:1", depends_on=["pg"])}
+    shop.release_of(**renamed)
+    shop.release_of(**renamed, worker=service(depends_on=["pg"]))
+    shop.release_of(**renamed, worker=service(depends_on=["pg"]), api=service())
+    shop.wait()
+    shop.wait()
+    assert (shop.names(), shop.release()) == (["api", "db", "web"], (5, ReleaseStatus.DONE, ""))
