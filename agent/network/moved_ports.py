@@ -6,6 +6,7 @@ network, which could not listen otherwise.
 """
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from agent.network.route_ports import Ports, address_of
 from agent.network.route_table import Table
@@ -18,6 +19,20 @@ from orb.routes import PROTOCOLS
 log = Logger("services")
 
 
+class _Move(NamedTuple):
+    """A port at the address of a service, and where the proxy listens for it."""
+
+    address: str
+    protocol: str
+    port: int
+    spare: int
+
+    def rule(self, chain: str) -> str:
+        """The redirection, in the format of `iptables-restore`."""
+        match = f"-d {self.address}/32 -p {self.protocol} --dport {self.port}"
+        return f"-A {chain} {match} -j DNAT --to-destination :{self.spare}"
+
+
 class MovedPorts:
     """The redirections on this machine."""
 
@@ -26,6 +41,8 @@ class MovedPorts:
         self._table: Table | None = None
         self._in_force: tuple[str, ...] | None = None
         """The chain and its rules; None: unknown."""
+        self._udp: set[_Move] = set()
+        """The redirections that datagrams follow."""
 
     async def follow(self, table: Table, *, is_due: bool) -> None:
         """Apply the rules for *table*. *is_due*: other programs may have deleted them, or the last
@@ -33,7 +50,8 @@ class MovedPorts:
         if table is self._table and not is_due:
             return
         self._table, chain = table, chain_of(table.network)
-        rules = tuple(_rules(table, chain))
+        moves = tuple(_moves(table))
+        rules = tuple(move.rule(chain) for move in moves)
         if self._in_force == (chain, *rules) and not (rules and is_due):
             return
         try:
@@ -48,9 +66,13 @@ class MovedPorts:
             self._in_force = None
         else:
             self._in_force = (chain, *rules)
+            udp = {move for move in moves if move.protocol == "udp"}
+            for address in sorted({move.address for move in udp ^ self._udp}):
+                await self._firewall.forget_datagrams(address)
+            self._udp = udp
 
 
-def _rules(table: Table, chain: str) -> Iterator[str]:
+def _moves(table: Table) -> Iterator[_Move]:
     for route in table.routes.values():
         ports = [one.target for one in route.listens] + [one.target for one in route.rules]
         if not route.place or all(port < SHIFT for port in ports):
@@ -58,5 +80,4 @@ def _rules(table: Table, chain: str) -> Iterator[str]:
         address = address_of(table.network, route.place)
         for protocol in sorted(PROTOCOLS):
             for port, spare in Ports(route, protocol).moved.items():
-                match = f"-d {address}/32 -p {protocol} --dport {port}"
-                yield f"-A {chain} {match} -j DNAT --to-destination :{spare}"
+                yield _Move(address, protocol, port, spare)

@@ -290,6 +290,31 @@ def test_a_high_port_is_redirected_while_a_low_one_has_its_place() -> None:
     asyncio.run(main())
 
 
+@pytest.mark.skipif(not Firewall().is_ours, reason="the firewall is not ours")
+@pytest.mark.skipif(shutil.which("conntrack") is None, reason="`conntrack` is not installed")
+def test_a_client_that_keeps_sending_datagrams_follows_a_port_that_moves() -> None:
+    async def main(client: socket.socket) -> None:
+        network = a_network()
+        address = network.replace("0/24", "7")
+        services = ServiceNetwork("test", SystemClock(), Containers(), Random(1), (), Firewall())
+        steps = ((), 40_007), ((40_007,), 65_535), ((40_003, 40_007), 65_534), ((), 40_007)
+        for ports, spare in steps:
+            listens = [Listen(target=port, protocol="udp") for port in ports]
+            route = replace(a_route(listens=listens, place=7), on_node=True)
+            services.know(replace(a_table(route), network=network))
+            await services.have(network)
+            with socket.socket(type=socket.SOCK_DGRAM) as relay:
+                relay.bind((address, spare))
+                relay.settimeout(5)
+                client.sendto(b"hello", (address, 40_007))
+                assert await asyncio.to_thread(relay.recv, 16) == b"hello"
+        services.release()
+        await asyncio.to_thread(drop_route, network)
+
+    with socket.socket(type=socket.SOCK_DGRAM) as client:
+        asyncio.run(main(client))
+
+
 def test_a_machine_that_makes_no_routes_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "/nowhere")
 
