@@ -11,7 +11,7 @@ from controlplane.state.former_revisions import last_done
 from controlplane.state.tables import State
 from orb.ids import NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
-from orb.spec import TaskSpec
+from orb.spec import ServiceSpec, TaskSpec
 
 
 def node_apart(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
@@ -43,13 +43,14 @@ def _of_removed(state: State, key: ReplicaKey) -> set[str]:
     """The volumes of the services that were removed since the last good release, if they have had a
     replica of that number, or if its own service returns. Older data may be outdated."""
     app = key.owner.owner
-    good = last_done(state, app, state.apps[app].release)
+    now = state.apps[app].release
+    good = last_done(state, app, now)
     had_it = {
         one.name
-        for release in state.releases[app].values()
+        for number, release in state.releases[app].items()
         for one in release.spec.services
-        if one.autoscale or one.replicas >= key.number
-        if one.name != key.service or release.status is ReleaseStatus.DONE
+        if one.replicas >= key.number or _may_scale_to(one, key.number)
+        if one.name != key.service or (release.status is ReleaseStatus.DONE and number < now)
     }
     return {
         volume
@@ -60,3 +61,7 @@ def _of_removed(state: State, key: ReplicaKey) -> set[str]:
         if one.name in had_it or key.service in had_it
         for volume in one.task.local_volumes
     }
+
+
+def _may_scale_to(service: ServiceSpec, count: int) -> bool:
+    return service.autoscale is not None and service.autoscale.bounded(count) >= count

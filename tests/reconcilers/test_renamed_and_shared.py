@@ -8,9 +8,11 @@ import pytest
 import yaml
 
 from controlplane.scheduler import schedule
+from controlplane.state.choices import ChooseReplicas
 from controlplane.state.commands import ApplyApp, RegisterNode, UndoRelease
 from controlplane.state.homes import tracked_volumes
 from controlplane.state.tables import Task
+from orb.ids import ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.work import Report
 from tests.manifest.loading import loaded
@@ -104,6 +106,32 @@ def test_the_removal_of_a_single_replica_does_not_revive_copies_that_were_given_
     shop.release_of(db=service(volumes=[ROWS, FILES]), backup=service(volumes=[FILES]))
     shop.change("site", [FILES], [ROWS, FILES])
     assert shop.users("site") == [["n1"], ["n1"], ["n1"]]
+
+
+def autoscaled(most: int) -> dict[str, object]:
+    rules = {"autoscale": {"min": 1, "max": most, "cpu": "50%"}}
+    return {"image": "plain:1", "restart": "always", "volumes": [FILES], "x-orb": rules}
+
+
+def test_nor_does_that_of_a_service_that_autoscales_up_to_one(tmp_path: Path) -> None:
+    shop = Shop(tmp_path)
+    shop.release_of(db=service(volumes=[ROWS, FILES]), backup=autoscaled(1))
+    shop.change("site", [FILES], [ROWS, FILES])
+    assert shop.users("site") == [["n1"], ["n1"], ["n1"]]
+
+
+@pytest.mark.parametrize(("removed", "nodes"), [("backup", [["n1"]] * 3), ("web", APART)])
+def test_replicas_that_autoscaling_adds_later_start_where_declared_ones_would(
+    tmp_path: Path, removed: str, nodes: list[list[str]]
+) -> None:
+    shop, db = Shop(tmp_path), service(volumes=[ROWS, FILES])
+    shop.release_of(
+        db=db, **{removed: autoscaled(3) if removed == "web" else service(volumes=[FILES])}
+    )
+    shop.release_of(db=db, site=autoscaled(3))
+    shop.do(ChooseReplicas(service=ServiceKey(*SHOP, "site"), old=1, new=3))
+    shop.wait()
+    assert shop.users("site") == nodes
 
 
 def test_they_find_their_data_if_they_were_turned_off_before_the_rename(tmp_path: Path) -> None:
