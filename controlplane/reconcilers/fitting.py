@@ -114,14 +114,17 @@ def would_fit(
 
 
 def takes_all(survey: Survey, members: Sequence[ReplicaKey], node: Node) -> bool:
-    """Whether the node suits all of them and has enough room: with their newest revisions, and with
-    those that they have now, which a release may not replace yet."""
+    """Whether the node suits all of them and has their room and ports: with their newest revisions,
+    and with those that they have now, which a release may not replace yet."""
     state = survey.state
     newest = [state.services[each.owner].spec.task for each in members]
     present = [_present_spec(state, each) for each in members]
     free = node.facts.capacity - state.reserved[node.name]
+    others = (t for t in state.tasks_at(node.name) if t.wanted and t.replica not in members)
+    taken = {port for task in others for port in _host_ports(state.spec_of(task))}
     return all(
         all(survey.suitability.suits(spec.placement, node.name) for spec in specs)
+        and all(taken.isdisjoint(_host_ports(spec)) for spec in specs)
         and sum((spec.reservations for spec in specs), Resources()).fits(free)
         for specs in (newest, present)
     )

@@ -22,7 +22,7 @@ from controlplane.scheduler.data_nodes import data_node
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks
 from controlplane.state.former_revisions import is_outgoing
-from controlplane.state.homes import has_local_data, home_of
+from controlplane.state.homes import has_local_data, home_of, ties_to_node
 from controlplane.state.records import Cause
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName, ReplicaKey
@@ -76,9 +76,19 @@ def _may_move(survey: Survey, place: Place, home: NodeName) -> bool:
         return False
     if service.spec.is_global or has_local_data(state, service) or repeats_work(service):
         return False
-    if stops_first(state, place) or starts_no_tasks(survey, service):
+    if stops_first(state, place) or starts_no_tasks(survey, service) or _is_held(state, task):
         return False
     return survey.keeps(service, place.replica) and survey.now >= next_try_at(place)
+
+
+def _is_held(state: State, task: Task) -> bool:
+    """Whether a task with data on its node has joined it, directly or not. That could not follow,
+    whatever the newest revisions join and mount."""
+    here = [one for one in state.tasks_at(task.node) if one.wanted] if task.node else []
+    chain = [task]
+    for leader in chain:  # it grows
+        chain += [one for one in here if leader.id in one.beside and one not in chain]
+    return any(ties_to_node(state, t) and not is_outgoing(state, t.replica.owner) for t in chain)
 
 
 def _has_all_data(state: State, key: ReplicaKey, home: NodeName) -> bool:
