@@ -18,6 +18,7 @@ from controlplane.reconcilers.failing import (
     watch_ms,
     why_failed,
 )
+from controlplane.reconcilers.fitting import finds_data
 from controlplane.reconcilers.gate import judge
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.replica_tasks import (
@@ -251,12 +252,16 @@ def has_converged(survey: Survey, service: Service) -> bool:
 
 def _with_node(survey: Survey, service: Service, places: Sequence[Place]) -> Sequence[Place]:
     """The replicas without those for which a release must not wait, if another one serves it."""
-    found = [
-        place
-        for place in places
-        if not survey.lacks_node(place) or why_it_cannot_join(survey.state, place, service.revision)
-    ]
+    found = [one for one in places if not survey.lacks_node(one) or _has_data_apart(survey, one)]
     return found if len(found) < len(places) and survey.serves_newest(service) else places
+
+
+def _has_data_apart(survey: Survey, place: Place) -> bool:
+    """Whether no node has all that the newest revision needs: its data, and what it joins."""
+    revision = place.service.revision
+    if why_it_cannot_join(survey.state, place, revision):
+        return True
+    return not place.count(revision) and not finds_data(survey, place)
 
 
 def is_settled(survey: Survey, place: Place) -> bool:

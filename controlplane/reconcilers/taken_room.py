@@ -1,7 +1,7 @@
 """Finds replicas that a release keeps down by needing more than the last good one.
 
 A release does not wait for a replica that has lost its node, unless it has taken the room to which
-that replica could go or return.
+that replica could go or return, or has tied it to data on another node.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -14,10 +14,12 @@ from controlplane.reconcilers.growing import between_tasks, missing_globals
 from controlplane.reconcilers.replica_tasks import Place, is_over, needs_no_more
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
+from controlplane.scheduler.data_nodes import data_node
 from controlplane.scheduler.own_data import is_spared
 from controlplane.state import colocation, diffs
 from controlplane.state.former_revisions import last_done, revisions_like
 from controlplane.state.tables import Node, Release, Service, Task
+from orb.colocation import joined_by
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.sidecars import is_autoscaled
 from orb.spec import ServiceSpec, TaskSpec
@@ -29,7 +31,7 @@ Taken = tuple[Service, str]
 
 
 def taken_room(survey: Survey, release: Release) -> Taken | None:
-    """Why a replica of the app lacks room that it would have without the current *release*."""
+    """Why a replica of the app lacks a place that it would have without the current *release*."""
     good = last_done(survey.state, release.app, release.number)
     if good is None or release.automatic:
         return None
@@ -60,6 +62,7 @@ class _Change:
                 if place.wanted and (kind not in seen or self.app in survey.state.ties):
                     seen[kind] = None
                     yield from self._while_it_waits(place, served)
+                    yield from self._tied_to_other_data(place.replica.key)
                 elif not place.wanted and service.spec.is_global:
                     yield from self._when_its_node_returns(place, served)
 
@@ -127,6 +130,32 @@ class _Change:
                 by = place.service if has_grown else state.services[grown[0].replica.owner]
                 needs = f"{by.key.service} needs more of {node.name} than before this release"
                 yield by, f"no node takes {key.name}, because {needs}"
+
+    def _tied_to_other_data(self, key: ReplicaKey) -> Iterator[Taken]:
+        """The replicas with data on another node, which this release ties to a waiting one."""
+        state = self.survey.state
+        home = data_node(state, key)
+        for other in colocation.group(state, key) if home is not None else ():
+            if other.number != key.number or (there := data_node(state, other)) in {None, home}:
+                continue
+            leaders = (*colocation.all_leaders(state, other), *colocation.all_leaders(state, key))
+            for service in (state.services[each.owner] for each in (other, key, *leaders)):
+                if self._has_other_ties(service):
+                    why = (
+                        f"{key.name} has its data on {home}, but this release ties it to "
+                        f"{other.name}, which has its data on {there}: remove the shared volume "
+                        "or the join that ties them"
+                    )
+                    yield service, why
+
+    def _has_other_ties(self, service: Service) -> bool:
+        """Whether it has a volume, or joins a service, that it did not before."""
+        old, new = self.before.get(service.key.service), service.spec.task
+        if old is None:
+            return True
+        has_volumes = {*new.local_volumes} <= {*old.task.local_volumes}
+        has_joined = joined_by(new.container).keys() <= joined_by(old.task.container).keys()
+        return not (has_volumes and has_joined)
 
     def _waiting_with(self, key: ReplicaKey) -> Iterator[tuple[ReplicaKey, TaskSpec]]:
         """The others that must be on its node and wait too, with the specs of their tasks."""

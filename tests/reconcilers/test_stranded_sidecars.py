@@ -2,8 +2,12 @@
 
 from dataclasses import replace
 
+import pytest
+
+from controlplane.state.commands import SetReleaseStatus
+from orb.ids import AppKey
 from orb.lifecycle import Availability, ReleaseStatus
-from orb.spec import ServiceSpec
+from orb.spec import Port, PublishMode, ServiceSpec
 from tests.factories import some_resources
 from tests.reconcilers.sidecar_histories import History, Version, walk
 from tests.reconcilers.test_joiners import Real
@@ -41,11 +45,50 @@ def test_a_service_returns_to_the_data_of_its_sidecar() -> None:
     assert (history.end(), pair(history)) == ([], TOGETHER)
 
 
+def test_a_release_that_ties_it_to_data_on_two_nodes_fails_and_its_rollback_helps() -> None:
+    history = stranded()
+    assert (history.end(), pair(history)) == ([], TOGETHER)
+    release = history.cluster.state.releases[AppKey("default", "shop")][4]
+    assert release.status is ReleaseStatus.FAILED
+    assert release.message == (
+        "side/1 has its data on n1, but this release ties it to log/1, which has its data on n2: "
+        "remove the shared volume or the join that ties them: no progress within the deadline"
+    )
+
+
+def test_a_release_does_not_wait_for_data_that_was_apart_before() -> None:
+    history = stranded()
+    cluster = history.cluster
+    cluster.do(SetReleaseStatus(app=AppKey("default", "shop"), number=4, status=ReleaseStatus.DONE))
+    history.release(80, **{**APP, "log": Version("b", "db", image=2), "proxy": Version("", "db")})
+    assert cluster.release() == (5, ReleaseStatus.DONE, "")
+
+
 def test_it_does_not_leave_the_data_of_another_sidecar() -> None:
     history = stranded()
     history.cluster.log.clear()
     history.wait(80)
     assert (pair(history), history.cluster.log.count("CreateTasks")) == (APART, 0)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"log": Version("b", "web")},
+        {"log": Version("", "db")},
+        {"proxy": Version("", "web"), "log": Version("b", "proxy")},
+    ],
+)
+def test_nor_that_of_an_old_sidecar_which_a_pause_keeps(change: dict[str, Version]) -> None:
+    history, joins = stranded(), {"proxy": Version("", "db"), "log": Version("b", "proxy")}
+    cluster, shop = history.cluster, AppKey("default", "shop")
+    history.release(80, **APP | (joins if "proxy" in change else {"log": Version("b", "db")}))
+    number = cluster.release()[0]
+    cluster.do(SetReleaseStatus(app=shop, number=number, status=ReleaseStatus.DONE))
+    history.release(0, **APP | change)
+    cluster.do(SetReleaseStatus(app=shop, number=number + 1, status=ReleaseStatus.PAUSED))
+    history.wait(80)
+    assert (pair(history), cluster.where("log/1")) == (APART, ["n2"])
 
 
 def test_it_waits_until_that_node_takes_tasks() -> None:
@@ -77,6 +120,23 @@ def test_it_stays_if_another_sidecar_would_find_no_room_there() -> None:
     assert (pair(history), cluster.release()) == (APART, (6, ReleaseStatus.DONE, ""))
 
 
+def test_it_stays_if_the_port_of_another_sidecar_is_taken_there() -> None:
+    history = stranded()
+    cluster, ports = history.cluster, (Port(target=80, published=80, mode=PublishMode.HOST),)
+    others = [one.spec(name, 1) for name, one in APP.items() if name != "log"]
+    cluster.set_availability("n3", Availability.CORDONED)
+    history.wait(80)
+    for name, one in (("proxy", Version("", "+db")), ("edge", PLAIN)):
+        plain = one.spec(name, 1)
+        others.append(replace(plain, task=replace(plain.task, ports=ports)))
+        cluster.apply_app(*others, Version("b", "db").spec("log", 1))
+        history.wait(80)
+    cluster.apply_app(*others, APP["log"].spec("log", 1))
+    history.wait(80)
+    assert (cluster.where("edge/1"), cluster.where("proxy/1")) == (["n1"], ["n2"])
+    assert pair(history) == APART
+
+
 def test_it_does_not_move_to_other_data_of_its_sidecar_which_an_undo_could_not_leave() -> None:
     *_, (history, _) = walk(215)
     assert (history.end(), history.cluster.release()) == ([], (5, ReleaseStatus.DONE, ""))
@@ -90,3 +150,16 @@ def test_a_sidecar_does_not_preempt_the_removed_service_that_it_joins() -> None:
     cluster.apply_app(proxy, spec("log", 12, Version("", "proxy")))
     history.wait(5)
     assert (history.end(), cluster.release()) == ([], (2, ReleaseStatus.DONE, ""))
+
+
+def test_a_release_is_not_done_while_a_replica_that_is_down_can_never_get_its_new_volume() -> None:
+    history = History()
+    cluster, web = history.cluster, Version("c").spec("web", 1)
+    cluster.apply_app(web, Version("b").spec("side", 2))
+    history.wait(80)
+    (other,) = {*cluster.where("side/1"), *cluster.where("side/2")} - {*cluster.where("web/1")}
+    cluster.silent.append(other)
+    history.wait(80)
+    cluster.apply_app(web, Version("bc").spec("side", 2))
+    history.wait(80)
+    assert cluster.release() == (2, ReleaseStatus.ROLLING, "")
