@@ -149,10 +149,10 @@ def test_changed_facts_reach_the_state(tmp_path: Path) -> None:
         await agent.connect()
         await until(lambda: "n1" in served.state.nodes)
         node, changed = NodeName("n1"), some_facts("n1", zone="b")
-        await until(lambda: served.state.nodes[node].facts == some_facts("n1"))
+        before = served.state.nodes[node].facts
         facts = to_message(changed, types_pb2.NodeFacts)
         await agent.call.write(agent_pb2.AgentMessage(facts=facts))
-        await until(lambda: served.state.nodes[node].facts != some_facts("n1"))
+        await until(lambda: served.state.nodes[node].facts != before)
         assert served.state.nodes[node].facts == changed
 
     serve(tmp_path, story)
