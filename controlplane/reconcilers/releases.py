@@ -261,6 +261,8 @@ def _has_data_apart(survey: Survey, place: Place) -> bool:
     revision = place.service.revision
     if why_it_cannot_join(survey.state, place, revision):
         return True
+    if place.replica.home is not None and place.replica.home not in survey.state.nodes:
+        return False  # its data went with a removed node, so no revision would find it
     return not place.count(revision) and not finds_data(survey, place)
 
 

@@ -132,10 +132,11 @@ class _Change:
                 yield by, f"no node takes {key.name}, because {needs}"
 
     def _tied_to_other_data(self, key: ReplicaKey) -> Iterator[Taken]:
-        """The replicas with data on another node, which this release ties to a waiting one."""
+        """The replicas with data on another node, which this release ties to a waiting one. A
+        shared volume alone does not keep that from its node, which has a volume of its own."""
         state = self.survey.state
         home = data_node(state, key)
-        for other in colocation.group(state, key) if home is not None else ():
+        for other in colocation.joined(state, key) if home is not None else ():
             if other.number != key.number or (there := data_node(state, other)) in {None, home}:
                 continue
             leaders = (*colocation.all_leaders(state, other), *colocation.all_leaders(state, key))

@@ -107,8 +107,16 @@ def closest(state: State, key: ReplicaKey) -> tuple[ReplicaKey, ...]:
     ties = state.ties.get(key.owner.owner)
     if ties is None or not ties.shares or key.service not in ties or key.service in ties.shares:
         return ()
-    joined = set(_keys(key, ties.joined(key.service, key.number)))
-    return tuple(each for each in group(state, key) if each in joined)
+    return joined(state, key)
+
+
+def joined(state: State, key: ReplicaKey) -> tuple[ReplicaKey, ...]:
+    """The members of its group that joined containers connect with it."""
+    members = group(state, key)
+    if not members:
+        return ()
+    connected = set(_keys(key, state.ties[key.owner.owner].joined(key.service, key.number)))
+    return tuple(each for each in members if each in connected)
 
 
 def priority(state: State, key: ServiceKey) -> int:

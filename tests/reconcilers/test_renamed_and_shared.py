@@ -9,10 +9,10 @@ import yaml
 
 from controlplane.scheduler import schedule
 from controlplane.state.choices import ChooseReplicas
-from controlplane.state.commands import ApplyApp, RegisterNode, UndoRelease
+from controlplane.state.commands import ApplyApp, RegisterNode, RemoveNode, UndoRelease
 from controlplane.state.homes import tracked_volumes
 from controlplane.state.tables import Task
-from orb.ids import ServiceKey
+from orb.ids import NodeName, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.work import Report
 from tests.manifest.loading import loaded
@@ -147,3 +147,27 @@ def test_an_undo_finds_their_data_after_a_rename_with_fewer_replicas(tmp_path: P
     shop.release_of(db=service(volumes=[ROWS, FILES]), site=service(volumes=[FILES]))
     shop.undo()
     assert shop.users("web") == APART
+
+
+def test_a_new_service_with_their_volume_does_not_wait_for_one_that_is_down(tmp_path: Path) -> None:
+    shop, own = Shop(tmp_path), service(replicas=3, volumes=[FILES])
+    shop.change("web", [FILES], [ROWS, FILES])
+    shop.silent.append("n2")
+    shop.wait()
+    shop.release_of(db=service(volumes=[ROWS, FILES]), web=own, backup=own)
+    assert (shop.where("web/2"), shop.release()) == (["-"], (3, DONE, ""))
+    shop.silent.clear()
+    shop.wait()
+    assert shop.users("web") == APART
+
+
+def test_an_update_does_not_wait_for_one_whose_node_was_removed(tmp_path: Path) -> None:
+    shop, own = Shop(tmp_path), service(replicas=3, volumes=[FILES])
+    db = service(volumes=[ROWS, FILES])
+    shop.release_of(db=db, web=own)
+    shop.release_of(db=db, web=own, backup=own)
+    shop.silent.append("n2")
+    shop.wait()
+    shop.do(RemoveNode(node=NodeName("n2")))
+    shop.release_of(db=db, web=service("plain:2", 3, volumes=[FILES]), backup=own)
+    assert (shop.users("web"), shop.release()) == ([["n1"], ["-"], ["n3"]], (4, DONE, ""))
