@@ -27,7 +27,7 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.blocks import ROUTE_PREFIX_MIN
 from agent.runtime.firewall import Firewall
 from agent.runtime.names import Callers, NoCallers, Resolver
-from agent.runtime.programs import kill_program
+from agent.runtime.programs import run_program
 from orb.clock import Clock
 from orb.logs import Logger
 
@@ -305,23 +305,12 @@ class ServiceNetwork:
 
 async def _add_route(network: str) -> str:
     """Add the local route of *network*. Returns why that has failed."""
+    words = ("ip", "-4", "route", "replace", "local", network, "dev", "lo")
     try:
-        process = await asyncio.create_subprocess_exec(
-            *("ip", "-4", "route", "replace", "local", network, "dev", "lo"),
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.STDOUT,
-        )
-    except OSError as error:
-        return f"`ip` cannot be run: {error}"
-    try:
-        async with asyncio.timeout(IP_SECONDS):
-            said, _ = await process.communicate()
-    except TimeoutError:
-        await kill_program(process)
-        return f"`ip` did not end within {IP_SECONDS:g} s"
-    why = said.decode(errors="replace").strip()
-    return f"{why} (the agent is not root?)" if process.returncode else ""
+        code, said = await run_program(words, IP_SECONDS)
+    except RuntimeFailure as failure:
+        return str(failure)
+    return f"{said} (the agent is not root?)" if code else ""
 
 
 def _is_local(address: str) -> bool:

@@ -1,6 +1,5 @@
 """Changes the machine's firewall through `iptables`, which the Docker Engine uses too."""
 
-import asyncio
 import contextlib
 import os
 import shutil
@@ -8,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.programs import kill_program
+from agent.runtime.programs import run_program
 
 SECONDS: Final = 10.0
 """The time limit of a change: another program may hold the lock of the firewall."""
@@ -152,20 +151,4 @@ def _jumps(chains: Iterable[str]) -> Iterator[str]:
 
 async def _run(*words: str, text: str = "") -> tuple[int, str]:
     """The exit code of a command, and its output."""
-    try:
-        process = await asyncio.create_subprocess_exec(
-            *words,
-            stdin=asyncio.subprocess.PIPE,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.STDOUT,
-        )
-    except OSError as error:
-        raise RuntimeFailure(f"`{words[0]}` cannot be run: {error}", temporary=True) from error
-    try:
-        async with asyncio.timeout(SECONDS):
-            said, _ = await process.communicate(text.encode())
-    except TimeoutError:
-        await kill_program(process)
-        why = f"`{words[0]}` did not end within {SECONDS:g} s"
-        raise RuntimeFailure(why, temporary=True) from None
-    return process.returncode or 0, said.decode(errors="replace").strip()
+    return await run_program(words, SECONDS, text)

@@ -1,7 +1,33 @@
-"""Ends programs that the agent has started."""
+"""Runs programs of the machine, and ends those that the agent has started."""
 
+import asyncio
 import contextlib
 from asyncio.subprocess import Process
+from collections.abc import Sequence
+
+from agent.runtime.base import RuntimeFailure
+
+
+async def run_program(words: Sequence[str], seconds: float, text: str = "") -> tuple[int, str]:
+    """The exit code and the output of a program that gets *text* as its input. Raises
+    RuntimeFailure if it cannot be run or does not end in time."""
+    try:
+        process = await asyncio.create_subprocess_exec(
+            *words,
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.STDOUT,
+        )
+    except OSError as error:
+        raise RuntimeFailure(f"`{words[0]}` cannot be run: {error}", temporary=True) from error
+    try:
+        async with asyncio.timeout(seconds):
+            said, _ = await process.communicate(text.encode())
+    except TimeoutError:
+        await kill_program(process)
+        why = f"`{words[0]}` did not end within {seconds:g} s"
+        raise RuntimeFailure(why, temporary=True) from None
+    return process.returncode or 0, said.decode(errors="replace").strip()
 
 
 async def kill_program(program: Process) -> None:

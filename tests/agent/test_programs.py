@@ -1,8 +1,11 @@
-"""Ending programs that the agent has started."""
+"""Running and ending programs of the machine."""
 
 import asyncio
 
-from agent.runtime.programs import kill_program
+import pytest
+
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.programs import kill_program, run_program
 
 
 def test_a_program_may_end_by_itself_before_it_is_killed() -> None:
@@ -15,3 +18,18 @@ def test_a_program_may_end_by_itself_before_it_is_killed() -> None:
         return program.returncode
 
     assert asyncio.run(main()) == 0
+
+
+async def test_a_program_gets_its_input_and_gives_its_code_and_all_output() -> None:
+    words = ("sh", "-c", "cat; echo b >&2; exit 3")
+    assert await run_program(words, 60, "a\n") == (3, "a\nb")
+
+
+async def test_a_missing_program_is_named() -> None:
+    with pytest.raises(RuntimeFailure, match=r"^`/nowhere/ip` cannot be run: "):
+        await run_program(("/nowhere/ip",), 60)
+
+
+async def test_a_program_that_does_not_end_in_time_is_named() -> None:
+    with pytest.raises(RuntimeFailure, match=r"^`tail` did not end within 0 s$"):
+        await run_program(("tail", "-f", "/dev/null"), 0)
