@@ -18,6 +18,7 @@ from cli.naming import (
 )
 from cli.other_tools import usual
 from cli.queries import AppliedRelease, Failed, Query
+from cli.release_state import later_rollback
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen, messages_to_stderr, note
 from orb.errors import NotFound, OrbError
@@ -162,6 +163,12 @@ def wait(scope: Scope, *, name: str, number: int | None, timeout: float) -> None
                 f"{number} is not among the newest releases of {app}, {found[-1].number} to "
                 f"{found[0].number}",
                 remedy=f"`orbctl rollout history {app}` lists them",
+            )
+        elif back := later_rollback(found, number):
+            raise Failed(
+                f"release {number} of {app} was completed, but release {back.number} has rolled "
+                "it back",
+                remedy=f"`orbctl rollout history {app}` shows why",
             )
         awaited = AppliedRelease(app=app, release=number or found[0].number, changed=False)
         await wait_for_release(client, environment, awaited, timeout)

@@ -1,6 +1,6 @@
 """The last known state of a release and its app, and the result derived from it. Pure functions."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import cast
 
@@ -120,6 +120,15 @@ def successor(known: ReleaseState) -> int | None:
         for view in later
     )
     return max(view.number for view in later) if goes_on else None
+
+
+def later_rollback(releases: Sequence[ReleaseView], number: int) -> ReleaseView | None:
+    """The automatic rollback that took back a release after it was completed."""
+    own = next((view for view in releases if view.number == number), None)
+    if own is None or own.status != "done":
+        return None
+    past = (view for view in releases if view.automatic and view.restores < number < view.number)
+    return next((view for view in past if not _changes_others(view, changed_parts(own))), None)
 
 
 def awaited_parts(known: ReleaseState) -> frozenset[str]:

@@ -159,3 +159,25 @@ def test_waiting_for_an_older_release_names_the_current_one(
     cluster.releases = [a_release_view(2), a_release_view(1, current=False)]
     last = orbctl("wait", "--release", "1").stdout.splitlines()[-1]
     assert last == "done: release 1 of shop was completed; release 2 has followed"
+
+
+@pytest.mark.parametrize(
+    ("restores", "parts", "error"),
+    [
+        (1, ("web",), "error: release 2 of shop was completed, but release 4 has rolled it back"),
+        (1, (), "error: release 2 of shop was completed, but release 4 has rolled it back"),
+        (1, ("api",), ""),
+        (2, ("web",), ""),
+    ],
+)
+def test_a_completed_release_has_failed_if_a_later_rollback_took_it_back(
+    orbctl: Orbctl, cluster: FakeCluster, restores: int, parts: tuple[str, ...], error: str
+) -> None:
+    it_is_done(cluster)
+    cluster.releases = [
+        a_release_view(4, automatic=True, restores=restores, parts=parts, changes=()),
+        a_release_view(3, status="failed", current=False),
+        a_release_view(2, current=False, parts=("web",)),
+    ]
+    result = orbctl("wait", "--release", "2")
+    assert (result.exit_code, result.stderr.partition("\n")[0]) == (1 if error else 0, error)
