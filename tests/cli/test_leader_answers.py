@@ -46,6 +46,8 @@ def test_the_reason_of_the_leader_is_shown_although_a_follower_answered_last(
         client = Client(context)
         client.channels = Channels(context, OverAfterOnePause())
         try:
+            for address in servers:  # or the faster connection decides who is asked
+                await client.channels._channel(address).channel_ready()
             await client.nodes()
         finally:
             await client.close()
