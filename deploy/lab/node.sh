@@ -8,6 +8,16 @@ for place in /proc/sys /sys/fs/cgroup /sys/fs/cgroup/*; do
     mount -o remount,bind,rw "$place" 2>/dev/null || true
   fi
 done
+# With version 2, a group with processes cannot pass its controllers on to groups below it, and no
+# container would start. So the processes leave the container's own group.
+groups=/sys/fs/cgroup
+if [ -f "$groups/cgroup.type" ]; then # the root group of a machine has no type
+  mkdir -p "$groups/node"
+  for process in $(cat "$groups/cgroup.procs"); do
+    echo "$process" 2>/dev/null >"$groups/node/cgroup.procs" || true # `cat` has ended
+  done
+  sed 's/[^ ][^ ]*/+&/g' "$groups/cgroup.controllers" >"$groups/cgroup.subtree_control"
+fi
 rm -f /var/run/docker.pid
 dockerd --live-restore --userland-proxy=false --cgroup-parent "/lab/$(hostname)" >/var/log/dockerd.log 2>&1 &
 engine=$!
