@@ -31,8 +31,12 @@ FAILURES_MIN: Final = 3
 OUTPUT_BYTES_MAX: Final = 4_096
 """The output of a command; more is an error."""
 AMOUNT_MAX: Final = 1e15
-_FETCH: Final = 'wget -q -O - "$0" 2>/dev/null || curl -fsS "$0"'
-"""Fetches a URL, which is an argument and not part of the script, with a program of the image."""
+_FETCH: Final = (
+    'command -v curl >/dev/null || exec wget -q -O - "$0"; '
+    f'wget -q -T {WITHIN_S:.0f} -t 1 -O - "$0" 2>/dev/null || exec curl -fsS "$0"'
+)
+"""Fetches a URL, which is an argument and not part of the script, with a program of the image. At
+the timeout the agent ends only the shell, so a program replaces the shell or ends by itself."""
 
 _TOO_OLD: Final = ("sh", "-c", "echo 'the agent of this node is too old to ask Kafka' >&2; exit 1")
 """What an agent without support for Kafka runs instead."""
@@ -69,6 +73,9 @@ class Lags:
         self._room = asyncio.Semaphore(ASKED_MAX)
         self._failing: dict[ServiceKey, tuple[int, str]] = {}
         """The number of failed measurements in a row, and the last message."""
+        self._turns: dict[ServiceKey, int] = {}
+        """Which of the ready tasks is asked. After a failure it is the next one: the cause may be
+        the container or its node."""
 
     @property
     def problems(self) -> Mapping[ServiceKey, str]:
@@ -83,6 +90,7 @@ class Lags:
             if service.spec.autoscale is not None and service.spec.autoscale.lag is not None
         }
         self._failing = {key: one for key, one in self._failing.items() if key in lags}
+        self._turns = {key: self._turns.get(key, 0) for key in lags}
         await asyncio.gather(*(self._ask(key, lag) for key, lag in lags.items()))
 
     async def _ask(self, key: ServiceKey, lag: Lag) -> None:
@@ -120,6 +128,7 @@ class Lags:
             raise Conflict(f"the group {lag.group} has committed nothing yet in {where}")
 
     def _fails(self, key: ServiceKey, task: Task, lag: Lag, why: str) -> None:
+        self._turns[key] += 1
         who = "Kafka" if lag.kafka else task.replica.name
         unknown = f"{who} does not report how much work waits"
         times = self._failing.get(key, (0, ""))[0] + 1
@@ -137,13 +146,14 @@ class Lags:
             )
 
     def _somebody(self, key: ServiceKey) -> Task | None:
-        """A task of the service that is ready."""
+        """The ready task of the service whose turn it is."""
         tasks = (
             task
             for replica in self._state.replicas_in(key)
             for task in self._state.tasks_in(replica.key)
         )
-        return next((task for task in tasks if task.ready and task.wanted), None)
+        ready = [task for task in tasks if task.ready and task.wanted]
+        return ready[self._turns[key] % len(ready)] if ready else None
 
     async def _output(self, node: NodeName, start: pb.StartExec) -> bytes:
         """The output of the command. Raises OrbError if it fails."""

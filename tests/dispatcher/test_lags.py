@@ -1,9 +1,11 @@
 """How much work waits for a service, as a command in one of its containers says."""
 
+import shutil
 import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -50,15 +52,15 @@ class Containers:
 
 
 class Scene:
-    """A service with a replica that starts and one that is ready."""
+    """A service with a replica that starts and one that is ready, unless both *are_ready*."""
 
-    def __init__(self, lag: Lag, *says: pb.ExecFromTask) -> None:
+    def __init__(self, lag: Lag, *says: pb.ExecFromTask, are_ready: bool = False) -> None:
         self.containers = Containers(*says)
         self.heard: list[tuple[ServiceKey, float | None, int | None]] = []
         self.told: list[Happened] = []
         service = a_service(replicas=2)
         spec = replace(service.spec, autoscale=Autoscale(most=9, lag=lag))
-        tasks = (a_task(1, "web/1", node="n1", ready=False), a_task(2, "web/2", node="n2"))
+        tasks = (a_task(1, "web/1", node="n1", ready=are_ready), a_task(2, "web/2", node="n2"))
         state = a_state_with(replace(service, spec=spec), *tasks)
         self.lags = Lags(
             state,
@@ -91,6 +93,55 @@ def test_a_web_address_is_asked_by_what_the_image_has() -> None:
     ((_, _, command),) = scene.containers.asked
     assert (command[:2], command[3]) == (("sh", "-c"), "http://queue/length")
     assert scene.heard == [(WEB, 7, None)]
+
+
+def fetched_with(folder: Path, programs: dict[str, int]) -> tuple[int, list[str]]:
+    """The exit code of the request for a web address in an image that has only these programs, each
+    with its exit code. And their calls: `exec` if one has replaced the shell."""
+    scene = Scene(Lag(target=10, url="http://queue/length"))
+    run(scene.lags.ask_all())
+    ((_, _, command),) = scene.containers.asked
+    shell = shutil.which(command[0])
+    for name, code in programs.items():
+        (folder / name).write_text(f'#!{shell}\necho "$$ {name} $*"\nexit {code}\n')
+        (folder / name).chmod(0o755)
+    with subprocess.Popen(
+        command, executable=shell, env={"PATH": str(folder)}, stdout=subprocess.PIPE, text=True
+    ) as ran:
+        calls = [line.split(" ", 1) for line in ran.communicate()[0].splitlines()]
+    return ran.returncode, [f"exec {call}" if int(pid) == ran.pid else call for pid, call in calls]
+
+
+WGET = "wget -q -T 10 -t 1 -O - http://queue/length"
+CURL = "exec curl -fsS http://queue/length"
+
+
+@pytest.mark.parametrize(
+    ("programs", "expected"),
+    [
+        ({"wget": 0}, (0, ["exec wget -q -O - http://queue/length"])),
+        ({"wget": 4}, (4, ["exec wget -q -O - http://queue/length"])),
+        ({"curl": 0}, (0, [CURL])),
+        ({"wget": 0, "curl": 0}, (0, [WGET])),
+        ({"wget": 1, "curl": 0}, (0, [WGET, CURL])),
+    ],
+)
+def test_a_web_address_that_hangs_leaves_no_program_in_the_container(
+    tmp_path: Path, programs: dict[str, int], expected: tuple[int, list[str]]
+) -> None:
+    """The agent ends only the process that it has started."""
+    assert fetched_with(tmp_path, programs) == expected
+
+
+def test_after_a_failure_another_replica_is_asked_for_as_long_as_it_answers() -> None:
+    scene = Scene(COMMAND, are_ready=True)
+    run(scene.lags.ask_all())
+
+    scene.containers.says = (pb.ExecFromTask(stdout=b"7"), DONE)
+    run(scene.lags.ask_all())
+    run(scene.lags.ask_all())
+
+    assert [node for node, _, _ in scene.containers.asked] == ["n1", "n2", "n2"]
 
 
 def test_a_command_that_fails_is_told_once_and_nothing_is_known() -> None:
