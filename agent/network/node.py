@@ -388,6 +388,7 @@ class NodeNetwork:
         self, table: Table, machine: Machine, layout: Layout, refused: Mapping[Place, str]
     ) -> Iterator[Trouble]:
         yield from problems.without_address(table, self._parts.services.trouble)
+        yield from problems.on_other_machines(table, self._parts.services)
         yield from never_woken(table, machine)
         yield from bad_certificates(table, self._parts.certificates.bad)
         yield from problems.troubles(table, self._circles.found())

@@ -9,6 +9,8 @@ from dataclasses import replace
 from time import monotonic
 from typing import Final
 
+from agent.network.addresses import is_loopback, own_addresses
+from agent.network.base import Services
 from agent.network.datagrams import Ways
 from agent.network.layout import (
     HTTP_PORT,
@@ -47,6 +49,17 @@ def without_address(table: Table, why: str) -> Iterator[Trouble]:
         yield Trouble(service=NO_SERVICE, message=why)
     for service in sorted(table.refused):
         yield Trouble(service=service, message=f"no route: {table.refused[service]}")
+
+
+def on_other_machines(table: Table, services: Services) -> Iterator[Trouble]:
+    """Without root, containers have only the engine's names. They suffice for one machine."""
+    if services.trouble or not services.has_containers or services.reach != LOOPBACK_NETWORK:
+        return
+    targets = (target for route in table.routes.values() for target in route.targets)
+    addresses = {port.address for target in targets for port in target.ports}
+    if not all(map(is_loopback, addresses.difference(own_addresses()))):
+        why = "containers here do not find services on other machines: run the agent as root"
+        yield Trouble(service=NO_SERVICE, message=why)
 
 
 def never_woken(table: Table, machine: Machine) -> Iterator[Trouble]:
