@@ -114,8 +114,13 @@ class Brokers:
     """Keeps one connection to each broker in use."""
 
     def __init__(self, within_s: float) -> None:
-        self._until = time.monotonic() + within_s
+        self._end = self._until = time.monotonic() + within_s
         self._open: dict[Address, socket.socket] = {}
+
+    def share(self, parts: int) -> None:
+        """Let the next requests use only one of so many parts of the time that is left."""
+        now = time.monotonic()
+        self._until = now + (self._end - now) / parts
 
     def ask(self, address: Address, request: tuple[int, int], body: bytes) -> Answer:
         """Send a request and return the answer. Raises Problem if it does not arrive in time."""
@@ -141,6 +146,7 @@ class Brokers:
         """Close all connections."""
         for each in self._open.values():
             each.close()
+        self._open.clear()
 
     def _receive(self, address: Address, size: int) -> bytes:
         data = bytearray()
@@ -183,14 +189,17 @@ def _first_answer(
 ) -> tuple[Address, Mapping[int, Address]]:
     """The first broker that answers, and the leaders of the partitions."""
     problem = Problem("no broker is named")
-    for address in known:
+    for number, address in enumerate(known):
+        brokers.share(len(known) - number)  # one that hangs must leave time for the others
         try:
             # The last byte: the request must not create the topic.
             body = _array([_text(topic)]) + b"\0"
             answer = brokers.ask(address, _METADATA, body)
         except Problem as why:
             problem = why
+            brokers.close()  # a late answer would be taken for that of the next request
         else:
+            brokers.share(1)
             return address, _leaders(answer, topic)
     raise problem
 

@@ -56,6 +56,13 @@ def test_another_broker_answers_for_one_that_is_away(kafka: Kafka, closed_port: 
     assert program([("127.0.0.1", closed_port), *kafka.brokers]) == (0, "1 4 0\n", "")
 
 
+def test_another_broker_answers_for_one_that_hangs(kafka: Kafka) -> None:
+    kafka.commit({0: 10, 1: 10, 2: 10, 3: 9})
+
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        assert program([frozen.getsockname(), *kafka.brokers]) == (0, "1 4 0\n", "")
+
+
 def test_asking_for_a_topic_does_not_create_it(kafka: Kafka) -> None:
     assert program(kafka.brokers, "jbos") == (1, "", "there is no such topic\n")
     assert kafka.topics() == {TOPIC}
