@@ -5,6 +5,8 @@ the proxy listens at a spare port for it. So it does for all high ports of tasks
 network, which could not listen otherwise.
 """
 
+import asyncio
+import socket
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -13,6 +15,7 @@ from agent.network.route_table import Table
 from agent.network.service_firewall import SHIFT, chain_of, jumps_to
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.firewall import Firewall
+from agent.runtime.flows import Flow, forget_flows
 from orb.logs import Logger
 from orb.routes import PROTOCOLS
 
@@ -67,9 +70,25 @@ class MovedPorts:
         else:
             self._in_force = (chain, *rules)
             udp = {move for move in moves if move.protocol == "udp"}
-            for address in sorted({move.address for move in udp ^ self._udp}):
-                await self._firewall.forget_datagrams(address)
-            self._udp = udp
+            if udp != self._udp:
+                await self._lead_datagrams(udp)
+
+    async def _lead_datagrams(self, moves: set[_Move]) -> None:
+        """Let clients that keep sending follow the new *moves*. Other flows stay as they are."""
+        now = {(move.address, move.port): move.spare for move in moves}
+        places = now.keys() | {(move.address, move.port) for move in self._udp}
+
+        def is_stale(flow: Flow) -> bool:
+            if flow.protocol != socket.IPPROTO_UDP or flow.asked not in places:
+                return False
+            address, port = flow.reached  # another address: the kernel leads to a task
+            return address == flow.asked[0] and port != now.get(flow.asked, flow.asked[1])
+
+        self._udp = moves
+        try:
+            await asyncio.to_thread(forget_flows, is_stale)
+        except OSError as error:
+            log.warning("UDP clients of high ports may reach other ports", why=error)
 
 
 def _moves(table: Table) -> Iterator[_Move]:

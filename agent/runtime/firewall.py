@@ -1,6 +1,5 @@
 """Changes the machine's firewall through `iptables`, which the Docker Engine uses too."""
 
-import contextlib
 import os
 import shutil
 from collections.abc import Iterable, Iterator
@@ -110,12 +109,6 @@ class Firewall:
     async def drop_forwarding(self, *rule: str) -> None:
         """Remove the rule."""
         await _run("iptables", PATIENCE, "-D", FORWARDING, *rule)
-
-    async def forget_datagrams(self, address: str) -> None:
-        """Let datagrams to an *address* of this machine follow the present rules. The kernel keeps
-        the way of a client's first one for as long as that client sends."""
-        with contextlib.suppress(RuntimeFailure):  # `conntrack` need not be installed
-            await _run("conntrack", "-D", "-p", "udp", "--orig-dst", address, "-r", address)
 
     async def forget(self, *chains: str) -> None:
         """Remove these chains and all jumps to them. Raises RuntimeFailure."""

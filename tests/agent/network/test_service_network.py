@@ -291,8 +291,13 @@ def test_a_high_port_is_redirected_while_a_low_one_has_its_place() -> None:
 
 
 @pytest.mark.skipif(not Firewall().is_ours, reason="the firewall is not ours")
-@pytest.mark.skipif(shutil.which("conntrack") is None, reason="`conntrack` is not installed")
-def test_a_client_that_keeps_sending_datagrams_follows_a_port_that_moves() -> None:
+def test_a_client_that_keeps_sending_datagrams_follows_a_port_that_moves(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for program in ("ip", "iptables", "iptables-save", "iptables-restore"):  # no `conntrack`
+        (tmp_path / program).symlink_to(shutil.which(program) or "")
+    monkeypatch.setenv("PATH", str(tmp_path))
+
     async def main(client: socket.socket) -> None:
         network = a_network()
         address = network.replace("0/24", "7")
@@ -313,6 +318,36 @@ def test_a_client_that_keeps_sending_datagrams_follows_a_port_that_moves() -> No
 
     with socket.socket(type=socket.SOCK_DGRAM) as client:
         asyncio.run(main(client))
+
+
+@pytest.mark.skipif(not Firewall().is_ours, reason="the firewall is not ours")
+async def test_answers_from_other_ports_arrive_while_a_port_moves() -> None:
+    network = a_network()
+    address = network.replace("0/24", "7")
+    services = ServiceNetwork("test", SystemClock(), Containers(), Random(1), (), Firewall())
+
+    async def release(*ports: int) -> None:
+        listens = [Listen(target=port, protocol="udp") for port in ports]
+        route = replace(a_route(listens=listens, place=7), on_node=True)
+        services.know(replace(a_table(route), network=network))
+        await services.have(network)
+
+    await release(40_003)
+    with (
+        socket.socket(type=socket.SOCK_DGRAM) as client,
+        socket.socket(type=socket.SOCK_DGRAM) as relay,
+    ):
+        relay.bind((address, 65_535))
+        for each in (client, relay):
+            each.settimeout(5)
+        client.sendto(b"question", (address, 40_003))
+        _, sender = await asyncio.to_thread(relay.recvfrom, 16)
+        await release(40_003, 40_007)
+        relay.sendto(b"answer", sender)
+        answer = await asyncio.to_thread(client.recvfrom, 16)
+    services.release()
+    await asyncio.to_thread(drop_route, network)
+    assert answer == (b"answer", (address, 40_003))
 
 
 def test_a_machine_that_makes_no_routes_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
