@@ -127,11 +127,7 @@ class ServiceNetwork:
 
     async def _have(self, network: str) -> None:
         if network != self._wanted:
-            before, had_route = self._wanted, self._has_route
-            self.release()
-            self._wanted = network
-            if had_route:  # the old addresses must be reachable again
-                await asyncio.to_thread(drop_route, before)
+            await self._change_to(network)
         is_due = self._changes.take() or self._clock.monotonic() - self._opened_at >= OPEN_SECONDS
         if self._has_route and is_due:
             if not _is_local(_first(network)) and (why := await _add_route(network)):
@@ -142,8 +138,18 @@ class ServiceNetwork:
             await self._acquire()
         if self._has_route and self._dns is None:
             await self._have_names()
+        if self.resolver is not None and self.resolver.network != network:
+            self.resolver = None
         if self._moved and self.shift and self.table and self.table.network == self.network:
             await self._moved.follow(self.table, is_due=is_due)
+
+    async def _change_to(self, network: str) -> None:
+        before, had_route, resolver = self._wanted, self._has_route, self.resolver
+        self.release()
+        # Containers that start meanwhile need a resolver; they are led to the new network later.
+        self._wanted, self.resolver = network, resolver
+        if had_route:  # the old addresses must be reachable again
+            await asyncio.to_thread(drop_route, before)
 
     def release(self) -> None:
         """Stop answering at all addresses."""

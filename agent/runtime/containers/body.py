@@ -32,8 +32,8 @@ share a volume if the combined names were equal."""
 LABEL_CLUSTER: Final = "orb.cluster"
 LABEL_DNS: Final = "orb.dns"
 """The container's own `dns` servers, which the node asks for names that are not services."""
-LABEL_RESOLVER: Final = "orb.resolver"
-"""The address at which the container asks the node's DNS. It cannot be changed."""
+LABEL_SERVICES: Final = "orb.service-network"
+"""The network of services in which the container asks the node's DNS. It cannot be changed."""
 LABEL_PRE_STOP: Final = "orb.pre-stop"
 """The commands before the stop: an agent that stops the container may know only its labels."""
 
@@ -54,14 +54,14 @@ OWN_LABELS: Final = frozenset(
         LABEL_ONE_APP,
         LABEL_CLUSTER,
         LABEL_DNS,
-        LABEL_RESOLVER,
+        LABEL_SERVICES,
         LABEL_PRE_STOP,
         LABEL_ONLY_HERE,
         LABEL_RELEASE,
     }
 )
 """The agent trusts these labels, so manifests must not set them."""
-_SILENCED: Final = (LABEL_DNS, LABEL_RESOLVER, LABEL_PRE_STOP, LABEL_ONLY_HERE)
+_SILENCED: Final = (LABEL_DNS, LABEL_SERVICES, LABEL_PRE_STOP, LABEL_ONLY_HERE)
 """Labels that not every task has: the agent sets them empty, or the image's values would apply."""
 
 

@@ -17,6 +17,7 @@ from agent.runtime.containers.attachments import Attachment
 from agent.runtime.containers.body import LABEL_OWNER, Owner, as_made, container_body
 from agent.runtime.containers.engine import Engine, closing
 from agent.runtime.containers.firewall_rules import Rules
+from agent.runtime.containers.former_networks import FormerNetworks
 from agent.runtime.containers.health import ask, check_runs, of_engine
 from agent.runtime.containers.hidden_reach import HiddenReach
 from agent.runtime.containers.hooks import CONFLICT, after_start, check_ended
@@ -93,7 +94,7 @@ class DockerRuntime:
         self._reach, self._writers = HiddenReach(), OtherWriters(self._engine, owner, self._images)
         self._containers = TaskContainers(self._engine, owner, self._images)
         self.callers = Callers(self._engine, owner, self._images, has.blocks.zones, resolving)
-        self._inspections = Inspections()
+        self._inspections, self._former = Inspections(), FormerNetworks(resolving)
         self._routes = DefaultRoutes(self._engine, owner.cluster, resolving, has.blocks.zones)
         self._shown: dict[str, Running] = {}
         """The last inspection of each container; ended ones are not inspected again."""
@@ -102,7 +103,7 @@ class DockerRuntime:
     def trouble(self) -> str:
         """A problem of this machine although the engine answers; empty if there is none."""
         rules = self._rules.trouble if self._rules else ""
-        return self._volumes.trouble or rules or self.callers.trouble
+        return self._volumes.trouble or rules or self._former.trouble
 
     async def facts(self) -> tuple[str, Sequence[str]]:
         """The Engine's version, and the tracked volumes on it."""
@@ -194,6 +195,7 @@ class DockerRuntime:
         known = {container["Id"] for container in found.values()}
         self._shown = {key: value for key, value in self._shown.items() if key in known}
         self._images.keep(container["ImageID"] for container in found.values())
+        self._former.keep(known)
         if self._resolving() is not None:
             await self.callers.refresh()
         await self._networks.sweep()  # first: ports depend on the networks that it finds
@@ -225,14 +227,14 @@ class DockerRuntime:
             await asyncio.sleep(EVENTS_RETRY_SECONDS)
 
     async def _hears(self, reader: asyncio.StreamReader) -> bool:
-        """Wait for an event, a changed port, or the time limit; False: the stream has ended."""
+        """Wait for an event, a changed port or network, or the time limit; False: no more come."""
         for _ in range(LOOK_AGAIN_SECONDS):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(1):
                     if UPDATED in (told := await reader.read(65_536)):  # also ended containers
                         self._shown = {key: one for key, one in self._shown.items() if one.running}
                     return bool(told)
-            if self._openings and self._openings.have_changed:
+            if self._former.has_changed or (self._openings and self._openings.have_changed):
                 break
         return True
 
@@ -393,5 +395,6 @@ class DockerRuntime:
             running = replace(running, image_port=image.port_of(inspected["Config"]))
         reached, openings = self._networks.zones.reached, self._openings
         running = reached(inspected, await self._routes.with_routes(inspected, running))
+        await self._former.follow(inspected)
         near = await self._routes.seen_from_node(inspected)
         return reached(inspected, openings.look(near, running)) if openings else running

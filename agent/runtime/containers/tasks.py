@@ -19,7 +19,7 @@ from agent.runtime.containers.body import (
     LABEL_DNS,
     LABEL_OWNER,
     LABEL_REPLICA,
-    LABEL_RESOLVER,
+    LABEL_SERVICES,
     LABEL_TASK,
     Owner,
 )
@@ -188,24 +188,8 @@ class Callers:
         self._lock = asyncio.Lock()
         self._looked_at = -LOOK_SECONDS_MIN
         self._here: dict[ServiceKey, dict[int, str]] = {}
-        self._asking: Sequence[tuple[ServiceKey, str]] = ()
-        """The services with containers here, and the addresses at which these ask the node."""
         self.known: Mapping[str, Caller | None] = {}
         """Known addresses; None: no container of ours."""
-
-    @property
-    def trouble(self) -> str:
-        """The services whose containers ask for names in a former network of services."""
-        resolver = self._resolving()
-        cut_off = {key for key, at in self._asking if resolver and at not in {"", resolver.address}}
-        if not cut_off:
-            return ""
-        first, others = min(cut_off), len(cut_off) - 1
-        which = f"{first.app}.{first.service}" + (f" and {others} more" if others else "")
-        return (
-            f"containers of {which} find no service by name: they have started before "
-            "`service-network` was changed; run `orbctl restart` for their apps"
-        )
 
     def here(self, service: ServiceKey) -> Mapping[int, str]:
         """The container addresses of a service, by replica number."""
@@ -259,7 +243,6 @@ class Callers:
                 known[address] = Caller(replica.owner, resolvers)
                 here.setdefault(replica.owner, {}).setdefault(replica.number, address)
         self.known, self._here = known, here
-        self._asking = [(key.owner, one["Labels"].get(LABEL_RESOLVER, "")) for key, _, one in ours]
         self._zones.take_containers(ours)
 
 
@@ -275,7 +258,7 @@ def asking(assignment: Assignment, resolver: Resolver) -> Assignment:
     told = replace(
         networking, dns=(resolver.address, *others), dns_search=tuple(dict.fromkeys(search))
     )
-    labels = {**container.labels, LABEL_RESOLVER: resolver.address}
+    labels = {**container.labels, LABEL_SERVICES: resolver.network}
     if networking.dns:
         labels[LABEL_DNS] = ",".join(networking.dns)
     changed = replace(container, networking=told, labels=labels)

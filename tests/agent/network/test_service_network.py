@@ -392,6 +392,25 @@ def test_names_are_answered_where_they_are_looked_for() -> None:
     asyncio.run(main())
 
 
+async def test_containers_that_start_while_the_network_changes_get_a_resolver() -> None:
+    class Watching(Firewall):
+        async def has(self, rules: object) -> bool:  # noqa: ARG002
+            return False
+
+        async def have(self, table: str, chain: str, *rule: str) -> None:  # noqa: ARG002
+            seen.add(services.resolver.network if services.resolver else None)
+
+    old, new, seen = "10.251.1.0/24", "10.251.2.0/24", set[str | None]()
+    services = ServiceNetwork("test", SystemClock(), Containers(), Random(1), (), Watching())
+    await services.have(old)
+    seen.clear()
+    await services.have(new)
+    after = services.resolver.network if services.resolver else None
+    await services.have("127.0.0.0/24")  # it is in use
+    assert (seen, after, services.resolver) == ({old}, new, None)
+    services.release()
+
+
 class SetClock(SystemClock):
     """Its monotonic time is set by hand."""
 

@@ -1,0 +1,144 @@
+"""Lets running containers reach services after a change of `service-network`.
+
+The address of a container's DNS server cannot be changed, and programs such as nginx ask for a name
+once. Every service keeps its place in the new network, so the firewall of the container translates
+the former addresses. These rules outlast the agent and end with the container.
+"""
+
+import asyncio
+import contextlib
+import re
+import subprocess
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from ipaddress import IPv4Address, IPv4Network
+from typing import Any, Final
+
+from agent.runtime.containers.body import LABEL_REPLICA, LABEL_SERVICES
+from agent.runtime.containers.network_namespaces import within
+from agent.runtime.containers.tasks import read_replica
+from agent.runtime.firewall import PATIENCE, SECONDS
+from agent.runtime.flows import forget_flows
+from agent.runtime.names import Resolving
+from orb.ids import ServiceKey
+from orb.logs import Logger
+
+CHAIN: Final = "ORB-SERVICES"
+_RULE: Final = re.compile(rf"^-A {CHAIN} -d (\S+) -j NETMAP --to (\S+)$", re.MULTILINE)
+_JUMP: Final = f"OUTPUT -j {CHAIN}"
+_OWN_KERNEL: Final = re.compile("runsc|gvisor|kata")
+"""The packets of containers with these runtimes do not pass the firewall of their namespace."""
+
+log = Logger("services")
+
+
+@dataclass(frozen=True, slots=True)
+class _Container:
+    """A container after the last attempt to lead it to a *network* of services."""
+
+    service: ServiceKey
+    pid: int
+    network: str
+    is_cut_off: bool
+
+
+class FormerNetworks:
+    """The containers of one node that use its DNS."""
+
+    def __init__(self, resolving: Resolving) -> None:
+        self._resolving = resolving
+        self._containers: dict[str, _Container] = {}
+        self._listed_in = ""
+        """The network of services at the last listing of containers."""
+
+    @property
+    def _network(self) -> str:
+        resolver = self._resolving()
+        return resolver.network if resolver else ""
+
+    @property
+    def has_changed(self) -> bool:
+        """Whether the network of services has changed since `keep`."""
+        return bool(self._containers) and self._network not in {"", self._listed_in}
+
+    @property
+    def trouble(self) -> str:
+        """The services whose containers could not be led to the present network."""
+        cut_off = {one.service for one in self._containers.values() if one.is_cut_off}
+        if not cut_off:
+            return ""
+        first, others = min(cut_off), len(cut_off) - 1
+        which = f"{first.app}.{first.service}" + (f" and {others} more" if others else "")
+        return (
+            f"containers of {which} find no service by name: they have started before "
+            "`service-network` was changed; run `orbctl restart` for their apps"
+        )
+
+    def keep(self, containers: Collection[str]) -> None:
+        """Drop all other containers. `follow` comes next, for each of these."""
+        self._listed_in = self._network
+        self._containers = {key: one for key, one in self._containers.items() if key in containers}
+
+    async def follow(self, inspected: Mapping[str, Any]) -> None:
+        """Lead an inspected container to the present network, if that is not done yet."""
+        identity, pid, network = inspected["Id"], inspected["State"]["Pid"], self._network
+        labels = inspected["Config"]["Labels"] or {}
+        first, replica = labels.get(LABEL_SERVICES), read_replica(labels.get(LABEL_REPLICA, ""))
+        if not (first and replica and pid and network):
+            self._containers.pop(identity, None)
+            return
+        done = _Container(replica.owner, pid, network, is_cut_off=False)
+        if self._containers.get(identity) == done:
+            return
+        is_led = first == network  # rules may be left even so: the change was undone
+        if not _OWN_KERNEL.search(inspected["HostConfig"].get("Runtime") or ""):
+            lead = partial(_lead, IPv4Network(first), IPv4Network(network))
+            with contextlib.suppress(OSError):  # the engine is remote, or the agent is not root
+                is_led = await asyncio.to_thread(within, pid, identity, lead)
+        self._containers[identity] = _Container(replica.owner, pid, network, not is_led)
+
+
+def translations(
+    formers: Iterable[IPv4Network], network: IPv4Network
+) -> Mapping[IPv4Network, IPv4Network]:
+    """The addresses of the places that a former network and the present one both have, in each of
+    the two. Addresses of the present network are left alone: they may be those of other services.
+    """
+    found = {}
+    for former in sorted(formers):
+        prefix = max(former.prefixlen, network.prefixlen)
+        old, new = (IPv4Network((each.network_address, prefix)) for each in (former, network))
+        if not old.overlaps(network):
+            found[old] = new
+    return found
+
+
+def _lead(first: IPv4Network, network: IPv4Network) -> bool:
+    """Translate all networks that the container of this thread has known, from its *first* one on.
+    Return whether it reaches its DNS server. Raises OSError."""
+    saved = _run("iptables", PATIENCE, "-t", "nat", "-S")
+    had = {IPv4Network(old): IPv4Network(new) for old, new in _RULE.findall(saved)}
+    wanted = translations({first, *had, *had.values()}, network)
+    if wanted != had:
+        rules = [f"-A {CHAIN} -d {old} -j NETMAP --to {new}" for old, new in wanted.items()]
+        jump = [] if f"-A {_JUMP}" in saved else [f"-I {_JUMP}"]
+        text = "\n".join(["*nat", f":{CHAIN} -", *rules, *jump, "COMMIT", ""])
+        _run("iptables-restore", PATIENCE, "--noflush", text=text)
+        # Open connections are refused at their next packet. Otherwise they would hang.
+        changed = {old for old, _ in wanted.items() ^ had.items()}
+        with contextlib.suppress(OSError):
+            forget_flows(lambda flow: any(IPv4Address(flow.asked[0]) in old for old in changed))
+    return first.network_address in {each.network_address for each in (network, *wanted)}
+
+
+def _run(*words: str, text: str = "") -> str:
+    """The output of a command. Raises OSError."""
+    try:
+        done = subprocess.run(  # noqa: S603 - all words are ours
+            words, input=text.encode(), capture_output=True, timeout=SECONDS, check=True
+        )
+    except subprocess.SubprocessError as error:
+        log.debug("the firewall of a container cannot be used", why=error)
+        raise OSError(str(error)) from error
+    return done.stdout.decode(errors="replace")
