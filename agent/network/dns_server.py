@@ -160,8 +160,8 @@ class Dns:
             return b""
         if question is not None and question.name.endswith(f".{ZONE}"):
             return refusal(data, Code.FAILED)  # a service name, but the services are not known yet
-        resolvers = caller.resolvers if caller and caller.resolvers else self._resolvers.addresses()
-        return await self._forwarded(data, resolvers, ask)
+        own = caller.resolvers if caller else None
+        return await self._forwarded(data, self._resolvers.addresses() if own is None else own, ask)
 
     async def _forwarded(
         self,

@@ -23,8 +23,9 @@ class Caller:
     """The service whose container sends a DNS query."""
 
     service: ServiceKey
-    resolvers: tuple[str, ...] = ()
-    """The container's own resolvers for names that are not services; empty: those of the node."""
+    resolvers: tuple[str, ...] | None = None
+    """The container's own resolvers that the node asks for names that are not services; None: those
+    of the node."""
 
 
 class Callers(Protocol):

@@ -4,8 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from agent.runtime.containers.tasks import asking
-from agent.runtime.names import Resolver
+from agent.runtime.containers.body import Owner, container_body
+from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.images import Images
+from agent.runtime.containers.tasks import Callers, asking
+from agent.runtime.names import Caller, Resolver
 from orb.container import Networking
 from tests.agent.builders import an_assignment
 
@@ -30,3 +33,26 @@ def test_domains_of_the_cluster_are_tried_only_where_a_short_name_is_not_enough(
     task = replace(task, spec=replace(task.spec, container=container))
     told = asking(task, Resolver("10.210.0.1", ())).spec.container.networking
     assert told.dns_search == domains
+
+
+@pytest.mark.parametrize(
+    ("networking", "asked"),
+    [
+        (Networking(), None),
+        (Networking(dns=("192.0.2.1", "192.0.2.2")), ("192.0.2.1", "192.0.2.2")),
+        (Networking(dns=("127.0.0.1", "192.0.2.2")), ()),
+        (Networking(dns=("192.0.2.1", "::1", "192.0.2.2")), ("192.0.2.1",)),
+        (Networking(mode="bridge", dns=("127.0.0.1", "192.0.2.2")), ("127.0.0.1", "192.0.2.2")),
+    ],
+)
+def test_the_node_leaves_a_dns_server_in_the_container_to_the_engine(
+    networking: Networking, asked: tuple[str, ...] | None
+) -> None:
+    owner, engine, task = Owner("cluster", "n1"), Engine("unix:///nowhere"), an_assignment()
+    container = replace(task.spec.container, networking=networking)
+    task = asking(replace(task, spec=replace(task.spec, container=container)), Resolver("10.9.0.1"))
+    body = container_body("1.41", owner, task, "127.0.0.1", ())
+    callers = Callers(engine, owner, Images(engine))
+    networks = {"a": {"NetworkID": "a", "IPAddress": "10.8.0.2"}}
+    callers.take([{**body, "NetworkSettings": {"Networks": networks}}])
+    assert callers.known == {"10.8.0.2": Caller(task.replica.owner, asked)}

@@ -9,6 +9,7 @@ must not run.
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from itertools import takewhile
 from typing import Any, Final
 
 import docker.errors
@@ -238,12 +239,22 @@ class Callers:
             if replica is None or container["HostConfig"]["NetworkMode"] == "host":
                 continue
             ours.append((replica, TaskId(int(labels[LABEL_TASK])), container))
-            resolvers = tuple(filter(None, labels.get(LABEL_DNS, "").split(",")))
+            resolvers = _resolvers_of(container)
             for address in addresses_of(container):
                 known[address] = Caller(replica.owner, resolvers)
                 here.setdefault(replica.owner, {}).setdefault(replica.number, address)
         self.known, self._here = known, here
         self._zones.take_containers(ours)
+
+
+def _resolvers_of(container: Mapping[str, Any]) -> tuple[str, ...] | None:
+    """The `dns` servers of a listed container that the node asks; None: it has none. One at a
+    loopback address runs in the container. So the node stops before it and reports a failure, and
+    the engine's DNS goes on from there. The default bridge has no such DNS."""
+    named = tuple(filter(None, container["Labels"].get(LABEL_DNS, "").split(",")))
+    if not named or container["HostConfig"]["NetworkMode"] == "bridge":
+        return named or None
+    return tuple(takewhile(lambda one: not (one.startswith("127.") or one == "::1"), named))
 
 
 def asking(assignment: Assignment, resolver: Resolver) -> Assignment:
