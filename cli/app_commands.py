@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, cast
 
 import click
 
-from cli.apply import announce, release_option, report_and_wait, wait_for_release, warn_of_rollback
+from cli.apply import announce, release_option, report_and_wait, wait_for_release
 from cli.completion import complete_name
 from cli.formatting import count
 from cli.naming import (
@@ -19,6 +19,7 @@ from cli.naming import (
 from cli.other_tools import usual
 from cli.queries import AppliedRelease, Failed, Query
 from cli.release_state import later_rollback
+from cli.rollbacks import warn_of_rollback
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen, messages_to_stderr, note
 from orb.errors import NotFound, OrbError

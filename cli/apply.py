@@ -9,6 +9,7 @@ import click
 
 from cli.apply_arguments import complete_words, plan_file_in, read_arguments, selected
 from cli.apply_release import (
+    Seen,
     apply_after_others,
     apply_planned,
     current_app,
@@ -21,7 +22,8 @@ from cli.other_tools import usual
 from cli.queries import AppliedRelease, StillGoing
 from cli.read_notes import unread
 from cli.release_state import ReleaseState, awaited_parts, successor
-from cli.scope import SCOPE, Scope, finish, timeout_option, with_scope
+from cli.rollbacks import Declared, warn_of_lost_parts
+from cli.scope import SCOPE, Scope, timeout_option, with_scope
 from cli.screen import Screen, messages_to_stderr, note
 from cli.suggestions import in_scope
 from orb.passwords import discreet
@@ -31,8 +33,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from cli.client import Client
-    from orb.cluster import ReleaseView
     from orb.manifest import Loaded
+    from orb.v1.control_pb2 import ApplyRequest
 
 
 ALL_PROFILES: Final = ("*",)
@@ -213,13 +215,32 @@ def apply(
         base = seen.release if expected is None else min(expected, COUNT_MAX)
         request = apply_request(environment, spec, reason, base, loaded.contents, project)
         request.reserving.extend(loaded.reserving)
-        with messages_to_stderr(output):
-            known = seen if expected is None else None
-            applied = await apply_after_others(client, request, known, seconds, is_late=build)
-        await warn_of_ignored_settings(client, environment, spec)
-        await report_and_wait(client, environment, [applied], seconds, output)
+        declared = Declared(spec, [one.name for one in app.services], loaded.reserving, base)
+        known = seen if expected is None else None
+        await _as_declared(client, request, declared, known, seconds, output, is_late=build)
 
     scope.run(work)
+
+
+async def _as_declared(
+    client: "Client",
+    request: "ApplyRequest",
+    declared: Declared,
+    seen: Seen | None,
+    seconds: float | None,
+    output: str,
+    *,
+    is_late: bool,
+) -> None:
+    """Apply a manifest, and wait for the release. Raises Conflict, Failed, StillGoing."""
+    with messages_to_stderr(output):
+        applied = await apply_after_others(
+            client, request, seen, seconds, is_late=is_late, check=declared.check_before
+        )
+    await warn_of_ignored_settings(client, request.environment, declared.spec)
+    await report_and_wait(client, request.environment, [applied], seconds, output)
+    if seconds is not None:
+        await declared.check_after(client, request.environment)
 
 
 async def _as_planned(
@@ -339,24 +360,13 @@ def announce(applied: AppliedRelease, environment: str) -> None:
         click.echo(f"  {in_scope(discreet(plain(line)))}")
 
 
-def warn_of_rollback(current: "ReleaseView") -> None:
-    """Warn if the current release is an automatic rollback: who waits for it may take its success
-    for that of their own release."""
-    if current.automatic:
-        note(
-            f"warning: release {current.number - 1} of {current.app} failed; release "
-            f"{current.number} is only the return to release {current.restores}\n"
-            f"  → `orbctl wait {current.app} --release {current.number - 1}` shows why, and fails"
-        )
-
-
 async def wait_for_release(
     client: "Client", environment: str, applied: AppliedRelease, seconds: float
 ) -> None:
     """Wait until the release is over. Raises Failed, Conflict, StillGoing."""
     import asyncio
 
-    from cli.following import report_result
+    from cli.following import follow_until_timeout, report_result
 
     screen, until = Screen(), asyncio.get_running_loop().time() + seconds
     known = ReleaseState(
@@ -366,33 +376,17 @@ async def wait_for_release(
         changed=applied.changed,
     )
     try:
-        ended = await _follow_until_timeout(client, known, screen, seconds)
+        ended = await follow_until_timeout(client, known, screen, seconds)
         while (number := successor(ended)) is not None:
+            warn_of_lost_parts(ended)
             screen.say(f"release {number} replaced this one and continues its changes")
             known = replace(known, number=number, brings=awaited_parts(ended))
             left = until - asyncio.get_running_loop().time()
-            ended = await _follow_until_timeout(client, known, screen, left)
+            ended = await follow_until_timeout(client, known, screen, left)
         await report_result(client, ended, screen, until)
     except asyncio.CancelledError:
         note(
             f"\nStopped watching; the release continues. `orbctl rollout status {applied.app}` "
             "shows it."
         )
-        raise
-
-
-async def _follow_until_timeout(
-    client: "Client", known: ReleaseState, screen: Screen, seconds: float
-) -> ReleaseState:
-    """Follow the release; returns the last state. Raises StillGoing after the timeout."""
-    from cli.following import follow, refreshed
-    from cli.progress import block
-
-    what = f"release {known.number} of {known.app}"
-    verb = f"orbctl rollout status {known.app}"
-    try:
-        return await finish(follow(client, known, screen), seconds, what, verb)
-    except StillGoing:
-        for line in block(await refreshed(client, known), bars=screen.live):
-            screen.say(line)
         raise

@@ -108,13 +108,15 @@ async def apply_after_others(
     seconds: float | None,
     *,
     is_late: bool = False,
+    check: "Callable[[Seen], None]" = lambda _now: None,
 ) -> AppliedRelease:
     """Apply a request that is based on the app as *seen*; None if the user named the expected
     release.
 
     First waits up to *seconds* for a running release of other services, so that each is judged
     separately; None does not wait. *is_late*: others had time to delete the app and create it
-    again. Raises Conflict if others changed the same parts, and StillGoing.
+    again. *check* sees the app before each attempt. Raises Conflict if others changed the same
+    parts, and StillGoing.
     """
     from orb.wire import to_record
 
@@ -126,6 +128,7 @@ async def apply_after_others(
         request, seen = await with_changes_since(client, request, seen.spec)
 
     async def apply(wanted: "ApplyRequest", now: Seen) -> AppliedRelease:
+        check(now)
         if seconds is not None and now.spec is not None:
             mine = touched(now.spec, to_record(wanted.spec, AppSpec, "spec"), wanted.reserving)
             await _wait_for_others(client, now, mine, seconds)

@@ -15,7 +15,7 @@ from cli.older_servers import failed_replica, paused_by
 from cli.progress import News, block, summary, troubles
 from cli.queries import AppliedRelease, Failed, LogQuery, Query, StillGoing, Unreachable, View
 from cli.release_state import ReleaseState, outcome, with_views
-from cli.scope import lost_contact
+from cli.scope import finish, lost_contact
 from cli.screen import Screen, note
 from orb.cluster import LogLine, ReplicaView, TaskView
 from orb.errors import Conflict, NotFound, OrbError, Unavailable
@@ -63,6 +63,20 @@ async def follow(client: "Client", known: ReleaseState, screen: Screen) -> Relea
         _show(last, screen, news)
     screen.keep()
     return replace(last, early_lines=early.by_service)
+
+
+async def follow_until_timeout(
+    client: "Client", known: ReleaseState, screen: Screen, seconds: float
+) -> ReleaseState:
+    """Follow the release; returns the last state. Raises StillGoing after the timeout."""
+    what = f"release {known.number} of {known.app}"
+    verb = f"orbctl rollout status {known.app}"
+    try:
+        return await finish(follow(client, known, screen), seconds, what, verb)
+    except StillGoing:
+        for line in block(await refreshed(client, known), bars=screen.live):
+            screen.say(line)
+        raise
 
 
 async def _until_over(

@@ -127,8 +127,13 @@ def later_rollback(releases: Sequence[ReleaseView], number: int) -> ReleaseView 
     own = next((view for view in releases if view.number == number), None)
     if own is None or own.status != "done":
         return None
-    past = (view for view in releases if view.automatic and view.restores < number < view.number)
+    past = (view for view in releases if is_rollback_of(view, number))
     return next((view for view in past if not _changes_others(view, changed_parts(own))), None)
+
+
+def is_rollback_of(release: ReleaseView, number: int) -> bool:
+    """Whether the release is an automatic return to one before *number*, and came after that."""
+    return release.automatic and release.restores < number < release.number
 
 
 def awaited_parts(known: ReleaseState) -> frozenset[str]:

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 import click
 
-from cli.apply import release_option, report_and_wait, wait_for_release, warn_of_rollback
+from cli.apply import release_option, report_and_wait, wait_for_release
 from cli.apply_release import wait_for_paused_release
 from cli.columns import view_table
 from cli.completion import complete_name
@@ -13,6 +13,7 @@ from cli.kept_services import finished_services
 from cli.naming import find_app, split_release
 from cli.output import document_option, listing, print_document, print_views, single
 from cli.queries import AppliedRelease, Query
+from cli.rollbacks import warn_of_rollback
 from cli.scope import Scope, timeout_option, with_scope
 from cli.screen import note
 from cli.suggestions import in_scope

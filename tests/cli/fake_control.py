@@ -94,6 +94,8 @@ class FakeCluster:
     """What going back to a release would do; else it is *plan*."""
     lines: list[LogLine] = field(default_factory=list)
     description: pb.DescribeReply = field(default_factory=pb.DescribeReply)
+    first_descriptions: deque[pb.DescribeReply] = field(default_factory=deque)
+    """Each answers one call, before *description* does."""
     history: pb.HistoryReply = field(default_factory=pb.HistoryReply)
     exec_replies: list[pb.ExecOutput] = field(default_factory=list)
     exec_inputs: list[pb.ExecInput] = field(default_factory=list)
@@ -298,7 +300,8 @@ class FakeControl(ControlServicer):
         self, request: pb.DescribeRequest, context: grpc.ServicerContext
     ) -> pb.DescribeReply:
         self._note("Describe", request, context)
-        return self.cluster.description
+        first = self.cluster.first_descriptions
+        return first.popleft() if first else self.cluster.description
 
     def History(  # noqa: N802 - named by the contract
         self, request: pb.HistoryRequest, context: grpc.ServicerContext

@@ -1,0 +1,76 @@
+"""Notices automatic rollbacks, whose success must not pass for that of the user's own change."""
+
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from cli.apply_release import Seen, current_app
+from cli.formatting import plain
+from cli.merging import touched
+from cli.older_servers import changed_parts
+from cli.queries import Failed, Unreachable
+from cli.release_state import ReleaseState, is_rollback_of
+from cli.screen import note
+from orb.errors import Unavailable
+from orb.spec import AppSpec
+
+if TYPE_CHECKING:
+    from cli.client import Client
+    from orb.cluster import ReleaseView
+
+
+@dataclass(frozen=True, slots=True)
+class Declared:
+    """What an `apply` wants to run. A service that it does not change may have its version from an
+    earlier *release*, which can still fail."""
+
+    spec: AppSpec
+    services: Collection[str]
+    """Those of the manifest, without the ones that only stay as they run."""
+    reserving: Collection[str]
+    release: int
+    """The current release when the `apply` began."""
+
+    def check_before(self, now: Seen) -> None:
+        """Raises Failed if a rollback has taken back one of the services meanwhile."""
+        self._check(now, "nothing was applied")
+
+    async def check_after(self, client: "Client", environment: str) -> None:
+        """The same, once the release is done."""
+        with suppress(Unavailable, Unreachable):  # the release is done, even if this is not known
+            self._check(await current_app(client, environment, self.spec.name), "the rest runs")
+
+    def _check(self, now: Seen, effect: str) -> None:
+        for back in now.releases:
+            if now.spec is None or not is_rollback_of(back, self.release):
+                continue
+            differing = touched(now.spec, self.spec, self.reserving)
+            if lost := differing.intersection(self.services, changed_parts(back)):
+                raise Failed(
+                    f"release {back.number} of {back.app} has rolled back the version of "
+                    f"{', '.join(sorted(lost))} that this manifest declares; {effect}",
+                    remedy=f"`orbctl rollout history {back.app}` shows why; correct the cause and "
+                    "apply again",
+                )
+
+
+def warn_of_rollback(current: "ReleaseView") -> None:
+    """Warn if the current release is an automatic rollback: who waits for it may take its success
+    for that of their own release."""
+    if current.automatic:
+        note(
+            f"warning: release {current.number - 1} of {current.app} failed; release "
+            f"{current.number} is only the return to release {current.restores}\n"
+            f"  → `orbctl wait {current.app} --release {current.number - 1}` shows why, and fails"
+        )
+
+
+def warn_of_lost_parts(known: ReleaseState) -> None:
+    """Name what the rollback has taken back, if it continues the changes of the failed release."""
+    if known.release is not None and known.rollback is not None:
+        parts = ", ".join(sorted(changed_parts(known.rollback)))
+        note(
+            f"warning: release {known.rollback.number} of {known.app} rolls back {plain(parts)}: "
+            f"{plain(known.release.message)}"
+        )

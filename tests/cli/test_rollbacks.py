@@ -1,0 +1,99 @@
+"""`apply` is no success if a version that its manifest shares with an earlier release fails."""
+
+from pathlib import Path
+
+import grpc
+import pytest
+
+from orb import manifest
+from orb.cluster import ReleaseView
+from orb.v1 import control_pb2 as pb
+from orb.v1 import types_pb2
+from orb.wire import to_message
+from tests.cli.conftest import Orbctl
+from tests.cli.fake_control import FakeCluster, Refusal, a_release_view, a_service_view
+
+ERROR = "error: release {} of shop has rolled back the version of web that this manifest declares; "
+OUTDATED = Refusal(
+    code=grpc.StatusCode.ABORTED, error="Conflict", details="shop is at release 3", method="Apply"
+)
+
+
+def write(home: Path, web: int, api: int) -> Path:
+    file = home / "project" / "compose.yaml"
+    services = f"{{web: {{image: 'web:{web}'}}, api: {{image: 'api:{api}'}}}}"
+    file.write_text(f"name: shop\nservices: {services}\n")
+    return file
+
+
+def described(home: Path, web: int, api: int, release: ReleaseView) -> pb.DescribeReply:
+    spec = manifest.load([write(home, web, api)], environment={}).app
+    return pb.DescribeReply(
+        spec=to_message(spec, types_pb2.AppSpec),
+        releases=[to_message(release, types_pb2.ReleaseView)],
+    )
+
+
+def a_rollback(number: int, restores: int) -> ReleaseView:
+    return a_release_view(number, automatic=True, restores=restores, parts=("web",))
+
+
+@pytest.fixture(autouse=True)
+def web_has_version_2(home: Path, cluster: FakeCluster) -> None:
+    cluster.first_descriptions.append(described(home, 2, 1, a_release_view(2, parts=("web",))))
+    cluster.releases = [a_release_view(4)]
+    cluster.services = [a_service_view()]
+
+
+def errors(stderr: str) -> list[str]:
+    return [line for line in stderr.splitlines() if line.startswith("error")]
+
+
+@pytest.mark.parametrize(
+    ("words", "web", "restores", "refused"),
+    [
+        pytest.param("apply", 1, 1, True, id="its version"),
+        pytest.param("apply api", 1, 1, False, id="a service that it does not name"),
+        pytest.param("apply", 2, 1, False, id="back to its version"),
+        pytest.param("apply", 3, 2, False, id="a later version"),
+    ],
+)
+def test_nothing_is_applied_after_the_rollback_of_a_version_of_the_manifest(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    home: Path,
+    *,
+    words: str,
+    web: int,
+    restores: int,
+    refused: bool,
+) -> None:
+    cluster.description = described(home, web, 1, a_rollback(3, restores))
+    cluster.refusals.append(OUTDATED)
+    write(home, 2, 2)
+    result = orbctl(*words.split())
+    assert (result.exit_code, errors(result.stderr), len(cluster.asked("Apply"))) == (
+        (1, [f"{ERROR.format(3)}nothing was applied"], 1) if refused else (0, [], 2)
+    )
+
+
+def test_apply_fails_if_a_version_of_the_manifest_is_rolled_back_during_its_release(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path
+) -> None:
+    cluster.description = described(home, 1, 2, a_rollback(4, 1))
+    write(home, 2, 2)
+    result = orbctl("apply")
+    assert (result.exit_code, errors(result.stderr)) == (1, [f"{ERROR.format(4)}the rest runs"])
+
+
+def test_wait_names_the_other_service_that_was_rolled_back(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path
+) -> None:
+    write(home, 2, 2)
+    mine = a_release_view(3, status="failed", current=False, parts=("api",), message="web/1 failed")
+    cluster.releases = [a_rollback(4, 1), mine]
+    result = orbctl("wait", "shop", "--release", "3")
+    assert (result.exit_code, result.stderr) == (
+        0,
+        "warning: release 4 of shop rolls back web: web/1 failed\n",
+    )
