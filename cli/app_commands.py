@@ -166,8 +166,10 @@ def wait(scope: Scope, *, name: str, number: int | None, timeout: float) -> None
                 remedy=f"`orbctl rollout history {app}` lists them",
             )
         elif back := later_rollback(found, number):
+            is_done = any(view.number == number and view.status == "done" for view in found)
+            ended = "completed" if is_done else "followed by another one"
             raise Failed(
-                f"release {number} of {app} was completed, but release {back.number} has rolled "
+                f"release {number} of {app} was {ended}, but release {back.number} has rolled "
                 "it back",
                 remedy=f"`orbctl rollout history {app}` shows why",
             )

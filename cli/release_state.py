@@ -94,7 +94,8 @@ def outcome(known: ReleaseState) -> str:
 def _of_app(known: ReleaseState, release: ReleaseView) -> str:
     """`done` when the whole app runs and was monitored, `down` if it will not run by itself."""
     if not release.current:
-        return "done"
+        failing = {view.service for view in known.rollouts or () if view.health == "failing"}
+        return "down" if failing & _unchanged_parts(known) else "done"
     views = [view for view in known.rollouts or () if view.release == known.number]
     if any(view.health == "failing" for view in views):
         return "down"
@@ -104,11 +105,23 @@ def _of_app(known: ReleaseState, release: ReleaseView) -> str:
     return "done" if known.changed or known.is_healthy else ""
 
 
+def _unchanged_parts(known: ReleaseState) -> frozenset[str]:
+    """The awaited parts that no later release has changed."""
+    later = [view for view in known.releases or () if view.number > known.number]
+    return frozenset(
+        part
+        for part in awaited_parts(known)
+        if all(_changes_others(view, frozenset({part})) for view in later)
+    )
+
+
 def successor(known: ReleaseState) -> int | None:
     """The release that continues a superseded one, or one that failed because of an earlier one's
     service: later releases only scaled services or changed others. A rollback that takes back its
-    own scaling is none."""
+    own scaling is none. The first of them that was done has completed it."""
     later = [view for view in known.releases or () if view.number > known.number]
+    if done := [view.number for view in later if view.status == "done"]:
+        later = [view for view in later if view.number <= min(done)]
     ended = outcome(known)
     is_over = ended == "superseded" or (ended == "failed" and known.rollback is not None)
     if not is_over or not later:
@@ -123,9 +136,10 @@ def successor(known: ReleaseState) -> int | None:
 
 
 def later_rollback(releases: Sequence[ReleaseView], number: int) -> ReleaseView | None:
-    """The automatic rollback that took back a release after it was completed."""
+    """The automatic rollback that took back a release after it was completed or replaced. Rollbacks
+    keep the numbers of replicas."""
     own = next((view for view in releases if view.number == number), None)
-    if own is None or own.status != "done":
+    if own is None or own.status not in {"done", "superseded"} or is_scaled(own):
         return None
     past = (view for view in releases if is_rollback_of(view, number))
     return next((view for view in past if not _changes_others(view, changed_parts(own))), None)

@@ -181,3 +181,38 @@ def test_a_completed_release_has_failed_if_a_later_rollback_took_it_back(
     ]
     result = orbctl("wait", "--release", "2")
     assert (result.exit_code, result.stderr.partition("\n")[0]) == (1 if error else 0, error)
+
+
+@pytest.mark.parametrize(
+    ("own", "later", "code"), [("web", "api", 1), ("web", "web", 0), ("db", "api", 0)]
+)
+def test_an_older_release_has_failed_if_a_service_is_down_that_it_changed_last(
+    orbctl: Orbctl, cluster: FakeCluster, own: str, later: str, code: int
+) -> None:
+    it_is_down(cluster)
+    cluster.releases = [
+        a_release_view(2, parts=(later,)),
+        a_release_view(1, current=False, parts=(own,)),
+    ]
+    assert orbctl("wait", "--release", "1").exit_code == code
+
+
+@pytest.mark.parametrize(
+    ("number", "restores", "code", "said"),
+    [
+        (2, 0, 0, "done: release 3 of shop was completed; release 4 has followed"),
+        (2, 1, 1, "error: release 2 of shop was followed by another one, but release 4 has rolled"),
+        (3, 1, 0, "done: release 3 of shop was completed; release 4 has followed"),
+    ],
+)
+def test_a_scaling_completes_the_release_before_it_and_outlasts_its_rollback(
+    orbctl: Orbctl, cluster: FakeCluster, *, number: int, restores: int, code: int, said: str
+) -> None:
+    it_is_done(cluster)
+    cluster.releases = [
+        a_release_view(4, automatic=bool(restores), restores=restores, parts=("web",)),
+        a_release_view(3, current=False, parts=("web",), scaled=True),
+        a_release_view(2, current=False, parts=("web",), status="superseded"),
+    ]
+    result = orbctl("wait", "--release", str(number))
+    assert (result.exit_code, said in result.stdout + result.stderr) == (code, True)
