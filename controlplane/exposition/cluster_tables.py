@@ -7,8 +7,9 @@ from typing import Final
 from controlplane.api.look import Look
 from controlplane.api.services import counting
 from controlplane.metrics.latest import Total
+from controlplane.state.counts import same_but_counts
 from controlplane.state.former_revisions import is_outgoing
-from controlplane.state.tables import Node, SpecKey
+from controlplane.state.tables import Node, Release, SpecKey, State
 from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
 from orb.metric_tables import Distribution, Family, Kind, Row, Table, Value, single
 from orb.metrics import TaskMetrics
@@ -158,7 +159,7 @@ _APP: Final = (
     Family("orb_app_release_failed", "1: its current release has failed, or failures paused it."),
     Family(
         "orb_app_rollback_timestamp_seconds",
-        "When its current release began, if that is an automatic rollback.",
+        "When its last automatic rollback began, if only numbers of replicas differ from that.",
     ),
 )
 
@@ -169,7 +170,15 @@ def _apps(look: Look) -> Iterator[Row]:
             release = look.state.releases[key][app.release]
             is_halted = release.status is ReleaseStatus.PAUSED and not release.paused_by
             has_failed = is_halted or release.status is ReleaseStatus.FAILED
-            yield key, [int(has_failed), release.at // 1000 if release.automatic else None]
+            yield key, [int(has_failed), _rollback_seconds(look.state, release)]
+
+
+def _rollback_seconds(state: State, current: Release) -> int | None:
+    """When the rollback began whose version still runs; None without one."""
+    rollbacks = (one for one in state.releases[current.app].values() if one.automatic)
+    back = max(rollbacks, key=lambda one: one.number, default=None)
+    runs = back is not None and (back is current or same_but_counts(back.spec, current.spec))
+    return back.at // 1000 if back is not None and runs else None
 
 
 _TRAFFIC: Final = (

@@ -46,6 +46,18 @@ def test_failed_releases_and_rollbacks_are_reported(
     assert values(toy.state, "orb_app_rollback_timestamp_seconds") == [began]
 
 
+def test_a_rollback_is_reported_until_a_release_does_more_than_scale() -> None:
+    toy = Toy()
+    toy.apply_app(a_service_spec(replicas=1))
+    (releases,) = toy.state.releases.values()
+    releases[1] = replace(releases[1], automatic=True)
+
+    toy.apply_app(a_service_spec(replicas=2))
+    assert values(toy.state, "orb_app_rollback_timestamp_seconds") == [releases[1].at // 1000]
+    toy.apply_app(a_service_spec(replicas=2, image="app:next"))
+    assert values(toy.state, "orb_app_rollback_timestamp_seconds") == [None]
+
+
 def test_an_engine_that_does_not_answer_is_reported() -> None:
     broken = a_node("n2")
     broken = replace(broken, facts=replace(broken.facts, trouble="connection refused"))
