@@ -215,7 +215,7 @@ def apply(
         base = seen.release if expected is None else min(expected, COUNT_MAX)
         request = apply_request(environment, spec, reason, base, loaded.contents, project)
         request.reserving.extend(loaded.reserving)
-        declared = Declared(spec, [one.name for one in app.services], loaded.reserving, base)
+        declared = Declared.of(request, [one.name for one in app.services])
         known = seen if expected is None else None
         await _as_declared(client, request, declared, known, seconds, output, is_late=build)
 
@@ -250,9 +250,12 @@ async def _as_planned(
     Conflict, InvalidInput."""
     from cli.planfile import read
 
-    request, base = read(file, scope)
-    applied = await apply_planned(client, request, base, seconds)
+    request, base, services = read(file, scope)
+    declared = Declared.of(request, services)
+    applied = await apply_planned(client, request, base, seconds, check=declared.check_before)
     await report_and_wait(client, request.environment, [applied], seconds, output)
+    if seconds is not None:
+        await declared.check_after(client, request.environment)
 
 
 def load_manifest(

@@ -153,13 +153,18 @@ async def warn_of_ignored_settings(client: "Client", environment: str, spec: App
 
 
 async def apply_planned(
-    client: "Client", request: "ApplyRequest", base: AppSpec | None, seconds: float | None
+    client: "Client",
+    request: "ApplyRequest",
+    base: AppSpec | None,
+    seconds: float | None,
+    *,
+    check: "Callable[[Seen], None]",
 ) -> AppliedRelease:
     """Apply a saved plan for an app with the spec *base* (None if unknown). If the plan was already
     applied, as after a timeout, report its release. Raises Conflict, StillGoing."""
     request, seen = await with_changes_since(client, request, base)
     try:
-        return await apply_after_others(client, request, seen, seconds)
+        return await apply_after_others(client, request, seen, seconds, check=check)
     except Conflict:
         request.ClearField("expected_release")
         planned = await client.plan(request)

@@ -188,7 +188,8 @@ def _planned(scope: Scope, loaded: "Loaded", wishes: _Wishes) -> "tuple[PlanView
         request.reserving.extend(loaded.reserving)
 
         async def plan(request: "ApplyRequest", seen: Seen) -> "tuple[PlanView, Planned]":
-            return await client.plan(request), Planned(request, seen.spec)
+            services = tuple(one.name for one in app.services)
+            return await client.plan(request), Planned(request, seen.spec, services)
 
         return await merge_later_releases(client, request, seen, plan)
 

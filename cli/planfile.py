@@ -33,17 +33,20 @@ class Planned(NamedTuple):
     request: ApplyRequest
     base: AppSpec | None
     """The app's spec at that time; None if unknown."""
+    services: tuple[str, ...] = ()
+    """Those of the manifest, without the ones that only stay as they run; empty if unknown."""
 
 
 def write(path: Path, scope: Scope, planned: Planned, view: PlanView) -> None:
     """Save a plan, readable only by the user: it may contain secrets."""
-    request, base = planned
+    request, base, services = planned
     body = {
         "version": JSON_VERSION,
         "kind": KIND,
         "cluster": _cluster(scope),
         "plan": as_json(view),
         "request": b64encode(request.SerializeToString()).decode(),
+        "services": list(services),
     }
     if base is not None:
         message = to_message(base, types_pb2.AppSpec)
@@ -88,6 +91,7 @@ def read(path: Path, scope: Scope) -> Planned:
         body = cast("dict[str, object]", json.loads(path.read_text()))
         request = ApplyRequest.FromString(b64decode(str(body["request"]), validate=True))
         base = _base(str(body["base"])) if "base" in body else None
+        services = tuple(map(str, cast("list[object]", body.get("services", []))))
     except (ValueError, KeyError, TypeError, DecodeError) as error:
         raise InvalidInput(
             f"{path} is not a plan, or is damaged", remedy="create it again with `orbctl plan -o`"
@@ -107,7 +111,7 @@ def read(path: Path, scope: Scope) -> Planned:
         )
     if request.environment != scope.environment:
         suggest_environment(request.environment)
-    return Planned(request, base)
+    return Planned(request, base, services)
 
 
 def _base(text: str) -> AppSpec:

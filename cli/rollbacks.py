@@ -18,6 +18,7 @@ from orb.spec import AppSpec
 if TYPE_CHECKING:
     from cli.client import Client
     from orb.cluster import ReleaseView
+    from orb.v1.control_pb2 import ApplyRequest
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +31,15 @@ class Declared:
     """Those of the manifest, without the ones that only stay as they run."""
     reserving: Collection[str]
     release: int
-    """The current release when the `apply` began."""
+    """The current release when the `apply` began, or when its plan was made."""
+
+    @classmethod
+    def of(cls, request: "ApplyRequest", services: Collection[str]) -> "Declared":
+        """What the request declares for these services."""
+        from orb.wire import to_record
+
+        spec = to_record(request.spec, AppSpec, "spec")
+        return cls(spec, services, tuple(request.reserving), request.expected_release)
 
     def check_before(self, now: Seen) -> None:
         """Raises Failed if a rollback has taken back one of the services meanwhile."""

@@ -77,6 +77,21 @@ def test_nothing_is_applied_after_the_rollback_of_a_version_of_the_manifest(
     )
 
 
+@pytest.mark.parametrize(("services", "code"), [((), 1), (("api",), 0)])
+def test_a_saved_plan_is_refused_after_the_rollback_of_a_version_of_its_manifest(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, services: tuple[str, ...], code: int
+) -> None:
+    cluster.description = described(home, 1, 1, a_rollback(3, 1))
+    write(home, 2, 2)
+    assert orbctl("plan", *services, "-o", "my.plan").exit_code == 0
+    cluster.refusals.append(OUTDATED)
+    result = orbctl("apply", "my.plan")
+    assert (result.exit_code, errors(result.stderr)) == (
+        code,
+        [f"{ERROR.format(3)}nothing was applied"] * code,
+    )
+
+
 def test_apply_fails_if_a_version_of_the_manifest_is_rolled_back_during_its_release(
     orbctl: Orbctl, cluster: FakeCluster, home: Path
 ) -> None:
