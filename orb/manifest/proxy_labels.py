@@ -16,6 +16,7 @@ T = TypeVar("T")
 _TRAEFIK: Final = "traefik."
 _ROUTER: Final = re.compile(r"traefik\.http\.routers\.([^.]+)\.(.+)")
 _PORT: Final = re.compile(r"traefik\.http\.services\.([^.]+)\.loadbalancer\.server\.port")
+_SCHEME: Final = re.compile(r"traefik\.http\.services\.([^.]+)\.loadbalancer\.server\.scheme")
 _MIDDLEWARE: Final = re.compile(r"traefik\.http\.middlewares\.([^.]+)\.([^.\[]+)")
 _OLD_GUARD: Final = re.compile(r"traefik(\.[^.]+)?\.frontend\.(auth|whitelist).*")
 _MATCHER: Final = re.compile(r"\s*(\w+)\(([^()]*)\)\s*")
@@ -23,6 +24,7 @@ _QUOTED: Final = re.compile(r"[`\"']([^`\"']+)[`\"']")
 _GUARDS: Final = frozenset(
     {"basicauth", "digestauth", "forwardauth", "ipallowlist", "ipwhitelist", "plugin"}
 )
+_REWRITES: Final = frozenset({"addprefix", "replacepath", "replacepathregex", "stripprefixregex"})
 _NO_GUARD: Final = re.compile(
     r"redirect|https|header|compress|gzip|strip|cors|www|retry|buffer|encod|log|tls"
 )
@@ -40,6 +42,7 @@ _CADDY_GUARD: Final = re.compile(
 _CADDY_IMPORT: Final = re.compile(r"caddy(_\d+)?(\..+)?\.(\d+_)?import(_\d+)?")
 _CADDY_PLAIN: Final = re.compile(r"(\d+_)?(reverse_proxy|tls|encode|header|log|import)(\..*)?")
 _UPSTREAM_PORT: Final = re.compile(r"\{\{\s*upstreams\s+(?:https?\s+)?(\d+)\s*\}\}")
+_UPSTREAM_TLS: Final = re.compile(r"\{\{\s*upstreams\s+https\b")
 _NGINX: Final = ("VIRTUAL_HOST", "VIRTUAL_HOST_MULTIPORTS")
 """The variables that lead host names to a service; the second one contains YAML."""
 _HOST: Final = re.compile(r"(\*\.)?[^\s/:*~^$()]+\.[^\s/:*~^$()]+")
@@ -103,6 +106,9 @@ def _of_traefik(labels: Mapping[str, str], defined: Mapping[str, str]) -> Proxie
         stripped = _stripped(router, defined)
         sticky = any(".loadbalancer.sticky" in name for name in labels)
         known = [site for site in found_sites if site and _is_whole(site.path, stripped)]
+        if changes := _changes_of_requests(router, labels, defined):
+            unclear += changes
+            known = []
         if len(known) < len(found_sites):
             unclear.append(rule)
         sites += [site._replace(port=port, strip=bool(stripped), sticky=sticky) for site in known]
@@ -144,6 +150,17 @@ def _port_of(router: Mapping[str, str], labels: Mapping[str, str]) -> int:
     ports = {found[1]: value for name, value in labels.items() if (found := _PORT.fullmatch(name))}
     named = router.get("service", "").partition("@")[0].lower()
     return _number(ports.get(named, next(iter(ports.values()), "")))
+
+
+def _changes_of_requests(
+    router: Mapping[str, str], labels: Mapping[str, str], defined: Mapping[str, str]
+) -> list[str]:
+    """The settings by which the service gets another path or protocol than from an ingress."""
+    named = router.get("service", "").partition("@")[0].lower()
+    matches = ((_SCHEME.fullmatch(name), value) for name, value in labels.items())
+    schemes = {value.lower() for found, value in matches if found and named in {"", found[1]}}
+    kinds = {kind for _, kinds in _middlewares(router, defined) for kind in kinds}
+    return sorted({f"scheme={one}" for one in schemes - {"http"}} | (kinds & _REWRITES))
 
 
 def _middlewares(
@@ -212,9 +229,10 @@ def _of_caddy(labels: Mapping[str, str]) -> Proxied:
 
 
 def _is_plain(name: str, value: str) -> bool:
-    """Whether a label of a site lets all its requests through; a path or `@name` selects some."""
+    """Whether a label of a site lets all its requests through as plain HTTP; a path or `@name`
+    selects some."""
     selects = name.endswith("reverse_proxy") and value.lstrip().startswith(("/", "@"))
-    return _CADDY_PLAIN.fullmatch(name) is not None and not selects
+    return _CADDY_PLAIN.fullmatch(name) is not None and not (selects or _UPSTREAM_TLS.search(value))
 
 
 def _is_caddy_guard(label: str, value: str) -> bool:
@@ -229,16 +247,19 @@ def _bare(address: str) -> str:
 # --- nginx-proxy -------------------------------------------------------------------------------
 def _of_nginx(environment: Mapping[str, str]) -> Proxied | None:
     hosts = [text.strip() for text in environment.get(_NGINX[0], "").split(",") if text.strip()]
-    known = [host for host in hosts if _HOST.fullmatch(host)]
+    is_http = environment.get("VIRTUAL_PROTO", "").lower() in {"", "http"}
+    known = [host for host in hosts if is_http and _HOST.fullmatch(host)]
     path = environment.get("VIRTUAL_PATH", "") or "/"
     port = _number(environment.get("VIRTUAL_PORT", ""))
     strip = path != "/" and environment.get("VIRTUAL_DEST") == "/"
     is_inside = environment.get("NETWORK_ACCESS") == "internal"
+    other = () if is_http else ("VIRTUAL_PROTO",)
+    unclear = (*other, *(host for host in hosts if host not in known))
     return Proxied(
         "nginx-proxy",
         _unique(Site(host, path, port, strip) for host in known),
         ("NETWORK_ACCESS",) if is_inside else (),
-        (*(host for host in hosts if host not in known), *filter(environment.get, _NGINX[1:])),
+        (*unclear, *filter(environment.get, _NGINX[1:])),
     )
 
 

@@ -102,7 +102,7 @@ def _message(
     )
     what = f"Orb does not read labels for {said.proxy}: {led}"
     items = ", ".join(map(written, ingress)) or "{host: shop.example.com, port: 8080}"
-    as_new = "" if leader else ", as `orbctl new --from` does"
+    as_new = "" if leader or not ingress else ", as `orbctl new --from` does"
     remedy = f"Write `x-orb: {{ingress: [{items}]}}`{as_new}."
     if said.guards:
         remedy = f"If anyone may reach the service, write `x-orb: {{ingress: [{items}]}}`."

@@ -111,6 +111,39 @@ def test_a_part_of_a_site_of_caddy_does_not_become_all_of_it(matcher: str) -> No
     assert proxied(labels, {}, {}) == Proxied("Caddy", unclear=("caddy",))
 
 
+@pytest.mark.parametrize(
+    ("label", "value", "obstacle"),
+    [
+        ("services.x.loadbalancer.server.scheme", "https", "scheme=https"),
+        ("services.x.loadbalancer.server.scheme", "http", ""),
+        ("services.other.loadbalancer.server.scheme", "https", ""),
+        ("middlewares.m.addprefix.prefix", "/admin", "addprefix"),
+        ("middlewares.m.replacepathregex.regex", "^/a/(.*)", "replacepathregex"),
+    ],
+)
+def test_a_rule_is_not_converted_if_the_service_would_get_other_requests(
+    label: str, value: str, obstacle: str
+) -> None:
+    labels = {
+        f"{ROUTER}.rule": "Host(`a.b`)",
+        f"{ROUTER}.service": "x",
+        f"{ROUTER}.middlewares": "m, gzip" if label.startswith("middlewares") else "",
+        f"traefik.http.{label}": value,
+    }
+    assert proxied(labels, {}, labels) == (
+        Proxied("Traefik", unclear=(obstacle, "Host(`a.b`)"))
+        if obstacle
+        else Proxied("Traefik", (Site("a.b"),))
+    )
+
+
+def test_a_service_that_does_not_speak_plain_http_is_not_converted() -> None:
+    labels = {"caddy": "a.b", "caddy.reverse_proxy": "{{upstreams https 8443}}"}
+    assert proxied(labels, {}, {}) == Proxied("Caddy", unclear=("caddy",))
+    variables = {"VIRTUAL_HOST": "a.b", "VIRTUAL_PROTO": "fastcgi"}
+    assert proxied({}, variables, {}) == Proxied("nginx-proxy", unclear=("VIRTUAL_PROTO", "a.b"))
+
+
 def test_a_long_name_that_is_no_host_is_refused_at_once() -> None:
     labels = {"caddy": ".".join("a" * 40) + "/x"}
     assert proxied(labels, {}, labels) == Proxied("Caddy", unclear=("caddy",))
