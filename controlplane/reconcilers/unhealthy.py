@@ -9,13 +9,20 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from controlplane.reconcilers.replica_tasks import has_succeeded
+from controlplane.reconcilers.replica_tasks import has_succeeded, repeats_work
 from controlplane.state.former_revisions import earlier_spec, last_done
 from controlplane.state.lost_work import is_awaited
-from controlplane.state.tables import ATTEMPTS_COUNTED_MAX, Service, State, Task
+from controlplane.state.tables import (
+    ATTEMPTS_COUNTED_MAX,
+    ENDED_TASKS_PER_REPLICA_MAX,
+    Replica,
+    Service,
+    State,
+    Task,
+)
 from orb.ids import Millis, ServiceKey, TaskId
 from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
-from orb.spec import Healthcheck, MountKind, RestartCondition, TaskSpec
+from orb.spec import Condition, Healthcheck, MountKind, RestartCondition, TaskSpec
 
 TRIAL_MS: Final = Millis(5 * 60_000)
 """How long a replacement may take to become healthy before another replica is tried."""
@@ -109,12 +116,25 @@ def _has_foreign_check(state: State, service: Service, task: Task) -> bool:
 
 
 def _may_be_one_time(state: State, service: Service) -> bool:
-    """Whether it is never restarted, and nothing shows that it is a server or a worker."""
+    """Whether its tasks may end for good, and nothing shows that it is a server or a worker."""
     spec = service.spec
-    if spec.restart.condition is not RestartCondition.NONE or spec.task.ports or spec.ingress:
+    if not repeats_work(service) or spec.task.ports or spec.ingress:
         return False
-    tasks = _tasks(state, service.key)
-    return all(task.served_since is None or has_succeeded(task) for task in tasks)
+    if is_awaited(state, service, Condition.HEALTHY):
+        return False
+    return not any(_was_worker(state, service, one) for one in state.replicas_in(service.key))
+
+
+def _was_worker(state: State, service: Service, replica: Replica) -> bool:
+    """Whether the replica has served since it last completed. After many restarts that task is
+    forgotten, but a release that is done has seen it."""
+    for task in reversed(state.tasks_in(replica.key)):
+        if has_succeeded(task) or task.served_since is not None:
+            return not has_succeeded(task)
+    app = state.apps[service.key.owner]
+    good = last_done(state, app.key, app.release + 1)
+    was_done = good is not None and service.revision <= good.number
+    return was_done and replica.restarts > ENDED_TASKS_PER_REPLICA_MAX
 
 
 def _can_be_rolled_back(state: State, service: Service, task: Task) -> bool:

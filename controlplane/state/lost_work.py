@@ -37,11 +37,11 @@ def _may_have_started(state: State, task: Task) -> bool:
     return task.state is not TaskState.ASSIGNED or not answers
 
 
-def is_awaited(state: State, service: Service) -> bool:
-    """Whether another service waits for this one to complete."""
+def is_awaited(state: State, service: Service, until: Condition = Condition.COMPLETED) -> bool:
+    """Whether another service waits for this one to complete, or *until* something else."""
     app = service.key.owner
     return any(
-        each.service == service.key.service and each.condition is Condition.COMPLETED
+        each.service == service.key.service and each.condition is until
         for name in state.services_of_app.get(app, ())
         for each in state.services[ServiceKey(*app, name)].spec.depends_on
     )

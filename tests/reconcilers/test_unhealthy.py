@@ -253,11 +253,41 @@ def test_a_task_that_a_release_has_not_reached_is_judged_by_its_own_policy(
         (replace(was_ready(1), state=TaskState.STOPPED, desired=Desired.STOP), [2]),
     ],
 )
+@pytest.mark.parametrize("condition", RestartCondition)
 def test_a_one_time_task_is_not_ended_for_the_check_of_its_image_unless_it_was_a_worker(
-    before: Task, expected: list[int]
+    before: Task, expected: list[int], condition: RestartCondition
 ) -> None:
-    once = a_service(spec=a_service_spec(replicas=1, restart=ONCE, task=a_task_spec(ports=())))
-    assert ended(a_state(once, before, replacement(2, 1), done=False), 2) == expected
+    assert ended(a_state(portless(condition), before, replacement(2, 1), done=False), 2) == expected
+
+
+def portless(condition: RestartCondition) -> Service:
+    """A service without ports; with `ANY`, its manifest names no policy."""
+    policy, may_finish = RestartPolicy(condition=condition), condition is RestartCondition.ANY
+    spec = a_service_spec(replicas=1, restart=policy, task=a_task_spec(ports=()))
+    return replace(a_service(spec=replace(spec, may_finish=may_finish)), may_finish=may_finish)
+
+
+def test_work_that_has_completed_after_a_failure_is_no_worker() -> None:
+    crashed = replace(was_ready(1), state=TaskState.FAILED, exit_code=1)
+    done = replace(a_task(2, "web/1", node="n1"), state=TaskState.STOPPED, exit_code=0, ready=False)
+    work = portless(RestartCondition.ON_FAILURE)
+    assert ended(a_state(work, crashed, done, replacement(3, 1), done=False), 3) == []
+
+
+def test_a_service_that_is_known_to_keep_running_is_ended_for_the_check_of_its_image() -> None:
+    new, hung = portless(RestartCondition.ANY), replacement(1, 1)
+    assert ended(a_state(replace(new, may_finish=False), hung, done=False), 1) == [1]
+    needs = (Dependency(service="web", condition=Condition.HEALTHY),)
+    other = a_service("other", spec=a_service_spec("other", depends_on=needs))
+    assert ended(a_state(new, other, hung, done=False), 1) == [1]
+
+
+@pytest.mark.parametrize(("done", "expected"), [(True, [1]), (False, [])])
+def test_a_worker_stays_one_when_its_last_healthy_task_is_forgotten(
+    expected: list[int], *, done: bool
+) -> None:
+    worker, replica = portless(RestartCondition.ON_FAILURE), a_replica("web/1", restarts=4)
+    assert ended(a_state(worker, replica, replacement(1, 1), done=done), 1) == expected
 
 
 def test_a_server_that_is_never_restarted_is_ended_for_the_check_of_its_image() -> None:
