@@ -8,7 +8,11 @@ from typing import Final, NamedTuple
 
 from controlplane.reconcilers.growing import claims, grows, joiners_between_tasks
 from controlplane.reconcilers.replica_tasks import Place, needs_no_more
-from controlplane.reconcilers.split_data import why_data_is_apart, why_it_cannot_join
+from controlplane.reconcilers.split_data import (
+    why_data_is_apart,
+    why_it_cannot_join,
+    why_it_cannot_leave,
+)
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import has_served, tasks_joining
 from controlplane.scheduler.own_data import is_spared
@@ -259,7 +263,8 @@ class _Successor:
         if self.home is None or self.place.service.spec.is_global:
             return ""
         why = why_it_cannot_join(self.survey.state, self.place, self.revision)
-        return why or why_data_is_apart(self.survey, self.place, self.revision, self.home)
+        why = why or why_data_is_apart(self.survey, self.place, self.revision, self.home)
+        return why or why_it_cannot_leave(self.survey.state, self.place, self.home)
 
     @property
     def objection(self) -> str:

@@ -13,11 +13,13 @@ from controlplane.reconcilers.replica_tasks import (
     has_failed,
     next_try_at,
     place_of,
+    replacements,
+    stops_first,
 )
 from controlplane.reconcilers.replicas import FINDS_ROOM_MS
 from controlplane.reconcilers.split_data import cannot_follow
 from controlplane.reconcilers.stranded_sidecars import moves_to_sidecars
-from controlplane.reconcilers.surplus_tasks import follows, surplus_tasks
+from controlplane.reconcilers.surplus_tasks import follows, may_replace, surplus_tasks
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import must_stop, serving_without, waiting_for
 from controlplane.state import colocation
@@ -50,7 +52,7 @@ def joiners(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
             continue
         found = _as_it_is(survey, place)
         waiting = _not_joined_yet(survey, found, living)
-        if not waiting and (not living or any(_needs_no_change(survey, t) for t in living)):
+        if not waiting and (not living or _follows_already(survey, place, living)):
             continue
         if starts_no_tasks(survey, place.service):  # it gives up its data: what it joins may go
             reason = f"makes way for {', '.join(each.name for each in leaders)}"
@@ -65,7 +67,14 @@ def joiners(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
         if not stops or _takes_its_turn(survey, place.service, room):
             yield _replaced(found, leaders, beside, stops=stops)
     yield from _regroup(survey)
-    yield from moves_to_sidecars(survey)
+    yield from _moves(survey, room)
+
+
+def _moves(survey: Survey, room: dict[ServiceKey, int]) -> Iterator[CreateTasks | StopTasks]:
+    """Move services to the data of their sidecars; those that stop first take turns."""
+    for place, reason in moves_to_sidecars(survey):
+        if not stops_first(survey.state, place) or _takes_its_turn(survey, place.service, room):
+            yield from replacements(survey.state, Cause.FOLLOW, [(place, reason)])
 
 
 def _places(survey: Survey) -> Iterator[tuple[Place, Sequence[ReplicaKey]]]:
@@ -162,6 +171,16 @@ def _in_the_way(survey: Survey, place: Place, living: Sequence[Task]) -> Sequenc
     if not all(_is_full(survey.state, new[-1], node) for node in nodes):
         return ()
     return () if why_it_fits_nowhere(survey, place, new[-1].revision) else old
+
+
+def _follows_already(survey: Survey, place: Place, living: Sequence[Task]) -> bool:
+    """Whether a task is beside the containers that stay. An old one does not count once a new one
+    replaces it: that would keep the containers that it has joined from stopping."""
+    service = place.service
+    new = [task for task in living if task.revision == service.revision]
+    keeps_old = survey.has_both(service) or survey.is_held(service)
+    is_replaced = not keeps_old and any(may_replace(survey, task) for task in new)
+    return any(_needs_no_change(survey, task) for task in (new if is_replaced else living))
 
 
 def _needs_no_change(survey: Survey, task: Task) -> bool:

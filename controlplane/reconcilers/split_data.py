@@ -9,7 +9,7 @@ from dataclasses import replace
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import tasks_joining
-from controlplane.scheduler.data_nodes import data_nodes
+from controlplane.scheduler.data_nodes import data_nodes, kept_sidecars
 from controlplane.scheduler.split_volumes import why_it_waits
 from controlplane.state import colocation, last_uses
 from controlplane.state.former_revisions import is_outgoing, own_name
@@ -67,6 +67,19 @@ def why_old_task_stays(state: State, place: Place) -> str:
             return (
                 f"{task.replica.name} has its data on {task.node}, so it cannot follow the new "
                 f"{place.replica.key.name} to {new[-1].node}"
+            )
+    return ""
+
+
+def why_it_cannot_leave(state: State, place: Place, home: NodeName) -> str:
+    """Which sidecar could not follow the replica from its node to *home*; empty if none."""
+    left = {task.node for task in place.wanted} - {home}
+    for sidecar in kept_sidecars(state, place.replica.key) if left else ():
+        if (there := data_home(state, sidecar)) in left:
+            return (
+                f"{place.replica.key.name} must run on {home}, but {sidecar.name}, which joins it, "
+                f"has its data on {there}, so the old one stays: remove the shared volume or the "
+                "join that ties them"
             )
     return ""
 

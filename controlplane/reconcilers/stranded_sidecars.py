@@ -9,7 +9,6 @@ from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.fitting import takes_all, why_it_fits_nowhere
 from controlplane.reconcilers.replica_tasks import (
     Place,
-    creation,
     next_try_at,
     place_of,
     repeats_work,
@@ -20,16 +19,15 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
 from controlplane.scheduler.data_nodes import data_node
 from controlplane.state import colocation
-from controlplane.state.commands import CreateTasks
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import has_local_data, home_of, ties_to_node
-from controlplane.state.records import Cause
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName, ReplicaKey
 
 
-def moves_to_sidecars(survey: Survey) -> Iterator[CreateTasks]:
-    """Create a second task, which the scheduler places with the data; `handover` keeps that one."""
+def moves_to_sidecars(survey: Survey) -> Iterator[tuple[Place, str]]:
+    """The replicas to replace, with the reasons. The scheduler places their next tasks with the
+    data, and `handover` keeps those."""
     state = survey.state
     stranded: dict[tuple[ReplicaKey, NodeName], ReplicaKey] = {}
     for task in map(state.tasks.__getitem__, state.unplaced if state.ties else ()):
@@ -41,7 +39,7 @@ def moves_to_sidecars(survey: Survey) -> Iterator[CreateTasks]:
         if place is None or not _may_move(survey, place, home):
             continue
         if _has_all_data(state, key, home) and _all_fit(survey, place, home):
-            yield creation(place, Cause.FOLLOW, f"moves to the data of {sidecar.name}")
+            yield place, f"moves to the data of {sidecar.name}"
 
 
 def _is_down(survey: Survey, task: Task) -> bool:
@@ -62,8 +60,8 @@ def _former_home(state: State, task: Task) -> NodeName | None:
 
 
 def _may_move(survey: Survey, place: Place, home: NodeName) -> bool:
-    """Whether the replica serves elsewhere, and can do so until a second task is ready at *home*.
-    One that has an update ahead moves with that."""
+    """Whether the replica serves elsewhere, and loses no data or work by a move to *home*. One that
+    has an update ahead moves with that."""
     state, service, node = survey.state, place.service, survey.state.nodes.get(home)
     if len(place.wanted) != 1 or node is None or not node.schedulable:
         return False
@@ -76,9 +74,17 @@ def _may_move(survey: Survey, place: Place, home: NodeName) -> bool:
         return False
     if service.spec.is_global or has_local_data(state, service) or repeats_work(service):
         return False
-    if stops_first(state, place) or starts_no_tasks(survey, service) or _is_held(state, task):
+    if stops_first(state, place) and not _has_served_at(state, task, home):
+        return False
+    if starts_no_tasks(survey, service) or _is_held(state, task):
         return False
     return survey.keeps(service, place.replica) and survey.now >= next_try_at(place)
+
+
+def _has_served_at(state: State, task: Task, home: NodeName) -> bool:
+    """Whether its version has worked there. Otherwise it may stop for a node where it cannot."""
+    same = (one for one in state.tasks_in(task.replica) if one.revision == task.revision)
+    return any(one.node == home and one.served_since is not None for one in same)
 
 
 def _is_held(state: State, task: Task) -> bool:

@@ -12,6 +12,7 @@ from controlplane.reconcilers.replica_tasks import Place, is_asked_for_health, n
 from controlplane.reconcilers.returning import has_finished_with, replaces_beside_old, returns_to
 from controlplane.reconcilers.suitability import Suitability
 from controlplane.reconcilers.sweep import PROVE_MS, SweepResult, sweep
+from controlplane.scheduler.data_nodes import closest_members
 from controlplane.scheduler.spread import Crowd, Spread, Where, spread_over, where
 from controlplane.state import colocation, homes
 from controlplane.state.cordons import takes
@@ -198,7 +199,7 @@ class Survey:
         state = self.state
         if not state.ties or key.owner.owner not in state.ties:
             return homes.data_home(state, key)
-        members = (key, *colocation.closest(state, key), *colocation.group(state, key))
+        members = (key, *closest_members(state, key), *colocation.group(state, key))
         return next(filter(None, (homes.data_home(state, each) for each in members)), None)
 
     def data_users(self, app: AppKey, data: Iterable[str]) -> Iterator[Service]:

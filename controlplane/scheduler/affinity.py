@@ -12,6 +12,7 @@ from itertools import zip_longest
 from controlplane.scheduler.amounts import listed
 from controlplane.scheduler.data_nodes import (
     closest_data_node,
+    closest_members,
     data_node,
     has_its_data,
     joined_by_sharers,
@@ -210,7 +211,7 @@ class Units:
         if request.home is not None:
             return
         key = task.replica
-        for member in (*colocation.closest(self.state, key), *colocation.group(self.state, key)):
+        for member in (*closest_members(self.state, key), *colocation.group(self.state, key)):
             home = data_node(self.state, member) or left_for(self.state, member)
             if home is not None:
                 request.home, request.home_reason = (
@@ -238,7 +239,7 @@ class Units:
         self, unit: PlacementRequest, head: ReplicaKey
     ) -> Iterator[PlacementRequest]:
         inside = {head, *(each.replica for each in unit.companions)}
-        behind = all_followers(self.state, [head])
+        behind = colocation.all_followers(self.state, [head])
         for key in colocation.group(self.state, head):
             if key in inside or key.number > self.state.services[key.owner].spec.replicas:
                 continue
@@ -330,18 +331,6 @@ def one_by_one(state: State, unit: PlacementRequest) -> Iterator[PlacementReques
         is_waiting = bool(each.tasks) and each.is_down
         if is_waiting and each.replica and not colocation.leaders(state, each.replica):
             yield replace(each, home=unit.home, home_reason=unit.home_reason)
-
-
-def all_followers(state: State, heads: Iterable[ReplicaKey]) -> dict[ReplicaKey, None]:
-    """The replicas that follow these, directly or not."""
-    found: dict[ReplicaKey, None] = {}
-    waiting = list(heads)
-    while waiting:
-        for key in colocation.followers(state, waiting.pop()):
-            if key not in found:
-                found[key] = None
-                waiting.append(key)
-    return found
 
 
 def _needs_room(state: State, key: ReplicaKey, home: NodeName | None, *, is_behind: bool) -> bool:

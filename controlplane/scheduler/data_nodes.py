@@ -1,12 +1,14 @@
 """Finds the node where the data of replicas that must be together is, or will be created."""
 
+from collections.abc import Iterator
+
 from controlplane.state import colocation, homes, last_uses
 from controlplane.state.former_folders import covered
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.left_data import unnamed_left
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName, ReplicaKey
-from orb.lifecycle import Availability
+from orb.lifecycle import Availability, NodeStatus
 
 
 def data_node(state: State, key: ReplicaKey) -> NodeName | None:
@@ -18,9 +20,35 @@ def data_node(state: State, key: ReplicaKey) -> NodeName | None:
     return homes.data_home(state, key) or next((node for node in users if node is not None), None)
 
 
+def kept_sidecars(state: State, key: ReplicaKey) -> Iterator[ReplicaKey]:
+    """Its sidecars that have served with their data on a node that answers. A release may tie it to
+    data elsewhere too: that release fails, and these must not go down for it."""
+    for one in colocation.all_followers(state, [key]):
+        home = homes.data_home(state, one)
+        node = None if home is None else state.nodes.get(home)
+        if node is None or node.status is not NodeStatus.READY or is_outgoing(state, one.owner):
+            continue
+        served = (t for t in state.tasks_in(one) if t.node == home and t.served_since is not None)
+        if any(each.replica == key for task in served for each in _joined(state, task)):
+            yield one
+
+
+def _joined(state: State, task: Task) -> list[Task]:
+    """The tasks whose containers it has joined, directly or not."""
+    found = [task]
+    for one in found:  # it grows
+        found += [state.tasks[each] for each in one.beside if each in state.tasks]
+    return found[1:]
+
+
+def closest_members(state: State, key: ReplicaKey) -> tuple[ReplicaKey, ...]:
+    """The members of its group whose data counts first, in that order."""
+    return (*kept_sidecars(state, key), *colocation.closest(state, key))
+
+
 def closest_data_node(state: State, key: ReplicaKey) -> NodeName | None:
     """The node with the data of its sidecars, which counts before that of the rest of its group."""
-    found = (data_node(state, each) for each in colocation.closest(state, key))
+    found = (data_node(state, each) for each in closest_members(state, key))
     return next(filter(None, found), None)
 
 

@@ -388,7 +388,7 @@ class Scheduler:
         room = Room(state, self._candidates, self._demands)
         expected = coming(state, self._demands)
         last = [state.tasks[task].replica for one in waiting if one.gives_way for task in one.tasks]
-        for key in (*last, *affinity.all_followers(state, last)):
+        for key in (*last, *colocation.all_followers(state, last)):
             expected.pop(key, None)
         return Pass(state, room, claims, Reservations(room, expected), NewVolumes(state))
 

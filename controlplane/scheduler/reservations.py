@@ -35,7 +35,12 @@ from orb.spec import Priority, TaskSpec
 Coming = dict[ReplicaKey, dict[NodeName, PlacementRequest]]
 """The requirements of tasks that do not exist yet, by replica and possible node."""
 
-_Homes = dict[ReplicaKey, NodeName | None]
+
+class _Homes(NamedTuple):
+    """The nodes with data that a pass has searched for replicas."""
+
+    of_closest: dict[ReplicaKey, NodeName | None]
+    of_group: dict[ReplicaKey, NodeName | None]
 
 
 class Reservation(NamedTuple):
@@ -129,7 +134,7 @@ class Reservations:
 
 
 def _spared(room: Room, request: PlacementRequest) -> Iterator[Reservation]:
-    state, app, of_units = room.state, request.service.owner, _Homes()
+    state, app, of_units = room.state, request.service.owner, _Homes({}, {})
     for owner in (ServiceKey(*app, name) for name in state.services_of_app.get(app, ())):
         if colocation.priority(state, owner) >= request.priority:
             continue
@@ -205,7 +210,7 @@ def _is_updated(service: Service, last: Task) -> bool:
 def coming(state: State, demands: Demands) -> Coming:
     """The missing tasks of replicas and units that have a node, with the possible nodes."""
     found = {key: _kept_on(state, demands, key, [node]) for key, node in _returning(state)}
-    of_units: _Homes = {}
+    of_units = _Homes({}, {})
     for app, ties in state.ties.items():
         for name, count in ties.counts.items():
             for number in range(1, count + 1):
@@ -361,10 +366,13 @@ def _where_it_comes(
             yield from _where_it_comes(state, ties, leader, of_units)
 
 
-def _home_of_unit(state: State, key: ReplicaKey, known: _Homes) -> NodeName | None:
+def _home_of_unit(state: State, key: ReplicaKey, searched: _Homes) -> NodeName | None:
     """The first node with data of those that must be with the replica. It is searched once for all
     of them, because hundreds may share a volume."""
-    if (home := closest_data_node(state, key)) is not None:
+    closest, known = searched
+    if key not in closest:
+        closest[key] = closest_data_node(state, key)
+    if (home := closest[key]) is not None:
         return home
     if key in known:
         return known[key]

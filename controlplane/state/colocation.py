@@ -79,6 +79,18 @@ def followers(state: State, key: ReplicaKey) -> tuple[ReplicaKey, ...]:
     return tuple(_on_the_same_node(state, key, others))
 
 
+def all_followers(state: State, heads: Iterable[ReplicaKey]) -> dict[ReplicaKey, None]:
+    """The replicas that follow these, directly or not."""
+    found: dict[ReplicaKey, None] = {}
+    waiting = list(heads)
+    while waiting:
+        for key in followers(state, waiting.pop()):
+            if key not in found:
+                found[key] = None
+                waiting.append(key)
+    return found
+
+
 def sharing(state: State, key: ReplicaKey) -> tuple[ReplicaKey, ...]:
     """The replicas of other services with the same data."""
     ties = state.ties.get(key.owner.owner)

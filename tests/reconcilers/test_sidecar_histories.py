@@ -13,17 +13,13 @@ from tests.reconcilers.sidecar_histories import APP, History, Version, wrong_in
 from tests.soak import blocks
 
 WORLDS_PER_BLOCK = 20
-OPEN = {57: ["no reason: proxy does not match its release: no progress within the deadline"]}
-"""After restarts in a chain, an old sidecar has joined the new container and the new one the old
-container. Neither stops, so the release is rolled back at its deadline."""
 PLAIN = Version()
 
 
 @pytest.mark.parametrize("block", blocks(25, tested=1))
 def test_no_volume_is_created_twice_and_the_app_runs_in_the_end(block: int) -> None:
     seeds = range(block * WORLDS_PER_BLOCK, (block + 1) * WORLDS_PER_BLOCK)
-    known = {seed: wrong for seed, wrong in OPEN.items() if seed in seeds}
-    assert {seed: wrong for seed in seeds if (wrong := wrong_in(seed))} == known
+    assert {seed: wrong for seed in seeds if (wrong := wrong_in(seed))} == {}
 
 
 def apart(db: Version = PLAIN, web: Version = PLAIN, *, replicas: int = 1) -> History:
@@ -116,6 +112,10 @@ def test_a_sidecar_does_not_stop_for_a_successor_away_from_its_data() -> None:
 @pytest.mark.parametrize("seed", [250, 956])
 def test_a_release_is_not_done_while_a_replica_is_away_from_what_it_joins(seed: int) -> None:
     assert wrong_in(seed) == []
+
+
+def test_a_release_ends_if_old_and_new_sidecars_of_a_chain_have_joined_crosswise() -> None:
+    assert wrong_in(57) == []
 
 
 def moved_with_first_data(seen: TaskState, volumes: str, start_period_ms: int = 0) -> History:

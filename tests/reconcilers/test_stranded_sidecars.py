@@ -4,13 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import SetReleaseStatus
+from controlplane.state.commands import ReportTasks, SetReleaseStatus
 from orb.ids import AppKey
 from orb.lifecycle import Availability, ReleaseStatus
-from orb.spec import Port, PublishMode, ServiceSpec
+from orb.spec import Port, PublishMode, ServiceSpec, UpdateConfig, UpdateOrder
 from tests.factories import some_resources
+from tests.reconcilers.settling import failed
 from tests.reconcilers.sidecar_histories import History, Version, walk
-from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_joiners import Real, newest
 
 PLAIN = Version()
 APP = {"db": PLAIN, "web": PLAIN, "side": Version("a", "db"), "log": Version("b", "web")}
@@ -163,3 +164,64 @@ def test_a_release_is_not_done_while_a_replica_that_is_down_can_never_get_its_ne
     cluster.apply_app(web, Version("bc").spec("side", 2))
     history.wait(80)
     assert cluster.release() == (2, ReleaseStatus.ROLLING, "")
+
+
+def stopping_first(history: History, **services: Version) -> None:
+    update = UpdateConfig(order=UpdateOrder.STOP_FIRST)
+    specs = (one.spec(name, 1) for name, one in services.items())
+    history.cluster.apply_app(*(replace(one, update=update) for one in specs))
+    history.wait(80)
+
+
+BESIDE_DB = {"db": PLAIN, "web": Version("x"), "side": Version("a", "db")}
+AT_REST = ["db/1@n1 r1 RUNNING", "side/1@n1 r3 RUNNING"]
+
+
+def beside_db() -> History:
+    """`side` has its data beside `db` on n1, and `web` has its own on n2."""
+    history = History()
+    history.begin_apart(PLAIN, Version("x"))
+    stopping_first(history, **BESIDE_DB)
+    assert pair(history) == AT_REST
+    return history
+
+
+def test_it_restarts_with_its_sidecar_while_a_release_ties_it_to_other_data() -> None:
+    history = beside_db()
+    stopping_first(history, **BESIDE_DB, log=Version("x", "db"))
+    task = newest(history.cluster, "db/1")
+    history.cluster.do(ReportTasks(node=task.node, reports=(failed(task),)))
+    history.wait(10)
+    assert pair(history) == AT_REST
+    assert (history.end(), pair(history)) == ([], AT_REST)
+
+
+@pytest.mark.parametrize("image", [1, 2])
+def test_it_does_not_stop_for_data_to_which_its_sidecar_cannot_follow(image: int) -> None:
+    history = beside_db()
+    stopping_first(history, **BESIDE_DB | {"db": Version("x"), "side": Version("a", "db", image)})
+    assert pair(history) == ["db/1@n1 r1 RUNNING", f"side/1@n1 r{2 + image} RUNNING"]
+    assert history.end() == []
+    assert history.cluster.state.releases[AppKey("default", "shop")][4].message == (
+        "db/1 must run on n2, but side/1, which joins it, has its data on n1, so the old one "
+        "stays: remove the shared volume or the join that ties them: "
+        "no progress within the deadline"
+    )
+
+
+@pytest.mark.parametrize("has_served_there", [True, False])
+def test_one_that_stops_first_returns_to_a_node_where_it_has_served(
+    *, has_served_there: bool
+) -> None:
+    history = beside_db()
+    cluster = history.cluster
+    cluster.silent.append("n1")
+    app = BESIDE_DB | {"db": PLAIN if has_served_there else Version(image=2)}
+    stopping_first(history, **app, log=Version("x", "db"))
+    cluster.do(SetReleaseStatus(app=AppKey("default", "shop"), number=4, status=ReleaseStatus.DONE))
+    assert cluster.where("db/1") == ["n2"]
+    cluster.silent.clear()
+    stopping_first(history, **app)
+    history.wait(80)
+    places = [cluster.where("db/1"), cluster.where("side/1")]
+    assert places == ([["n1"], ["n1"]] if has_served_there else [["n2"], ["-"]])
