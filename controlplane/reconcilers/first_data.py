@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Sequence
 from controlplane.reconcilers.failing import has_failed_with_newest
 from controlplane.reconcilers.replica_tasks import Place, place_of
 from controlplane.reconcilers.replicas import FINDS_ROOM_MS
+from controlplane.reconcilers.stuck_sidecars import holding_sidecars
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.data_nodes import data_node
 from controlplane.state import colocation
@@ -24,9 +25,10 @@ def without_early_sidecars(survey: Survey, chosen: Sequence[Place]) -> list[Plac
 
 
 def awaited_services(survey: Survey, service: Service) -> list[ServiceKey]:
-    """The services for whose new tasks the update of a sidecar waits."""
+    """The services for whose new tasks the update of a sidecar, or of what it joins, waits."""
     places = survey.kept.get(service.key, ())
-    return [leader.owner for place in places for leader in _awaited(survey, place, ())]
+    leaders = [leader.owner for place in places for leader in _awaited(survey, place, ())]
+    return leaders + holding_sidecars(survey, service.key)
 
 
 def _awaited(survey: Survey, place: Place, updated: Collection[ReplicaKey]) -> Iterator[ReplicaKey]:

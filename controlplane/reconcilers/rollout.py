@@ -27,6 +27,7 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.returning import is_withdrawn
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.steps import size, wanted_new
+from controlplane.reconcilers.stuck_sidecars import without_held
 from controlplane.reconcilers.surplus_tasks import is_joined, may_replace
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import directed, waits_for_renamed
@@ -48,7 +49,7 @@ def rollout(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     if never_ready:
         yield StopTasks(tasks=never_ready, reason="it never became ready: the old version returns")
     yield from _left_by_completed(survey)
-    chosen = without_early_sidecars(survey, list(_chosen(survey)))
+    chosen = without_early_sidecars(survey, without_held(survey, list(_chosen(survey))))
     withdrawn = list(one_per_node(survey, _withdrawn(survey, chosen)))
     chosen += (place for place in withdrawn if not place.stays_at)
     updates = replacements(

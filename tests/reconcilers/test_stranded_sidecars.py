@@ -225,3 +225,14 @@ def test_one_that_stops_first_returns_to_a_node_where_it_has_served(
     history.wait(80)
     places = [cluster.where("db/1"), cluster.where("side/1")]
     assert places == ([["n1"], ["n1"]] if has_served_there else [["n2"], ["-"]])
+
+
+def test_it_is_not_updated_while_its_sidecar_cannot_get_to_another_service() -> None:
+    history = beside_db()
+    stopping_first(history, **BESIDE_DB | {"db": Version(image=2), "side": Version("a", "web")})
+    assert pair(history) == AT_REST
+    assert (history.end(), pair(history)) == ([], AT_REST)
+    release = history.cluster.state.releases[AppKey("default", "shop")][4]
+    assert release.message.partition(";")[0] == (
+        "side/1 must run on n1, with its data, but web/1, which it joins, is on n2"
+    )
