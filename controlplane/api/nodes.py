@@ -174,8 +174,8 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
     if spare := [key.name for key in returning if _is_spare(look.state, key)]:
         yield (
             f"the volumes of {listed(spare)} lie there. Autoscaling has removed these replicas, "
-            "and starts them there again under load unless you lower its `max`; after "
-            "`orbctl forget` they start with empty volumes"
+            "and starts them there again under load unless you lower its `max`; with named "
+            "volumes they wait for the node also after `orbctl forget`"
         )
     with_data = {key.owner for key in needed}  # they cannot start on another node anyway
     if idle := [key for key in with_last_image(look, node) if key not in with_data]:

@@ -79,7 +79,7 @@ def _unwanted(survey: Survey) -> Iterator[ReplicaKey]:
 def _is_remembered(survey: Survey, place: Place) -> bool:
     """Whether to keep the replica: it is wanted, it records where its data is or that its work is
     done, or its output can still be read."""
-    if survey.keeps(place.service, place.replica) or _awaits_request_with_data(survey, place):
+    if survey.keeps(place.service, place.replica) or _awaits_load_with_data(survey, place):
         return True
     spec, home = place.service.spec, place.replica.home
     if _is_readable(survey, place) or _may_return_as_it_was(survey, place):
@@ -88,12 +88,14 @@ def _is_remembered(survey: Survey, place: Place) -> bool:
     return is_of_use and home is not None and home in survey.state.nodes
 
 
-def _awaits_request_with_data(survey: Survey, place: Place) -> bool:
-    """Whether the next request starts this replica with its data. It must wait for a removed node
-    too: only a person who scales it to 0 gives that data up."""
-    service, choice = place.service, place.service.choice
-    is_idle = service.spec.autoscale is not None and not (choice and choice.author)
-    return is_idle and place.number == 1 and survey.data_home(place.replica.key) is not None
+def _awaits_load_with_data(survey: Survey, place: Place) -> bool:
+    """Whether autoscaling may start this replica again with its data. It must wait for a removed
+    node too: only a person who scales the service down gives that data up."""
+    spec, choice = place.service.spec, place.service.choice
+    if spec.autoscale is None or (choice and choice.author and choice.old > spec.replicas):
+        return False
+    may_return = place.number <= spec.autoscale.bounded(place.number)
+    return may_return and survey.data_home(place.replica.key) is not None
 
 
 def _may_return_as_it_was(survey: Survey, place: Place) -> bool:

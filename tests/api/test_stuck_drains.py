@@ -96,8 +96,8 @@ def test_a_drain_names_a_further_replica_that_autoscaling_may_add_again(
 
     expected = (
         "n1 cannot be drained: the volumes of db/2 lie there. Autoscaling has removed these "
-        "replicas, and starts them there again under load unless you lower its `max`; after "
-        "`orbctl forget` they start with empty volumes"
+        "replicas, and starts them there again under load unless you lower its `max`; with named "
+        "volumes they wait for the node also after `orbctl forget`"
     )
     assert [one for one in told if one.startswith("n1")] == ([expected] if is_named else [])
 

@@ -190,3 +190,30 @@ def test_data_on_a_removed_node_is_only_given_up_if_a_person_scales_to_0(
     cluster.run(5)
 
     assert [one.node for one in cluster.state.tasks.values() if one.ready] == nodes
+
+
+@pytest.mark.parametrize(
+    ("by_hand", "third"), [(None, ["-"]), ((1, 2), ["-"]), ((2, 1), ["n2"])], ids=str
+)
+def test_a_further_replica_of_autoscaling_waits_for_a_removed_node_until_a_person_scales_down(
+    by_hand: tuple[int, int] | None, third: list[str]
+) -> None:
+    fixed = a_service_spec("db", replicas=3, mounts=(a_volume(),))
+    cluster, key = Toy(nodes=3), a_service_key("db")
+    cluster.apply_app(replace(fixed, autoscale=Autoscale(least=1, most=3)))
+    cluster.run(5)
+    assert cluster.where("db/3") == ["n3"]
+    before, after = by_hand or (1, 1)
+    cluster.do(ChooseReplicas(service=key, old=3, new=before))
+    cluster.run(5)
+    cluster.silent.append("n3")
+    cluster.run(20)
+    cluster.do(RemoveNode(node=NodeName("n3")))
+    if by_hand:
+        cluster.do(ScaleService(service=key, replicas=after))
+    cluster.run(5)
+
+    cluster.do(ChooseReplicas(service=key, old=after, new=3))
+    cluster.run(5)
+
+    assert cluster.where("db/3") == third
