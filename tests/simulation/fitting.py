@@ -48,8 +48,10 @@ def has_data_elsewhere(state: State, service: Service, task: Task, home: NodeNam
     if len(service.spec.task.local_volumes) < 2 and not others and not service.keeps:
         return False
     for volume in {*service.spec.task.local_volumes}.difference(has):
-        data = f"{owner.environment}.{owner.app}.{volume}/{number}"
-        left = {name for name, node in state.nodes.items() if data in node.left}
+        data = {f"{owner.environment}.{owner.app}.{volume}/{number}"}
+        mounts = (one for one in service.spec.task.container.mounts if one.source == volume)
+        data |= {f"name:{one.own_name}/{number}" for one in mounts if one.own_name}  # of any app
+        left = {name for name, node in state.nodes.items() if not data.isdisjoint(node.left)}
         users = [one for one in others if volume in state.services[one].spec.task.local_volumes]
         bound = [{each.home for each in state.replicas_in(one)} - {None} for one in users]
         found = [left] if left else [*bound, _where_used(state, task.replica, volume)]
