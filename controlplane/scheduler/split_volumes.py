@@ -3,7 +3,7 @@ services: it would start with an empty volume."""
 
 from collections.abc import Collection, Iterator
 
-from controlplane.state import colocation, last_uses, taken_over
+from controlplane.state import colocation, last_uses, own_copies, taken_over
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName
 from orb.lifecycle import NodeStatus
@@ -28,6 +28,7 @@ def why_it_waits(state: State, task: Task, home: NodeName | None) -> str:
         return ""
     before = (state.spec_of(one) for one in state.tasks_in(task.replica) if one.node == home)
     used = {volume for spec in before for volume in _on_one_node(spec)}
+    used.update(own_copies.volumes_at(state, task.replica, spec, home))
     for volume in _on_one_node(spec):
         nodes = [] if volume in used else list(_nodes_with(state, task, volume))
         if nodes and home not in nodes and not _is_shared_at(state, task, volume, home, nodes):

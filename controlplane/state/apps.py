@@ -14,6 +14,7 @@ from controlplane.state import (
     finishing,
     indexes,
     objections,
+    own_copies,
     releases,
     replicas,
     room,
@@ -171,10 +172,10 @@ def delete(state: State, stamp: Stamp, command: DeleteApp) -> Answer:
     app = state.apps.get(command.app)
     if app is None:
         return Refused(f"there is no app {command.app.app}", missing=True)
-    told = 0
-    for name in list(state.services_of_app.get(app.key, ())):
-        service = state.services[ServiceKey(*app.key, name)]
-        told += releases.drop(state, stamp, service, "the app was deleted")
+    names = state.services_of_app.get(app.key, ())
+    services = [state.services[ServiceKey(*app.key, name)] for name in names]
+    own_copies.note(state, services)
+    told = sum(releases.drop(state, stamp, one, "the app was deleted") for one in services)
     indexes.tie(state, app.key)
     del state.apps[app.key]
     for release in list(state.releases[app.key].values()):

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import colocation, indexes
+from controlplane.state import colocation, indexes, own_copies
 from controlplane.state.former_folders import (
     UNNAMED_VOLUMES_STAY_RULES,
     contents_of,
@@ -118,7 +118,11 @@ def leave(state: State, before: Sequence[Service]) -> None:
             remember(state, old)
         service = state.services[old.key]
         for replica in state.replicas_in(old.key):
-            home = _shared(state, replica.key, unsettled) or _left_by(state, service, replica.key)
+            home = (
+                own_copies.node_of(state, replica.key, service.spec.task)
+                or _shared(state, replica.key, unsettled)
+                or _left_by(state, service, replica.key)
+            )
             unsettled.pop(replica.key)
             if replica.home != home:
                 indexes.put_replica(state, replace(replica, home=home, home_since=TaskId(0)))

@@ -57,7 +57,7 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
         uses += [Use(key=_unnamed_key(key, folder)) for folder in own]
         uses += _use_of_image(state, key, spec, own)
     if uses:
-        _record(state, task.node, uses)
+        record(state, task.node, uses)
 
 
 def shows_folders(state: State, task: Task) -> bool:
@@ -80,7 +80,8 @@ def _use_of_image(state: State, key: ReplicaKey, spec: TaskSpec, own: Sequence[s
     return [Use(key=_image_key(key), image=_image(spec), folders=declared)]
 
 
-def _record(state: State, name: NodeName, uses: Iterable[Use]) -> None:
+def record(state: State, name: NodeName, uses: Iterable[Use]) -> None:
+    """Record uses on a node, in place of those with the same keys on any."""
     new = {use.key: use for use in uses if state.used_on.get(use.key) != (name, use)}
     _drop(state, new)
     if new:
@@ -159,7 +160,7 @@ def _may_have_data(state: State, key: ReplicaKey, home: NodeName) -> bool:
     spec, is_own = service.spec.task, replica is not None and replica.home == home
     if is_own and any(m.is_of_plugin or _is_external_here(m) for m in spec.container.mounts):
         return True
-    inherited = (_node(state, _unnamed_key(key, folder)) for folder in unnamed(service))
+    inherited = (node_with(state, _unnamed_key(key, folder)) for folder in unnamed(service))
     if any(node == home or (node is None and is_own) for node in inherited):
         return True
     unknown = [data for data in named(key, spec) if data.key not in state.used_on]
@@ -191,17 +192,18 @@ def _found(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[tuple[Data
     if not state.used_on or service.is_global:
         return
     for data in named(key, spec):
-        name = _node(state, data.key)
+        name = node_with(state, data.key)
         is_silent = name is not None and state.nodes[name].status is not NodeStatus.READY
         if name is not None and (is_silent or has_copy(state, key, data, name)):
             yield data, name
     for folder in () if service.is_job else (*_mounted(spec), *_declared(state, key, spec)):
         data = Data(_unnamed_key(key, folder), folder)
-        if (name := _node(state, data.key)) is not None:
+        if (name := node_with(state, data.key)) is not None:
             yield data, name
 
 
-def _node(state: State, key: str) -> NodeName | None:
+def node_with(state: State, key: str) -> NodeName | None:
+    """The node with the use that has this key."""
     return state.used_on[key][0] if key in state.used_on else None
 
 

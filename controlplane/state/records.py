@@ -132,7 +132,8 @@ class Use:
 
     key: str
     """A volume: `default.shop.data/1`; an unnamed one: `default.shop.db/1 /data`; the list of those
-    that an image declares: `default.shop.db/1 image`."""
+    that an image declares: `default.shop.db/1 image`; a replica's own copy of a shared volume:
+    `default.shop.data/2 of web`."""
     image: str = ""
     """That image."""
     folders: tuple[str, ...] = ()

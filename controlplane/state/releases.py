@@ -18,6 +18,7 @@ from controlplane.state import (
     indexes,
     last_uses,
     lent_data,
+    own_copies,
     release_tasks,
     replicas,
     scaling,
@@ -152,8 +153,8 @@ def release(
     told = f"release {number} of {key.app} by {stamp.author}{reason and f' ({reason})'}: {what}"
     events.record(state, stamp, "release.made", told, events.of_app(key))
     signed = certificates.told(state, hosts, certificates.hosts_in(state, key))
-    chosen = (*scaling.that_stay(state, made), *scaling.left_without(state, made, earlier))
-    return Applied(number=number, details=(*lines, *_chosen(state, key, had), *signed, *chosen))
+    notes = (*_chosen(state, key, had), *signed, *scaling.about_replicas(state, made, earlier))
+    return Applied(number=number, details=(*lines, *notes))
 
 
 def _may_cure(state: State, origin: Origin, spec: AppSpec, before: Release | None) -> bool:
@@ -281,16 +282,14 @@ def _take_effect(
     key, wanted = made.app, diffs.by_name(made.spec)
     before = [state.services[ServiceKey(*key, n)] for n in state.services_of_app.get(key, ())]
     last_uses.note_running(state, before)
-    _remove(
-        state,
-        stamp,
-        made,
-        (name for name in state.services_of_app.get(key, ()) if name not in {**wanted, **going}),
-    )
+    own_copies.note(state, before)
+    names = (old.key.service for old in before)
+    _remove(state, stamp, made, (one for one in names if one not in wanted and one not in going))
     specs = scaling.all_in_force(state, key, (*made.spec.services, *going.values()))
     for name, one in specs.items():
         _put(state, stamp, made, one, _RESTORED if name in going else origin)
     indexes.tie(state, key)
+    own_copies.pass_on(state, key, before)
     homes.leave(state, before)
     return_to_volumes(state, before)
     last_uses.correct_homes(state, before)

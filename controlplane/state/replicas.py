@@ -59,7 +59,7 @@ def occupy(state: State, key: ReplicaKey, home: NodeName | None, *, is_restart: 
     replica = old or Replica(key=key, home=home if is_own else None)
     newest = state.services[key.owner].spec.task
     if replica.home is None and state.ties:
-        taken = taken_over.node_apart(state, key, newest) if old is None else None
+        taken = taken_over.node_of(state, key, newest) if old is None else None
         replica = replace(replica, home=taken or colocation.shared_home(state, key))
     if replica.home is None and old is None and not _shares_new_data(state, key):
         replica = replace(replica, home=homes.from_before(state, key) or home)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import choices, events, indexes, replicas
+from controlplane.state import choices, events, indexes, own_copies, replicas
 from controlplane.state.choices import Choice, ChooseReplicas
 from controlplane.state.commands import Answer, Applied, Refused
 from controlplane.state.former_revisions import is_outgoing
@@ -95,6 +95,13 @@ def _is_below(service: Service) -> bool:
     """Whether the service has fewer replicas than `min` because more would be idle."""
     autoscale, replicas = service.spec.autoscale, service.spec.replicas
     return autoscale is not None and replicas < autoscale.bounded(replicas)
+
+
+def about_replicas(state: State, release: Release, earlier: AppSpec | None) -> Iterator[str]:
+    """Messages about what the numbers of replicas mean for a new release."""
+    yield from that_stay(state, release)
+    yield from left_without(state, release, earlier)
+    yield from own_copies.warnings(state, release, earlier)
 
 
 def that_stay(state: State, release: Release) -> Iterator[str]:

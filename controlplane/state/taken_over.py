@@ -6,12 +6,18 @@ other nodes stay there, so they must do that under a new name too, and after its
 
 from collections.abc import Iterator
 
-from controlplane.state import colocation, last_uses
+from controlplane.state import colocation, last_uses, own_copies
 from controlplane.state.former_revisions import last_done
 from controlplane.state.tables import State
 from orb.ids import NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import ServiceSpec, TaskSpec
+
+
+def node_of(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
+    """The node with data that comes before what a new replica shares: its own copy of a shared
+    volume, or what it takes over."""
+    return own_copies.node_of(state, key, spec) or node_apart(state, key, spec)
 
 
 def node_apart(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
@@ -29,9 +35,15 @@ def shared_elsewhere(
 ) -> Iterator[tuple[last_uses.Data, NodeName]]:
     """The volumes that would be empty at *home* because the replica stays with such data, each with
     the node of a service that shares it."""
-    if node_apart(state, key, spec) != home:
+    is_new = all(task.node is None for task in state.tasks_in(key))
+    is_back = is_new and own_copies.node_of(state, key, spec) == home
+    if not is_back and node_apart(state, key, spec) != home:
         return
-    others = [state.replicas.get(one) for one in colocation.sharing(state, key)]
+    others = [
+        state.replicas.get(one)
+        for one in colocation.sharing(state, key)
+        if one.number == key.number or state.services[one.owner].spec.replicas < key.number
+    ]
     for data in last_uses.named(key, spec):
         for other in () if last_uses.has_copy(state, key, data, home) else filter(None, others):
             has_it = data.name in state.services[other.key.owner].spec.task.local_volumes

@@ -46,12 +46,14 @@ class Shop(WithVolumes):
     ) -> None:
         self.release_of(**{name: service(image, 3, volumes=own), "db": service(volumes=of_db)})
 
-    def release_of(self, **services: object) -> None:
-        volumes: dict[str, object] = {"files": {}, "rows": {}}
+    def release_of(self, **services: object) -> list[str]:
+        """Apply these services; returns the warnings."""
+        volumes: dict[str, object] = {"files": {}, "rows": {}, "new": {}, "logs": {}}
         text = yaml.safe_dump({"name": "shop", "services": services, "volumes": volumes})
-        self.do(ApplyApp(environment="default", spec=loaded(self.folder, text).app))
+        answer = self.do(ApplyApp(environment="default", spec=loaded(self.folder, text).app))
         self.wait()
         self.wait()
+        return [line for line in answer.details if line.startswith("warning")]
 
     def undo(self) -> None:
         self.do(UndoRelease(app=SHOP))

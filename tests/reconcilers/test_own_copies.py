@@ -1,0 +1,92 @@
+"""Replicas return to their own copies of a volume that a single replica shares."""
+
+from pathlib import Path
+
+import pytest
+
+from controlplane.scheduler import schedule
+from controlplane.state.commands import DeleteApp
+from tests.reconcilers.test_down_in_pause import SHOP
+from tests.reconcilers.test_renamed_and_shared import APART, DONE, FILES, ROWS, Shop
+from tests.reconcilers.unnamed_volumes import service
+
+NEW = "new:/new"
+DB, WEB = service(volumes=[ROWS, FILES]), service(replicas=3, volumes=[FILES])
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Shop:
+    shop = Shop(tmp_path)
+    shop.release_of(db=DB, web=WEB)
+    return shop
+
+
+def delete(shop: Shop) -> None:
+    shop.do(DeleteApp(app=SHOP))
+    shop.wait()
+
+
+def test_after_the_undo_of_a_new_volume_key(shop: Shop) -> None:
+    shop.change("web", [NEW], [ROWS, NEW])
+    assert shop.users("web") == [["n1"]] * 3
+    shop.undo()
+    assert (shop.users("web"), shop.release()) == (APART, (4, DONE, ""))
+
+
+@pytest.mark.parametrize(("image", "name"), [("crash:1", "web"), ("plain:1", "site")])
+def test_after_scaling_down_and_a_rename(shop: Shop, image: str, name: str) -> None:
+    shop.release_of(db=DB, web=service(volumes=[FILES]))
+    shop.release_of(db=DB, site=service(image, volumes=[FILES]))
+    shop.wait()
+    shop.change(name, [FILES], [ROWS, FILES])
+    assert (shop.users(name), shop.release()[1]) == (APART, DONE)
+
+
+def test_after_a_deletion_with_the_data_of_their_sidecars(shop: Shop) -> None:
+    side = service(replicas=3, volumes=["logs:/logs"], network_mode="service:web")
+    shop.release_of(db=DB, web=WEB, side=side)
+    delete(shop)
+    shop.release_of(db=DB, web=WEB, side=side)
+    assert (shop.users("web"), shop.users("side"), shop.release()[1]) == (APART, APART, DONE)
+
+
+def test_though_replicas_with_their_numbers_have_used_the_shared_copy(shop: Shop) -> None:
+    shop.release_of(db=DB, web=WEB, backup=WEB)
+    shop.release_of(db=DB, web=service("plain:2", 3, volumes=[FILES]), backup=WEB)
+    delete(shop)
+    shop.release_of(db=DB, web=WEB, backup=WEB)
+    assert (shop.users("web"), shop.release()[1]) == (APART, DONE)
+
+
+def test_they_do_not_return_with_an_empty_copy_of_another_shared_volume(shop: Shop) -> None:
+    delete(shop)
+    shop.change("web", [FILES, ROWS], [ROWS, FILES])
+    why = sorted(schedule(shop.state, shop.now).pending.values())
+    assert [each.partition(". ")[0] for each in why] == [
+        "its volume rows would be empty on n2: that data is on n1",
+        "its volume rows would be empty on n3: that data is on n1",
+    ]
+
+
+def test_a_service_that_is_added_later_does_not_get_them(shop: Shop) -> None:
+    shop.release_of(db=DB)
+    shop.release_of(db=DB, site=WEB)
+    assert shop.users("site") == [["n1"]] * 3
+
+
+def test_a_release_warns_once_of_a_volume_that_only_some_replicas_share(tmp_path: Path) -> None:
+    shop, db = Shop(tmp_path), service(volumes=[ROWS, NEW])
+    told = [
+        shop.release_of(db=db, web=service(image, 3, volumes=[FILES, f"{NEW}:ro"]))
+        for image in ("plain:1", "plain:2")
+    ]
+    warning = (
+        "warning: the replicas of web stay with their data on 3 nodes, so only those beside db "
+        "share new with it: the others have their own. Use a volume that all nodes reach, such as "
+        "NFS"
+    )
+    assert (told, shop.users("web"), shop.release()[1]) == ([[warning], []], APART, DONE)
+
+
+def test_no_warning_if_each_replica_has_a_counterpart(tmp_path: Path) -> None:
+    assert Shop(tmp_path).release_of(db=service(volumes=[ROWS]), web=WEB, backup=WEB) == []
