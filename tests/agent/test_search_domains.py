@@ -42,6 +42,8 @@ def test_domains_of_the_cluster_are_tried_only_where_a_short_name_is_not_enough(
         (Networking(dns=("192.0.2.1", "192.0.2.2")), ("192.0.2.1", "192.0.2.2")),
         (Networking(dns=("127.0.0.1", "192.0.2.2")), ()),
         (Networking(dns=("192.0.2.1", "::1", "192.0.2.2")), ("192.0.2.1",)),
+        (Networking(dns=("127.0.0.11", "192.0.2.2")), ("192.0.2.2",)),
+        (Networking(dns=("127.0.0.11",)), None),
         (Networking(mode="bridge", dns=("127.0.0.1", "192.0.2.2")), ("127.0.0.1", "192.0.2.2")),
     ],
 )

@@ -43,6 +43,8 @@ COPY_GRACE_SECONDS: Final = 10.0
 
 log = Logger("docker")
 
+ENGINE_DNS: Final = "127.0.0.11"
+"""The engine's DNS in a container. Named in `dns`, it would ask itself for seconds."""
 LOOK_SECONDS_MIN: Final = 0.2
 """The minimum time between two listings; callers in between wait for the next one."""
 STRANGERS_MAX: Final = 1_000
@@ -251,7 +253,8 @@ def _resolvers_of(container: Mapping[str, Any]) -> tuple[str, ...] | None:
     """The `dns` servers of a listed container that the node asks; None: it has none. One at a
     loopback address runs in the container. So the node stops before it and reports a failure, and
     the engine's DNS goes on from there. The default bridge has no such DNS."""
-    named = tuple(filter(None, container["Labels"].get(LABEL_DNS, "").split(",")))
+    listed = container["Labels"].get(LABEL_DNS, "").split(",")
+    named = tuple(one for one in listed if one not in {"", ENGINE_DNS})
     if not named or container["HostConfig"]["NetworkMode"] == "bridge":
         return named or None
     return tuple(takewhile(lambda one: not (one.startswith("127.") or one == "::1"), named))
