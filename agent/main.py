@@ -318,12 +318,12 @@ def _places(config: AgentConfig, runtime: str) -> Places:
     """The folders of configs and secrets. Processes run as users that cannot enter the agent's
     folder, so their configs are next to the secrets. Raises InvalidInput if `memory` is not in
     memory."""
-    data, volumes = config.data, config.data / "volumes.json"
+    volumes, former = config.data / "volumes.json", config.data / "former-networks"
     if (found := memory_folder(config.memory, mount_table())) is None:
-        return Places(data / "configs", None, volumes)
+        return Places(config.data / "configs", None, volumes, former)
     mine = found / _owner(config)
-    configs = mine if runtime == RuntimeKind.PROCESS.value else data
-    return Places(configs / "configs", mine / "secrets", volumes)
+    configs = mine if runtime == RuntimeKind.PROCESS.value else config.data
+    return Places(configs / "configs", mine / "secrets", volumes, former)
 
 
 def _certificates(config: AgentConfig) -> Path | None:

@@ -44,6 +44,8 @@ class Places:
     """None: this machine has no folder in memory, and tasks with secrets cannot run here."""
     volumes: Path | None = None
     """The file that lists the volumes this node has had."""
+    former_networks: Path | None = None
+    """The file that exists once containers here have had another network of services."""
 
     def root(self, kind: FileKind) -> Path | None:
         """The folder of one kind."""

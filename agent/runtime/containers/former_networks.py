@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
 from typing import Any, Final
 
 from agent.runtime.containers.body import LABEL_REPLICA, LABEL_SERVICES
@@ -21,6 +22,7 @@ from agent.runtime.containers.tasks import read_replica
 from agent.runtime.firewall import PATIENCE, SECONDS
 from agent.runtime.flows import forget_flows
 from agent.runtime.names import Resolving
+from agent.runtime.task_files import Places
 from orb.ids import ServiceKey
 from orb.logs import Logger
 
@@ -46,8 +48,12 @@ class _Container:
 class FormerNetworks:
     """The containers of one node that use its DNS."""
 
-    def __init__(self, resolving: Resolving) -> None:
+    def __init__(self, resolving: Resolving, places: Places | None = None) -> None:
         self._resolving = resolving
+        self._mark = places.former_networks if places else None
+        self._may_have_rules = self._mark is not None and self._mark.exists()
+        """Until the first change, no firewall is read: that costs a process for each container,
+        which may have to wait for the lock of `iptables-legacy`."""
         self._containers: dict[str, _Container] = {}
         self._listed_in = ""
         """The network of services at the last listing of containers."""
@@ -92,11 +98,21 @@ class FormerNetworks:
         if self._containers.get(identity) == done:
             return
         is_led = first == network  # rules may be left even so: the change was undone
-        if not _OWN_KERNEL.search(inspected["HostConfig"].get("Runtime") or ""):
+        if not is_led:
+            self._remember_change()
+        runtime = inspected["HostConfig"].get("Runtime") or ""
+        if self._may_have_rules and not _OWN_KERNEL.search(runtime):
             lead = partial(_lead, IPv4Network(first), IPv4Network(network))
             with contextlib.suppress(OSError):  # the engine is remote, or the agent is not root
                 is_led = await asyncio.to_thread(within, pid, identity, lead)
         self._containers[identity] = _Container(replica.owner, pid, network, not is_led)
+
+    def _remember_change(self) -> None:
+        """Tell later agents too: the change may be undone while none runs."""
+        self._may_have_rules = True
+        if self._mark is not None:
+            with contextlib.suppress(OSError):  # a full disk must not keep services from containers
+                self._mark.touch()
 
 
 def translations(
@@ -117,6 +133,8 @@ def translations(
 def _lead(first: IPv4Network, network: IPv4Network) -> bool:
     """Translate all networks that the container of this thread has known, from its *first* one on.
     Return whether it reaches its DNS server. Raises OSError."""
+    if Path("/proc/thread-self/ns/net").samefile("/proc/self/ns/net"):
+        raise OSError("it has entered the network of its node, where rules would outlast it")
     saved = _run("iptables", PATIENCE, "-t", "nat", "-S")
     had = {IPv4Network(old): IPv4Network(new) for old, new in _RULE.findall(saved)}
     wanted = translations({first, *had, *had.values()}, network)

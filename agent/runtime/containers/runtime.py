@@ -94,7 +94,7 @@ class DockerRuntime:
         self._reach, self._writers = HiddenReach(), OtherWriters(self._engine, owner, self._images)
         self._containers = TaskContainers(self._engine, owner, self._images)
         self.callers = Callers(self._engine, owner, self._images, has.blocks.zones, resolving)
-        self._inspections, self._former = Inspections(), FormerNetworks(resolving)
+        self._inspections, self._former = Inspections(), FormerNetworks(resolving, places)
         self._routes = DefaultRoutes(self._engine, owner.cluster, resolving, has.blocks.zones)
         self._shown: dict[str, Running] = {}
         """The last inspection of each container; ended ones are not inspected again."""
