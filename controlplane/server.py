@@ -147,7 +147,7 @@ class Server:
         )
         changes, servers = (
             Changes(LeaderProposer(proposer, self._log), self._reading, clock),
-            Servers(self._log, configured),
+            Servers(self._log, configured, self._dispatcher.unknown.why_votes_wait),
         )
         self._control = Control(parts, self._reading, changes, servers, edge)
         self._agents = Agents(self._dispatcher, edge, parts.ends)

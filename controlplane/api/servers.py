@@ -1,6 +1,6 @@
 """Adds, promotes and removes servers; each change goes through the log."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 
 from controlplane.api.agreement import too_old, why_not_here
@@ -36,7 +36,13 @@ class Forget(Protocol):
 class Servers:
     """Changes the members. Repeated requests have no effect. All methods raise OrbError."""
 
-    def __init__(self, members: Members, configured: Mapping[ServerName, str]) -> None:
+    def __init__(
+        self,
+        members: Members,
+        configured: Mapping[ServerName, str],
+        why_votes_wait: Callable[[], str] = lambda: "",
+    ) -> None:
+        self._why_votes_wait = why_votes_wait
         self._members = members
         self._configured = configured
 
@@ -81,6 +87,8 @@ class Servers:
             raise Conflict(
                 too_old(member), remedy=f"install the version of the other servers on {name}"
             )
+        if why := self._why_votes_wait():
+            raise Conflict(why, remedy="try again later")
         await self._members.promote(name)
         log.info("a server now has a vote", name=name, by=author)
         return pb.PromoteServerReply(changed=True)

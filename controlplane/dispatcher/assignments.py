@@ -5,7 +5,7 @@ path is created only if no other suitable node has it, and never on another node
 used it before. Services of an app that bind the same path get it on one node.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass
 
 from controlplane.reconcilers.suitability import Suitability
@@ -36,6 +36,27 @@ class Difference:
 def at_once(_: Task) -> bool:
     """The default for *holds*: delays no stop."""
     return False
+
+
+@dataclass(slots=True)
+class Withheld:
+    """Keeps tasks from a node while they must not start."""
+
+    must_wait: Callable[[Task], bool] = at_once
+    is_any: bool = False
+    """Whether the last assignments lack such a task."""
+
+    def remove_from(
+        self, tasks: Wanted, state: State, held: Container[TaskId]
+    ) -> dict[TaskId, Desired]:
+        """The *tasks* without those that must wait. Those that the node has *held* stay."""
+        left = {
+            task: desired
+            for task, desired in tasks.items()
+            if task in held or desired is Desired.STOP or not self.must_wait(state.tasks[task])
+        }
+        self.is_any = len(left) < len(tasks)
+        return left
 
 
 def wanted(

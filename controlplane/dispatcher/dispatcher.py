@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Final, Protocol
 
 from controlplane.dispatcher.assignments import is_news, must_register
@@ -153,6 +154,9 @@ class Dispatcher:
         session = Session(facts.name, [report.task for report in reports], claim)
         self.names.take(session, is_connected=facts.name in self.sessions)
         session.takes_welcome = cluster is not None
+        session.withheld.must_wait = partial(
+            self.unknown.must_wait, reports_gone=cluster is not None
+        )
         session.lost_volumes = lost_volumes(self.state, facts, claim)
         session.certified_at = certified_at
         self.sessions.servers = _addresses(self._agreement.status())
@@ -298,6 +302,9 @@ class Dispatcher:
                 await self._repeat()
             self.sessions.sweep(self.state, self._clock.monotonic())
             self._end_unhealthy()
+            for session in self.sessions:
+                if session.withheld.is_any:
+                    session.look_again()
             if len(self.sessions):
                 self.traffic.sweep()
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from controlplane.dispatcher.assignments import (
     Difference,
     Wanted,
+    Withheld,
     at_once,
     difference,
     has_ended_for_good,
@@ -84,11 +85,12 @@ class Session:
         self.ended: OrbError | None = None
         """The reason for which the server ends the session."""
         self._told: Wanted | None = None
-        self._held = tuple(held)
+        self._held = dict.fromkeys(held)
         self._version = 0
         self._to_end: dict[TaskId, None] = {}
         self._looked_at = -1
         self._keeps_ended = False
+        self.withheld = Withheld()
         self._commands: deque[pb.ServerMessage] = deque()
         self._needs: dict[str, None] = {}
         self.takes_routes = False
@@ -209,9 +211,10 @@ class Session:
         held = self._held if self._told is None else self._told
         now = wanted(state, self.node, held, holds)
         self._keeps_ended = len(now) > len(state.tasks_on_node.get(self.node, ()))
+        now = self.withheld.remove_from(now, state, held)
         told, self._told = self._told, now
         if told is None:
-            self._held = ()
+            self._held = {}
             self._to_end = {task: None for task in encoder.to_end if task in now}
             yield from self._numbered(encoder.whole(state, now, self._version + 1))
         elif changes := self._with_ends(difference(told, now), now, encoder.to_end):

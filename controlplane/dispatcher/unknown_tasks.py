@@ -15,7 +15,8 @@ from typing import Final
 
 from controlplane.dispatcher.sessions import Session
 from controlplane.raft.founding import RECOVERED
-from controlplane.state.tables import State
+from controlplane.scheduler.shared_data import writes_shared_data
+from controlplane.state.tables import State, Task
 from orb.clock import Clock
 from orb.ids import NodeName
 from orb.lifecycle import TERMINAL, NodeStatus, TaskState
@@ -38,7 +39,7 @@ class UnknownTasks:
         self._clock = clock
         self._is_recovered = False
         self._has_begun = asyncio.Event()
-        self._began_s = 0.0
+        self._began_s = clock.monotonic()
         self._awaited: set[NodeName] = set()
         """The nodes that have not connected in this term, and were not down before it."""
         self._stopping: set[NodeName] = set()
@@ -92,6 +93,22 @@ class UnknownTasks:
         if not self._has_begun.is_set() or self._clock.monotonic() - self._began_s < patience:
             return "waits up to a minute for all nodes to connect: one may still use its data"
         return ""
+
+    def must_wait(self, task: Task, *, reports_gone: bool) -> bool:
+        """Whether a node that lacks its task must not get it yet. The restored state has placed it
+        already, so the scheduler cannot let it wait. An agent that *reports_gone* does not start
+        a task that has started before."""
+        would_start = not reports_gone or task.state < TaskState.STARTING
+        return would_start and bool(self.why_data_waits()) and writes_shared_data(self._state, task)
+
+    def why_votes_wait(self) -> str:
+        """Why no other server may get a vote yet; empty if it may. Only this server has the mark,
+        so data would not wait under another leader."""
+        state, why = self._state, self.why_data_waits()
+        if not why or self._clock.monotonic() - self._began_s >= WAIT_S_MAX:  # no agent may call
+            return ""
+        has_writers = any(writes_shared_data(state, task) for task in state.tasks.values())
+        return f"after the recovery, a service {why}" if has_writers else ""
 
 
 def _may_run(report: Report) -> bool:

@@ -114,9 +114,7 @@ def recover(
         raise NotFound(f"there is no folder {directory}", remedy="check the option `data`")
     disk = FolderDisk(directory)
     try:
-        last = go_on_alone(disk, name, member, salt, runs)
-        (directory / RECOVERED).touch()
-        return last
+        return go_on_alone(disk, name, member, salt, runs)
     finally:
         disk.close()
 
@@ -154,6 +152,8 @@ def go_on_alone(
     term = max(found.hard.term, newest) + 1 + skipped
     command = bytes([Kind.MEMBERSHIP]) + encode_config(alone)
     records: list[Record] = [HardState(term, None), Entry(last + 1, term, command)]
+    disk.create(RECOVERED)  # first: the server must not be able to start alone without it
+    disk.sync_names()
     storage.append([found.replaced, *records] if found.replaced else records)
     return last
 

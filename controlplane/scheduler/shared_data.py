@@ -12,12 +12,13 @@ def hold_back_writers(state: State, waiting: Iterable[PlacementRequest], why: st
     """Block the requests of tasks that write to data which several nodes may reach."""
     for request in waiting:
         tasks = (state.tasks[one] for one in (request.tasks[0], *request.companion_tasks))
-        if not request.blocked and any(_writes_shared_data(state, task) for task in tasks):
+        if not request.blocked and any(writes_shared_data(state, task) for task in tasks):
             request.blocked = why
 
 
-def _writes_shared_data(state: State, task: Task) -> bool:
-    """A bound folder may be on a file server too. It counts if the replica never has two tasks."""
+def writes_shared_data(state: State, task: Task) -> bool:
+    """Whether several nodes may reach data to which the task writes. A bound folder may be on a
+    file server too. It counts if the replica never has two tasks."""
     spec, service = state.spec_of(task), state.services.get(task.replica.owner)
     if service is not None and service.stops_first and written_paths(spec):
         return True

@@ -8,6 +8,7 @@ import pytest
 from cli.queries import Query
 from tests.cluster.harness import Cluster, a_cluster, patiently
 from tests.cluster.test_backup import copy_running, recovered
+from tests.cluster.test_upgrade import released  # noqa: F401 - a fixture
 
 pytestmark = [pytest.mark.slow]
 
@@ -78,12 +79,22 @@ async def restore(cluster: Cluster) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("restarts", [0, pytest.param(4, marks=pytest.mark.soak)])
-async def test_a_database_that_has_moved_never_runs_twice(tmp_path: Path, restarts: int) -> None:
+@pytest.mark.parametrize(
+    ("restarts", "old"),
+    [
+        (0, ()),
+        pytest.param(4, (), marks=pytest.mark.soak),
+        pytest.param(4, ("n1", "n2"), marks=pytest.mark.soak, id="released agents"),
+    ],
+)
+async def test_a_database_that_has_moved_never_runs_twice(
+    tmp_path: Path, restarts: int, old: tuple[str, ...], request: pytest.FixtureRequest
+) -> None:
     """After several restarts, its former node knows nothing of the task in the copy."""
     log, manifest = tmp_path / "log", tmp_path / "shop.yaml"
     manifest.write_text(DATABASE.format(log=log))
     with a_cluster(tmp_path, ("s1",)) as cluster:
+        cluster.sources = {name: request.getfixturevalue("released") for name in old}
         await patiently(cluster.leader)
         add_node(cluster, "n1")
         await done(cluster, "apply", str(manifest))

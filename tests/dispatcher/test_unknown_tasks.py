@@ -2,21 +2,26 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from controlplane.api.servers import Servers
 from controlplane.dispatcher.dispatcher import Dispatcher
 from controlplane.dispatcher.messages import Encoder
+from controlplane.dispatcher.sessions import Session
 from controlplane.dispatcher.unknown_tasks import CONNECT_S, KNOWN_CONNECT_S, WAIT_S_MAX
 from controlplane.raft.founding import RECOVERED
 from controlplane.scheduler import Scheduler
 from controlplane.state.tables import State
+from orb.errors import Conflict
 from orb.lifecycle import NodeStatus, TaskState
 from orb.spec import Mount, MountKind, VolumeSpec
+from orb.v1 import control_pb2 as pb
 from orb.work import Report, Usage
+from tests.api.test_servers import FakeMembers
 from tests.dispatcher.test_dispatcher import Scene
 from tests.dispatcher.traffic_scene import fall_silent
 from tests.factories import (
@@ -43,12 +48,19 @@ def two_nodes() -> State:
     return a_state_with(a_node("n1"), a_node("n2"), a_service(), a_task(1, node="n1"))
 
 
+def with_database(mount: Mount = NFS, task: TaskState = TaskState.RUNNING) -> State:
+    service = a_service(spec=a_service_spec(replicas=1, mounts=(mount,)))
+    return a_state_with(a_node("n1"), a_node("n2"), service, a_task(1, node="n1", state=task))
+
+
 @asynccontextmanager
-async def started(folder: Path, *, is_recovered: bool = True) -> AsyncIterator[Dispatcher]:
+async def started(
+    folder: Path, state: State | None = None, *, is_recovered: bool = True
+) -> AsyncIterator[Dispatcher]:
     """The dispatcher of a server with this data folder."""
     if is_recovered:
         (folder / RECOVERED).touch()
-    dispatcher = Scene(two_nodes()).dispatcher
+    dispatcher = Scene(state or two_nodes()).dispatcher
     async with asyncio.TaskGroup() as group:
         running = group.create_task(dispatcher.unknown.run(folder))
         await asyncio.sleep(0)
@@ -178,3 +190,65 @@ def test_only_writers_of_shared_data_wait(mounts: tuple[Mount, ...], *, waits: b
 
     assert list(decision.pending.values()) == [STOPS] * waits
     assert len(decision.commands) == (not waits)
+
+
+@pytest.mark.parametrize(
+    ("mount", "task", "cluster", "reports", "at_first"),
+    [
+        (NFS, TaskState.RUNNING, None, [], []),
+        (NFS, TaskState.PREPARING, "", [], []),
+        (NFS, TaskState.RUNNING, "", [], [1]),
+        (NFS, TaskState.RUNNING, None, [a_report(1)], [1]),
+        (a_volume(), TaskState.RUNNING, None, [], [1]),
+    ],
+    ids=["an old agent", "was starting", "is reported as gone", "still runs", "local data"],
+)
+def test_a_node_gets_a_writer_that_it_would_start_only_after_the_wait(
+    mount: Mount,
+    task: TaskState,
+    cluster: str | None,
+    reports: list[Report],
+    at_first: list[int],
+    tmp_path: Path,
+) -> None:
+    def told(dispatcher: Dispatcher, session: Session) -> list[int]:
+        messages = session.messages(dispatcher.state, Encoder())
+        return [one.task for message in messages for one in message.assignments.set]
+
+    async def story() -> tuple[list[int], list[int]]:
+        async with started(tmp_path, with_database(mount, task)) as dispatcher:
+            running = asyncio.ensure_future(dispatcher.run())
+            await dispatcher.enter(some_facts("n2"), [])
+            session = await dispatcher.enter(some_facts("n1"), reports, cluster)
+            first = told(dispatcher, session)
+            for _ in range(round(CONNECT_S) + 2):
+                await asyncio.sleep(1)
+                dispatcher.heard(session, None)
+            later = told(dispatcher, session)
+            running.cancel()
+            return first, later
+
+    assert run(story()) == (at_first, [] if at_first else [1])
+
+
+@pytest.mark.parametrize(
+    ("mount", "nodes", "seconds"),
+    [(NFS, ["n1", "n2"], CONNECT_S), (NFS, [], WAIT_S_MAX), (a_volume(), ["n1", "n2"], 0)],
+    ids=["shared data", "no agent calls", "local data"],
+)
+def test_no_other_server_can_lead_while_data_waits(
+    mount: Mount, nodes: list[str], seconds: float, tmp_path: Path
+) -> None:
+    async def story() -> float:
+        async with started(tmp_path, with_database(mount)) as dispatcher:
+            for name in nodes:
+                await dispatcher.enter(some_facts(name), [])
+            servers = Servers(FakeMembers(), {}, dispatcher.unknown.why_votes_wait)
+            for waited in range(1_000):
+                with suppress(Conflict):
+                    await servers.promote(pb.PromoteServerRequest(name="s3"), "user:ann")
+                    return waited
+                await asyncio.sleep(1)
+            return -1
+
+    assert run(story()) == seconds

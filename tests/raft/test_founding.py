@@ -4,17 +4,18 @@ import copy
 import random
 import socket
 import threading
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
-from controlplane.raft.founding import go_on_alone, runs_at
+from controlplane.raft.founding import RECOVERED, go_on_alone, runs_at
 from controlplane.raft.snapshots import MemberRecord
 from controlplane.raft.storage import Storage
 from orb.errors import Conflict, NotFound
 from orb.tls import Authority, Identity, peer_contexts
 from tests.raft.ledger import Ledger
-from tests.raft.simdisk import SimDisk
+from tests.raft.simdisk import PowerCut, SimDisk
 from tests.raft.world import SMALL, Host, World
 
 
@@ -125,6 +126,23 @@ def test_what_one_server_has_can_be_gone_on_with_and_the_others_join_it_again() 
     assert newcomer.machine.rows == survivor.machine.rows
 
 
+@pytest.mark.parametrize("operations", range(1, 12))
+def test_an_interrupted_recovery_never_lets_a_server_lead_without_the_mark(operations: int) -> None:
+    world = World(4, 3)
+    world.run(5.0)
+    for host in world.hosts.values():
+        host.crash()
+    survivor = world.hosts["s1"]
+    survivor.disk.cut_after = operations
+    with suppress(PowerCut):
+        go_on_alone(survivor.disk, "s1", MemberRecord("s1:1", votes=True), lambda: b"saltsalt")
+    survivor.disk.crash()
+    survivor.start()
+
+    assert survivor.server is not None
+    assert RECOVERED in survivor.disk.names() or survivor.server.voters == ["s1", "s2", "s3"]
+
+
 def test_an_empty_folder_is_nothing_to_go_on_with() -> None:
     with pytest.raises(NotFound, match="s1 has no data"):
         go_on_alone(
@@ -147,6 +165,7 @@ def test_no_server_goes_on_alone_while_another_one_runs() -> None:
     with pytest.raises(Conflict, match="server s3 still runs at s3:1: nothing was changed"):
         go_on_alone(survivor.disk, "s1", member, lambda: b"saltsalt", runs)
     assert asked == {"s2": "s2:1", "s3": "s3:1"}
+    assert RECOVERED not in survivor.disk.names()
     survivor.start()
     world.run(5.0)
     assert survivor.server is not None
