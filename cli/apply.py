@@ -25,6 +25,7 @@ from cli.release_state import ReleaseState, awaited_parts, successor
 from cli.rollbacks import Declared, warn_of_lost_parts
 from cli.scope import SCOPE, Scope, timeout_option, with_scope
 from cli.screen import Screen, messages_to_stderr, note
+from cli.second_writers import share_data_option
 from cli.suggestions import in_scope
 from orb.passwords import discreet
 from orb.spec import DEFAULT_ENVIRONMENT
@@ -146,6 +147,7 @@ release_option = click.option(
 )
 @click.option("--push", is_flag=True, help="With --build: push the images to their registries.")
 @click.option("--keep", is_flag=True, help="Keep services that are missing in the manifest.")
+@share_data_option
 @no_deps_option
 @take_over_option
 @click.option(
@@ -174,6 +176,7 @@ def apply(
     push: bool,
     reason: str,
     keep: bool,
+    share_data: bool,
     no_deps: bool,
     take_over: bool,
     detach: bool,
@@ -191,10 +194,8 @@ def apply(
     """
     seconds = None if detach else timeout
     arguments = read_arguments(words, files)
-    plan = plan_file_in(arguments, beside=("detach", "output", "timeout", *SCOPE))
-    if plan is not None:
-        scope.run(lambda client: _as_planned(client, scope, plan, seconds, output))
-        return
+    if plan := plan_file_in(arguments, beside=("detach", "output", "timeout", *SCOPE)):
+        return scope.run(lambda client: _as_planned(client, scope, plan, seconds, output))
     environment, names = scope.environment, arguments.services
     loaded = load_manifest(
         arguments.files, project, profiles, environment, here=scope.is_here, services=names
@@ -210,7 +211,7 @@ def apply(
         with messages_to_stderr(output):
             options = ImageOptions(build=build, push=push, from_here=from_here)
             app = await resolve_images(client, environment, loaded, options)
-        spec = with_other_services(seen, app, loaded, keep=keep, only=bool(names))
+        spec = with_other_services(seen, app, loaded, keep=keep, only=bool(names), share=share_data)
         project = project_of(loaded, takes_over=take_over)
         base = seen.release if expected is None else min(expected, COUNT_MAX)
         request = apply_request(environment, spec, reason, base, loaded.contents, project)
@@ -219,7 +220,7 @@ def apply(
         known = seen if expected is None else None
         await _as_declared(client, request, declared, known, seconds, output, is_late=build)
 
-    scope.run(work)
+    return scope.run(work)
 
 
 async def _as_declared(
@@ -310,11 +311,8 @@ async def report_and_wait(
     seconds: float | None,
     output: str,
 ) -> None:
-    """Print the result of a change and wait for its release; without *seconds*, do not wait.
-
-    With a JSON or YAML output, stdout only gets the final state of the releases, and the rest goes
-    to stderr.
-    """
+    """Print the result of a change and wait for its release; without *seconds*, do not wait. With
+    JSON or YAML, stdout only gets the final state of the releases, and the rest goes to stderr."""
     try:
         with messages_to_stderr(output):
             for applied in made:

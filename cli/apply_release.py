@@ -69,15 +69,22 @@ async def _current_release(client: "Client", environment: str, app: str) -> int:
 
 
 def with_other_services(
-    seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool, only: bool = False
+    seen: Seen,
+    spec: AppSpec,
+    loaded: "Loaded",
+    *,
+    keep: bool,
+    only: bool = False,
+    share: bool = False,
 ) -> AppSpec:
     """The spec with services of the current app that no enabled profile selects. *keep* also adds
     those that are missing in the manifest, and *only* all that the user did not name. Unchanged
-    services keep their reservations. Raises InvalidInput."""
+    services keep their reservations. Raises InvalidInput; not for a second writer if the user has
+    said that they *share* data."""
     if seen.spec is not None:
         spec = with_known_names(spec, seen.spec, loaded.given.attached)
     spec = _with_others(seen, spec, loaded, keep=keep or only)
-    if seen.spec is not None and (keep or only):
+    if seen.spec is not None and (keep or only) and not share:
         ended = finished_services(seen.spec, seen.services)
         refuse_second_writers(spec, seen.spec, loaded, ended, keep=keep)
     if only:

@@ -8,6 +8,7 @@ from orb.combined_specs import aligned, by_name, files_of, volumes_of
 from orb.container import NetworkSpec
 from orb.contents import FileKind
 from orb.equivalent_specs import means_the_same, with_old_reservation
+from orb.second_writers import may_be_renamed, second_writers
 from orb.spec import AppSpec, ServiceSpec
 
 PARTS: Final[Mapping[str, str]] = {
@@ -45,10 +46,13 @@ def clashes(
     reserving: Collection[str] = (),
 ) -> Sequence[str]:
     """The parts that both changed differently. *since* has all parts that were changed meanwhile,
-    including reverted ones, so that a reverted change is not applied again."""
+    including reverted ones, so that a reverted change is not applied again. Data counts if both
+    gave it a new writer, as when each renames a database."""
     mine = _with_stored_reservations(_as_declared(mine), _as_declared(base), reserving)
     changed = touched(base, theirs).union(since)
-    return sorted(touched(base, mine, reserving) & touched(mine, theirs) & changed)
+    both = touched(base, mine, reserving) & touched(mine, theirs) & changed
+    writers = second_writers(merged(base, mine, theirs, reserving), theirs, mine)
+    return sorted(both.union(f"who writes to {one.data}" for one in writers if may_be_renamed(one)))
 
 
 def touched(old: AppSpec, new: AppSpec, reserving: Collection[str] = ()) -> frozenset[str]:

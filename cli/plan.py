@@ -31,6 +31,7 @@ from cli.queries import PlanFailed
 from cli.read_notes import unread
 from cli.scope import SCOPE, Scope, with_scope
 from cli.screen import note
+from cli.second_writers import share_data_option
 from orb.cluster import PlanView
 from orb.errors import InvalidInput, OrbError
 from orb.passwords import discreet
@@ -59,6 +60,7 @@ _COLOURS: Final = {"create": "green", "replace": "yellow", "move": "yellow", "re
     "-m", "--message", "reason", default="", help="The reason, stored in the plan with -o."
 )
 @click.option("--keep", is_flag=True, help="Keep services that are missing in the manifest.")
+@share_data_option
 @no_deps_option
 @take_over_option
 @click.option(
@@ -84,6 +86,7 @@ def plan(
     profiles: tuple[str, ...],
     reason: str,
     keep: bool,
+    share_data: bool,
     no_deps: bool,
     take_over: bool,
     output: str,
@@ -119,7 +122,12 @@ def plan(
             )
             loaded = selected(loaded, arguments.services, with_needs=not no_deps)
             wishes = _Wishes(
-                reason, keep, take_over, only=bool(arguments.services), only_look=written is None
+                reason,
+                keep,
+                share_data,
+                take_over,
+                only=bool(arguments.services),
+                only_look=written is None,
             )
             view, planned = _planned(scope, loaded, wishes)
         if written is not None:
@@ -149,6 +157,7 @@ class _Wishes(NamedTuple):
 
     reason: str
     keep: bool
+    share_data: bool
     take_over: bool
     only: bool
     """Whether services were named."""
@@ -180,7 +189,9 @@ def _planned(scope: Scope, loaded: "Loaded", wishes: _Wishes) -> "tuple[PlanView
         app = await resolve_images(
             client, environment, loaded, ImageOptions(only_look=wishes.only_look)
         )
-        spec = with_other_services(seen, app, loaded, keep=wishes.keep, only=wishes.only)
+        spec = with_other_services(
+            seen, app, loaded, keep=wishes.keep, only=wishes.only, share=wishes.share_data
+        )
         project = project_of(loaded, takes_over=wishes.take_over)
         request = apply_request(
             environment, spec, wishes.reason, seen.release, loaded.contents, project

@@ -7,8 +7,9 @@ services that share the data, but two databases on the same files destroy them.
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from orb.spec import AppSpec, Condition, MountKind, ServiceSpec
-from orb.volumes import OF_THE_SYSTEM
+from orb.images import repository_of
+from orb.spec import AppSpec, Condition, Mount, MountKind, ServiceSpec
+from orb.volumes import OF_THE_SYSTEM, keeps_data
 
 _Data = tuple[str, str]
 """A volume or a path of the node, and the folder in it."""
@@ -32,6 +33,36 @@ def second_writers(combined: AppSpec, now: AppSpec, other: AppSpec) -> Iterator[
         yield from (SecondWriter(new, old, data[0]) for new in coming for old in staying)
 
 
+def at_same_path(found: SecondWriter) -> bool:
+    """Whether both have the data at one path, as after a rename, and not at one for sockets."""
+    new, old = (
+        {mount.target for mount in _written(one) if _data(mount)[0] == found.data}
+        for one in (found.coming, found.staying)
+    )
+    return any(map(keeps_data, new & old))
+
+
+def run_same_program(found: SecondWriter) -> bool:
+    """Whether both differ at most in the source and version of the image, and in added flags."""
+    short, long = sorted(map(_program, (found.coming, found.staying)), key=len)
+    added = long[len(short) :]
+    return long[: len(short)] == short and (not added or added[0].startswith("-"))
+
+
+def may_be_renamed(found: SecondWriter) -> bool:
+    """Whether the two may be one service under two names."""
+    return at_same_path(found) or run_same_program(found)
+
+
+def _program(service: ServiceSpec) -> tuple[str, ...]:
+    """The last part of the image's name, and the words of the command. A first word such as
+    `redis-server` for `redis` is what the image runs anyway."""
+    container = service.task.container
+    name = repository_of(container.image).rpartition("/")[2]
+    words = (*(container.entrypoint or ()), *(container.command or ()))
+    return (name, *(words[1:] if words and words[0].startswith(name) else words))
+
+
 def _lasting(spec: AppSpec) -> AppSpec:
     """The app without services that are known to end, or have no replicas."""
     needs = (each for one in spec.services for each in one.depends_on)
@@ -44,10 +75,18 @@ def _lasting(spec: AppSpec) -> AppSpec:
 def _writers(spec: AppSpec) -> dict[_Data, dict[str, ServiceSpec]]:
     found: dict[_Data, dict[str, ServiceSpec]] = {}
     for service in spec.services:
-        for mount in service.task.container.mounts:
-            is_path = mount.kind is MountKind.BIND
-            is_data = is_path and not f"{mount.source}/".startswith(OF_THE_SYSTEM)
-            if (is_data or mount.kind is MountKind.VOLUME) and not mount.read_only:
-                data = mount.own_name or mount.source, mount.subpath
-                found.setdefault(data, {})[service.name] = service
+        for mount in _written(service):
+            found.setdefault(_data(mount), {})[service.name] = service
     return found
+
+
+def _written(service: ServiceSpec) -> Iterator[Mount]:
+    for mount in service.task.container.mounts:
+        is_path = mount.kind is MountKind.BIND
+        is_data = is_path and not f"{mount.source}/".startswith(OF_THE_SYSTEM)
+        if (is_data or mount.kind is MountKind.VOLUME) and not mount.read_only:
+            yield mount
+
+
+def _data(mount: Mount) -> _Data:
+    return mount.own_name or mount.source, mount.subpath

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.api.environments import check_trust
+from controlplane.api.kept_writers import check_kept_writers
 from controlplane.api.look import Look
 from controlplane.api.requests import app_named
 from controlplane.api.successors import check_successors
@@ -50,6 +51,7 @@ async def check_declared(state: State, command: ApplyApp, request: pb.ApplyReque
     if asked := tuple(needs(command.spec)):
         check_trust(state, command.environment, command.spec, asked)
     check_volumes(state, app, command.spec)
+    check_kept_writers(state, app, command.spec, request)
     check_successors(state, app, command.spec)
     if shows_certificates(command.spec):
         await check_app(state, command)

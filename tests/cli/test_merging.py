@@ -6,7 +6,14 @@ from cli.merging import clashes, merged, touched
 from orb.container import NetworkSpec
 from orb.contents import FileKind
 from orb.spec import IDLE_RESERVATION, AppSpec, ServiceSpec
-from tests.factories import a_grant, a_service_spec, an_app_spec, an_app_with_files, with_files
+from tests.factories import (
+    a_grant,
+    a_service_spec,
+    a_volume,
+    an_app_spec,
+    an_app_with_files,
+    with_files,
+)
 
 
 def shop(*services: ServiceSpec) -> AppSpec:
@@ -38,6 +45,15 @@ def test_who_changes_the_same_service_in_another_way_is_told_which() -> None:
     base, mine, theirs = shop(api(), web()), shop(api(), web("web:2")), shop(web("web:3"))
     assert clashes(base, mine, theirs) == ["web"]
     assert clashes(base, mine, mine) == []
+
+
+def test_two_renames_of_a_database_do_not_go_together() -> None:
+    db, pg, sql = (a_service_spec(name, mounts=(a_volume(),)) for name in ("db", "pg", "sql"))
+    assert clashes(shop(db), shop(pg), shop(sql)) == ["who writes to data"]
+    assert clashes(shop(db), shop(pg), shop(pg)) == []
+    assert clashes(shop(db), shop(pg), shop(db, web())) == []
+    assert clashes(shop(db), shop(db, web()), shop(pg)) == []
+    assert clashes(shop(db), shop(db, pg), shop(db, web())) == []
 
 
 def test_what_somebody_has_taken_back_meanwhile_does_not_return() -> None:

@@ -17,7 +17,9 @@ def writer(mount: str = "rows:/data", image: str = "pg:15", **keys: object) -> d
     return {"image": image, "volumes": [mount], **keys}
 
 
-def applied(folder: Path, old: Services, new: Services, *names: str, keep: bool) -> list[str]:
+def applied(
+    folder: Path, old: Services, new: Services, *names: str, keep: bool, share: bool = False
+) -> list[str]:
     """The services of the app after the second manifest."""
     texts = (
         yaml.safe_dump({"name": "shop", "services": each, "volumes": {"rows": {}, "other": {}}})
@@ -25,7 +27,9 @@ def applied(folder: Path, old: Services, new: Services, *names: str, keep: bool)
     )
     before, whole = (loaded(folder, text) for text in texts)
     after = selected(whole, names, with_needs=True)
-    spec = with_other_services(Seen(1, before.app), after.app, after, keep=keep, only=bool(names))
+    spec = with_other_services(
+        Seen(1, before.app), after.app, after, keep=keep, only=bool(names), share=share
+    )
     return sorted(one.name for one in spec.services)
 
 
@@ -40,6 +44,24 @@ def test_a_rename_is_refused(tmp_path: Path, data: str, names: list[str], *, kee
         f"pg takes over {data} from db, which would keep running: both would write to it"
     )
     assert applied(tmp_path, old, new, keep=False) == ["pg", "web"]
+
+
+@pytest.mark.parametrize(
+    "renamed",
+    [
+        writer(image="mirror.example.com/library/pg:15"),
+        writer(image="postgis:15"),
+        writer(command="-c fsync=on"),
+        writer("rows:/var/lib/pg", "mirror.example.com/pg:18", command="pg -c fsync=on"),
+    ],
+)
+def test_keep_needs_a_confirmation_if_more_than_the_name_changes(
+    tmp_path: Path, renamed: dict[str, object]
+) -> None:
+    old, new = {"db": writer()}, {"pg": renamed}
+    with pytest.raises(InvalidInput, match="pg takes over rows from db"):
+        applied(tmp_path, old, new, keep=True)
+    assert applied(tmp_path, old, new, keep=True, share=True) == ["db", "pg"]
 
 
 def test_a_volume_moves_only_if_both_services_are_named(tmp_path: Path) -> None:
@@ -58,7 +80,8 @@ def test_a_volume_moves_only_if_both_services_are_named(tmp_path: Path) -> None:
         ({"db": writer()}, {"pg": writer("rows:/data:ro")}, False),
         ({"db": writer(deploy={"replicas": 0})}, {"pg": writer()}, False),
         ({"db": writer(deploy={"mode": "replicated-job"})}, {"pg": writer()}, False),
-        ({"db": writer()}, {"pg": writer(command="backup")}, True),
+        ({"db": writer()}, {"pg": writer("rows:/from", command="backup")}, True),
+        ({"db": writer("rows:/run/pg")}, {"pg": writer("rows:/run/pg", "web")}, True),
     ],
 )
 def test_services_may_still_share_data(
