@@ -171,10 +171,13 @@ def _given(
     survey: Survey, service: Service, wanted: frozenset[str]
 ) -> Iterator[tuple[frozenset[str], Sequence[Task]]]:
     """The *wanted* data that other services of the app no longer have, with their tasks that still
-    use it. Data that it has shared with them does not count."""
+    use it. One that was scaled to zero has none. Data that it has shared with them does not count.
+    """
     state = survey.state
     for other in survey.data_users(service.key.owner, wanted):
-        given = wanted.difference(data_of(other.spec.task))
+        spec = other.spec
+        may_run = spec.replicas or spec.is_global or spec.autoscale
+        given = wanted.difference(data_of(spec.task)) if may_run else wanted
         if other.key == service.key or not given:
             continue
         for replica in state.replicas_in(other.key):
