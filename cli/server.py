@@ -222,13 +222,19 @@ async def _take_next_step(client: "Client", new: New, leaves: str) -> tuple[str,
     try:
         if found.behind > BEHIND_MAX:
             return f"catching up: {found.behind:,} entries behind", False
-        is_last_voter = _voters(view) == {leaves}
-        if leaves and not is_last_voter and await client.remove_server(leaves):
+        goes_later = _is_needed(view, leaves)
+        if leaves and not goes_later and await client.remove_server(leaves):
             return f"has all data; {leaves} is removed", False
         await client.promote_server(new.name)
     except Conflict as error:
         return f"has all data, but cannot vote yet: {error.message}", False
-    return f"has a vote; {_may_fail(view, +1)}", not is_last_voter
+    return f"has a vote; {_may_fail(view, +1)}", not goes_later
+
+
+def _is_needed(view: StatusView, name: str) -> bool:
+    """Whether the server answers, and the other voters alone would have no majority that does."""
+    answering = {one.name for one in view.servers if one.healthy} & _voters(view)
+    return name in answering and 2 * (len(answering) - 1) <= len(_voters(view)) - 1
 
 
 def _check_version(found: ServerView) -> None:

@@ -106,6 +106,17 @@ def test_a_replaced_server_goes_only_when_the_new_one_has_everything(
     ]
 
 
+def test_a_live_server_goes_after_its_replacement_has_a_vote_if_another_one_is_dead(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    """Without it, only one of two servers would answer."""
+    others = (a_server("s2"), a_server("s3", healthy=False), a_server("s4", "learner"))
+    cluster.status = a_status(servers=(a_server("s1", "leader"), *others))
+    orbctl("server", "replace", "s2", S4, "-y", "--timeout", "1s")
+    asked = {type(request).__name__ for request in changes(cluster)}
+    assert asked == {"AddServerRequest", "PromoteServerRequest"}
+
+
 def test_the_only_server_goes_after_its_replacement_has_a_vote(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
