@@ -1,9 +1,11 @@
 """Refuses to keep a service beside the one that takes over its data, as in a rename."""
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import click
 
+from orb.combined_specs import missing
 from orb.errors import InvalidInput
 from orb.second_writers import may_be_renamed, second_writers
 from orb.spec import AppSpec
@@ -27,13 +29,22 @@ def refuse_second_writers(
     *keep* they may be those of another manifest, so only what looks like a rename counts. Raises
     InvalidInput."""
     whole = loaded.whole or loaded
-    for found in second_writers(spec, now, whole.app):
+    declared = _with_replicas(whole.app)
+    idle = {one.name for one in missing(whole.app.services, declared.services)}
+    turns = second_writers(spec, _with_replicas(now), declared)
+    takes_turn = [one for one in turns if one.staying.name in idle]
+    for found in (*second_writers(spec, now, whole.app), *takes_turn):
         new, old, data = found
         is_meant = old.name in whole.unselected or (keep and not may_be_renamed(found))
         if not is_meant and old.name not in ended:
             raise InvalidInput(
                 f"{new.name} takes over {data} from {old.name}, which would keep running: "
                 "both would write to it",
-                remedy=f"after a rename, apply the whole manifest without --keep, which stops "
+                remedy=f"apply the whole manifest without --keep, which stops "
                 f"{old.name} first; if they are meant to share it, add --share-data once",
             )
+
+
+def _with_replicas(spec: AppSpec) -> AppSpec:
+    running = (one for one in spec.services if one.replicas or one.is_global or one.autoscale)
+    return replace(spec, services=tuple(running))

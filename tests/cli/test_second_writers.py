@@ -64,6 +64,17 @@ def test_keep_needs_a_confirmation_if_more_than_the_name_changes(
     assert applied(tmp_path, old, new, keep=True, share=True) == ["db", "pg"]
 
 
+@pytest.mark.parametrize("declared", [False, True])
+def test_a_service_takes_its_turn_only_if_the_other_one_is_named(
+    tmp_path: Path, *, declared: bool
+) -> None:
+    idle = writer(deploy={"replicas": 0})
+    old, new = {"db": writer(), **({"pg": idle} if declared else {})}, {"db": idle, "pg": writer()}
+    with pytest.raises(InvalidInput, match="pg takes over rows from db"):
+        applied(tmp_path, old, new, "pg", keep=False)
+    assert applied(tmp_path, old, new, "db", "pg", keep=False) == ["db", "pg"]
+
+
 def test_a_volume_moves_only_if_both_services_are_named(tmp_path: Path) -> None:
     old, new = {"db": writer()}, {"db": writer("other:/data"), "pg": writer()}
     with pytest.raises(InvalidInput):
