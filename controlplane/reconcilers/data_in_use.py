@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.fitting import fits_after
 from controlplane.reconcilers.survey import Survey
-from controlplane.state.former_revisions import data_of, folders_of, own_name, volumes_of
+from controlplane.state.former_revisions import data_of, folders_of, is_off, own_name, volumes_of
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey
 from orb.lifecycle import Desired, NodeStatus
@@ -175,9 +175,7 @@ def _given(
     """
     state = survey.state
     for other in survey.data_users(service.key.owner, wanted):
-        spec = other.spec
-        may_run = spec.replicas or spec.is_global or spec.autoscale
-        given = wanted.difference(data_of(spec.task)) if may_run else wanted
+        given = wanted if is_off(other.spec) else wanted.difference(data_of(other.spec.task))
         if other.key == service.key or not given:
             continue
         for replica in state.replicas_in(other.key):

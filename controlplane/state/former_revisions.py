@@ -41,6 +41,9 @@ only with services that had the data in that release."""
 NOT_FROM_ZERO_RULES: Final = 3
 """Since these rules, a service that was scaled to 0 does not run its older revision again when a
 new one is released."""
+OFF_SHARES_NOTHING_RULES: Final = 3
+"""Since these rules, a service that is scaled to 0 does not count as sharing data with a removed
+one: they may take turns."""
 SAME_TIME_RULES: Final = 3
 """Since these rules, the time of a task does not suffice to tell it from those of a deleted app or
 service: a clock that is behind, or its correction, can make these seem as new."""
@@ -232,21 +235,32 @@ def outgoing(state: State, app: AppKey, number: int, spec: AppSpec) -> Mapping[s
     was_good = {} if good is None else diffs.by_name(good.spec)
     names = state.services_of_app.get(app, ())
     now = {name: state.services[ServiceKey(*app, name)].spec for name in names}
+    sharing, shared_then = _sharing(state, now, spec), _sharing(state, was_good, spec)
     found: dict[str, ServiceSpec] = {}
     for name in names:
         key = ServiceKey(*app, name)
         if name in wanted or not (name in was_good or _serves(state, key)):
             continue
         old = now[name] if good is None else _with_new_secrets(state, good, now[name])
-        then = was_good if name in was_good and state.rules >= SHARED_THEN_RULES else now
+        then = shared_then if name in was_good and state.rules >= SHARED_THEN_RULES else now
         runs: list[tuple[ServiceSpec, Mapping[str, ServiceSpec]]] = [(old, then)]
         if state.rules >= CHECKS_RUNNING_SPEC_RULES:
-            runs.append((now[name], now))
+            runs.append((now[name], sharing))
         if state.rules >= CHECKS_RUNNING_TASKS_RULES:
             runs += _running(state, key)
         if not any(_must_leave_first(state, one, beside, spec) for one, beside in runs):
             found[name] = old
     return found
+
+
+def _sharing(
+    state: State, services: Mapping[str, ServiceSpec], spec: AppSpec
+) -> Mapping[str, ServiceSpec]:
+    """The *services* without those that have no replicas and get some in *spec*."""
+    if state.rules < OFF_SHARES_NOTHING_RULES:
+        return services
+    running = {one.name for one in spec.services if not is_off(one)}
+    return {name: one for name, one in services.items() if not (is_off(one) and name in running)}
 
 
 def _with_new_secrets(state: State, good: Release, now: ServiceSpec) -> ServiceSpec:

@@ -1,16 +1,19 @@
 """A service that takes over the data of one without replicas starts after that one has stopped."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import yaml
 
 from controlplane.state.commands import ApplyApp
+from controlplane.state.former_revisions import outgoing
 from controlplane.state.tables import Task
 from orb.lifecycle import Desired
 from orb.work import Report
 from tests.manifest.loading import loaded
 from tests.reconcilers.settling import Toy
+from tests.reconcilers.test_down_in_pause import SHOP
 from tests.reconcilers.unnamed_volumes import service
 
 NFS = {"driver_opts": {"type": "nfs", "o": "addr=127.0.0.1", "device": ":/rows"}}
@@ -59,3 +62,31 @@ def test_services_that_ran_together_do_not_wait(tmp_path: Path) -> None:
     shop.deploy({"db": 1, "pg": 1})
     shop.deploy({"db": 0, "pg": 2})
     assert shop.writers() == ["db/1", "pg/1", "pg/2"]
+
+
+@pytest.mark.parametrize("data", ["rows", "/srv/rows"])
+def test_it_waits_for_one_that_is_removed_as_by_an_undo(tmp_path: Path, data: str) -> None:
+    shop = SlowStops(tmp_path, data)
+    shop.deploy({"db": 0, "pg": 1})
+    shop.deploy({"db": 1})
+    assert shop.writers() == ["pg/1"]
+    shop.linger = False
+    shop.run(20)
+    assert shop.writers() == ["db/1"]
+
+
+def test_one_that_is_removed_while_it_stops_does_not_start_again(tmp_path: Path) -> None:
+    shop = SlowStops(tmp_path, "rows")
+    for replicas in ({"db": 1, "pg": 0}, {"db": 0, "pg": 1}, {"pg": 1}):
+        shop.deploy(replicas)
+    assert shop.writers() == ["db/1"]
+    shop.linger = False
+    shop.run(20)
+    assert shop.writers() == ["pg/1"]
+
+
+def test_a_removed_service_still_serves_beside_one_that_stays_off(tmp_path: Path) -> None:
+    shop = SlowStops(tmp_path, "rows")
+    shop.deploy({"db": 1, "tool": 0})
+    spec = shop.state.releases[SHOP][1].spec
+    assert list(outgoing(shop.state, SHOP, 2, replace(spec, services=spec.services[1:]))) == ["db"]
