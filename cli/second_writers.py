@@ -5,9 +5,10 @@ from typing import TYPE_CHECKING
 
 import click
 
+from cli.screen import note
 from orb.combined_specs import missing
 from orb.errors import InvalidInput
-from orb.second_writers import may_be_renamed, second_writers
+from orb.second_writers import is_likely_renamed, may_be_renamed, second_writers
 from orb.spec import AppSpec
 
 if TYPE_CHECKING:
@@ -26,8 +27,8 @@ def refuse_second_writers(
     spec: AppSpec, now: AppSpec, loaded: "Loaded", ended: "Collection[str]", *, keep: bool
 ) -> None:
     """Check the services that *spec* leaves as they are *now*, unless they have *ended*. With
-    *keep* they may be those of another manifest, so only what looks like a rename counts. Raises
-    InvalidInput."""
+    *keep* they may be those of another manifest, so only a likely rename is refused, and a
+    possible one gets a warning. Raises InvalidInput."""
     whole = loaded.whole or loaded
     declared = _with_replicas(whole.app)
     idle = {one.name for one in missing(whole.app.services, declared.services)}
@@ -35,13 +36,19 @@ def refuse_second_writers(
     takes_turn = [one for one in turns if one.staying.name in idle]
     for found in (*second_writers(spec, now, whole.app), *takes_turn):
         new, old, data = found
-        is_meant = old.name in whole.unselected or (keep and not may_be_renamed(found))
-        if not is_meant and old.name not in ended:
+        if old.name in whole.unselected or old.name in ended:
+            continue
+        if not keep or is_likely_renamed(found):
             raise InvalidInput(
                 f"{new.name} takes over {data} from {old.name}, which would keep running: "
                 "both would write to it",
                 remedy=f"apply the whole manifest without --keep, which stops "
                 f"{old.name} first; if they are meant to share it, add --share-data once",
+            )
+        if may_be_renamed(found):
+            note(
+                f"warning: {new.name} will write to {data} beside {old.name}, which --keep keeps\n"
+                f"  → if {new.name} is its new name, apply the manifest without --keep"
             )
 
 

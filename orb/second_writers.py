@@ -4,8 +4,9 @@ After a rename, one version has the old name and the other the new one. Together
 services that share the data, but two databases on the same files destroy them.
 """
 
+import re
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from orb.images import repository_of
 from orb.spec import AppSpec, Condition, Mount, MountKind, ServiceSpec
@@ -13,6 +14,11 @@ from orb.volumes import OF_THE_SYSTEM, keeps_data
 
 _Data = tuple[str, str]
 """A volume or a path of the node, and the folder in it."""
+_DATABASE: Final = re.compile(
+    "postgres|postgis|pgvector|timescale|mysql|mariadb|percona|mssql|mongo|redis|valkey|etcd|"
+    "elasticsearch|opensearch|clickhouse|cassandra|cockroach|couchdb|influxdb|neo4j|rabbitmq|kafka"
+)
+"""Parts of the names of images and folders of programs that must have their files alone."""
 
 
 class SecondWriter(NamedTuple):
@@ -35,11 +41,16 @@ def second_writers(combined: AppSpec, now: AppSpec, other: AppSpec) -> Iterator[
 
 def at_same_path(found: SecondWriter) -> bool:
     """Whether both have the data at one path, as after a rename, and not at one for sockets."""
-    new, old = (
-        {mount.target for mount in _written(one) if _data(mount)[0] == found.data}
+    new, old = (_paths(one, found.data) for one in (found.coming, found.staying))
+    return any(map(keeps_data, new & old))
+
+
+def are_databases(found: SecondWriter) -> bool:
+    """Whether both are known databases, by their images or by the paths of the data."""
+    return all(
+        any(map(_DATABASE.search, (_program(one)[0], *_paths(one, found.data))))
         for one in (found.coming, found.staying)
     )
-    return any(map(keeps_data, new & old))
 
 
 def run_same_program(found: SecondWriter) -> bool:
@@ -52,6 +63,16 @@ def run_same_program(found: SecondWriter) -> bool:
 def may_be_renamed(found: SecondWriter) -> bool:
     """Whether the two may be one service under two names."""
     return at_same_path(found) or run_same_program(found)
+
+
+def is_likely_renamed(found: SecondWriter) -> bool:
+    """Whether the two are so alike that a person must confirm that they share the data."""
+    is_twin = _program(found.coming) == _program(found.staying)
+    return is_twin or (are_databases(found) and may_be_renamed(found))
+
+
+def _paths(service: ServiceSpec, data: str) -> set[str]:
+    return {mount.target for mount in _written(service) if _data(mount)[0] == data}
 
 
 def _program(service: ServiceSpec) -> tuple[str, ...]:

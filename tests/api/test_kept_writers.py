@@ -18,16 +18,21 @@ Service = dict[str, object]
 
 
 async def check(
-    folder: Path, db: Service, pg: Service, request: pb.ApplyRequest, before: Service | None = None
+    folder: Path,
+    db: Service,
+    pg: Service,
+    request: pb.ApplyRequest,
+    before: Service | None = None,
+    first: Service | None = None,
 ) -> None:
-    """Check the request for both services after a release with `db`, and `pg` as *before*."""
+    """Check a request for both after a release with `db` as *first*, and `pg` as *before*."""
 
     def command(**services: Service) -> ApplyApp:
         text = yaml.safe_dump({"name": "shop", "services": services, "volumes": {"rows": {}}})
         return ApplyApp(environment="default", spec=loaded(folder, text).app)
 
     toy = Toy(nodes=1)
-    toy.do(command(db=writer(), **({"pg": before} if before else {})))
+    toy.do(command(db=first or writer(), **({"pg": before} if before else {})))
     await check_declared(toy.state, command(db=db, pg=pg), request)
 
 
@@ -35,9 +40,9 @@ async def check(
     "pg",
     [
         writer(),
-        writer(image="mirror.example.com/library/pg:16"),
+        writer(image="mirror.example.com/library/postgres:16"),
         writer(command="-c fsync=on"),
-        writer(command="pg-server --fsync on"),
+        writer(command="postgres --fsync on"),
     ],
 )
 async def test_the_same_program_on_the_same_data_needs_a_confirmation(
@@ -59,10 +64,15 @@ async def test_the_same_program_on_the_same_data_needs_a_confirmation(
         (writer(), writer(image="backup:1")),
         (writer(), writer("rows:/from")),
         (writer(), writer("rows:/data:ro")),
-        (writer(image="pg:16"), writer(image="pg:16")),
+        (writer(image="postgres:16"), writer(image="postgres:16")),
     ],
 )
 async def test_other_services_share_data_as_before(
     tmp_path: Path, db: Service, pg: Service
 ) -> None:
     await check(tmp_path, db, pg, pb.ApplyRequest())
+
+
+async def test_a_second_worker_is_accepted_as_in_the_first_release(tmp_path: Path) -> None:
+    worker = writer(image="worker:1")
+    await check(tmp_path, worker, worker, pb.ApplyRequest(), first=worker)

@@ -13,7 +13,9 @@ from tests.cli.test_keeping import loaded
 Services = dict[str, dict[str, object]]
 
 
-def writer(mount: str = "rows:/data", image: str = "pg:15", **keys: object) -> dict[str, object]:
+def writer(
+    mount: str = "rows:/data", image: str = "postgres:15", **keys: object
+) -> dict[str, object]:
     return {"image": image, "volumes": [mount], **keys}
 
 
@@ -37,7 +39,10 @@ def applied(
 @pytest.mark.parametrize(("names", "keep"), [(["pg"], False), (["web"], False), ([], True)])
 def test_a_rename_is_refused(tmp_path: Path, data: str, names: list[str], *, keep: bool) -> None:
     old = {"db": writer(f"{data}:/data")}
-    new = {"pg": writer(f"{data}:/data", "pg:16"), "web": {"image": "web", "depends_on": ["pg"]}}
+    new = {
+        "pg": writer(f"{data}:/data", "postgres:16"),
+        "web": {"image": "web", "depends_on": ["pg"]},
+    }
     with pytest.raises(InvalidInput) as refused:
         applied(tmp_path, old, new, *names, keep=keep)
     assert refused.value.message == (
@@ -49,10 +54,13 @@ def test_a_rename_is_refused(tmp_path: Path, data: str, names: list[str], *, kee
 @pytest.mark.parametrize(
     "renamed",
     [
-        writer(image="mirror.example.com/library/pg:15"),
+        writer(image="mirror.example.com/library/postgres:15"),
         writer(image="postgis:15"),
         writer(command="-c fsync=on"),
-        writer("rows:/var/lib/pg", "mirror.example.com/pg:18", command="pg -c fsync=on"),
+        writer("rows:/var/lib/postgresql", "postgres:18", command="-c fsync=on"),
+        writer(
+            "rows:/var/lib/pg", "mirror.example.com/postgres:18", command="postgres -c fsync=on"
+        ),
     ],
 )
 def test_keep_needs_a_confirmation_if_more_than_the_name_changes(
@@ -62,6 +70,24 @@ def test_keep_needs_a_confirmation_if_more_than_the_name_changes(
     with pytest.raises(InvalidInput, match="pg takes over rows from db"):
         applied(tmp_path, old, new, keep=True)
     assert applied(tmp_path, old, new, keep=True, share=True) == ["db", "pg"]
+
+
+@pytest.mark.parametrize("second", [writer(image="cron:1"), writer(image="web:1", command="--b")])
+def test_keep_only_warns_of_other_programs_that_may_share_data(
+    tmp_path: Path, second: dict[str, object], capsys: pytest.CaptureFixture[str]
+) -> None:
+    old = {"web": writer(image="web:1")}
+    assert applied(tmp_path, old, {"worker": second}, keep=True) == ["web", "worker"]
+    assert capsys.readouterr().err == (
+        "warning: worker will write to rows beside web, which --keep keeps\n"
+        "  → if worker is its new name, apply the manifest without --keep\n"
+    )
+
+
+def test_a_database_with_an_image_of_its_own_is_known_by_its_path(tmp_path: Path) -> None:
+    mount = "rows:/var/lib/mysql"
+    with pytest.raises(InvalidInput, match="new takes over rows from db"):
+        applied(tmp_path, {"db": writer(mount, "a:1")}, {"new": writer(mount, "b:1")}, keep=True)
 
 
 @pytest.mark.parametrize("declared", [False, True])
@@ -87,7 +113,7 @@ def test_a_volume_moves_only_if_both_services_are_named(tmp_path: Path) -> None:
     [
         ({"db": writer()}, {"db": writer(), "pg": writer()}, False),
         ({"db": writer()}, {"db": writer(profiles=["data"]), "pg": writer()}, False),
-        ({"db": writer(), "pg": writer()}, {"pg": writer(image="pg:16")}, False),
+        ({"db": writer(), "pg": writer()}, {"pg": writer(image="postgres:16")}, False),
         ({"db": writer()}, {"pg": writer("rows:/data:ro")}, False),
         ({"db": writer(deploy={"replicas": 0})}, {"pg": writer()}, False),
         ({"db": writer(deploy={"mode": "replicated-job"})}, {"pg": writer()}, False),
