@@ -174,11 +174,13 @@ def _apps(look: Look) -> Iterator[Row]:
 
 
 def _rollback_seconds(state: State, current: Release) -> int | None:
-    """When the rollback began whose version still runs; None without one."""
-    rollbacks = (one for one in state.releases[current.app].values() if one.automatic)
-    back = max(rollbacks, key=lambda one: one.number, default=None)
-    runs = back is not None and (back is current or same_but_counts(back.spec, current.spec))
-    return back.at // 1000 if back is not None and runs else None
+    """When the rollback began whose version has run ever since; None without one."""
+    kept = state.releases[current.app].values()
+    back = max((one for one in kept if one.automatic), key=lambda one: one.number, default=None)
+    if back is None:
+        return None
+    later = (one for one in kept if one.number > back.number)
+    return back.at // 1000 if all(same_but_counts(back.spec, one.spec) for one in later) else None
 
 
 _TRAFFIC: Final = (

@@ -91,7 +91,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A release of {{ $labels.app }} in {{ $labels.environment }} has failed and is rolled back
-          description: See `orbctl -e {{ $labels.environment }} rollout status {{ $labels.app }}`.
+          description: See `orbctl -e {{ $labels.environment }} rollout history {{ $labels.app }}`.
 
       - alert: OrbReplicaRestarts
         expr: increase(orb_replica_restarts_total[15m]) > 3

@@ -146,6 +146,6 @@ tests:
           - exp_labels: { severity: warning, environment: prod, app: blog }
             exp_annotations:
               summary: A release of blog in prod has failed and is rolled back
-              description: See `orbctl -e prod rollout status blog`.
+              description: See `orbctl -e prod rollout history blog`.
       - alertname: OrbReleaseRolledBack
         eval_time: 65m

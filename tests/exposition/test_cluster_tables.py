@@ -56,6 +56,8 @@ def test_a_rollback_is_reported_until_a_release_does_more_than_scale() -> None:
     assert values(toy.state, "orb_app_rollback_timestamp_seconds") == [releases[1].at // 1000]
     toy.apply_app(a_service_spec(replicas=2, image="app:next"))
     assert values(toy.state, "orb_app_rollback_timestamp_seconds") == [None]
+    toy.apply_app(a_service_spec(replicas=2))
+    assert values(toy.state, "orb_app_rollback_timestamp_seconds") == [None]
 
 
 def test_an_engine_that_does_not_answer_is_reported() -> None:
