@@ -17,7 +17,7 @@ from cli.naming import (
     split_scale,
 )
 from cli.other_tools import usual
-from cli.queries import AppliedRelease, Failed, Query
+from cli.queries import KEPT_MAX, AppliedRelease, Failed, Query
 from cli.release_state import later_rollback
 from cli.rollbacks import warn_of_rollback
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
@@ -150,7 +150,7 @@ def wait(scope: Scope, *, name: str, number: int | None, timeout: float) -> None
 
     async def work(client: "Client") -> None:
         app = (await find_app(client, environment, name)).app
-        query = Query(kind="releases", environment=environment, app=app)
+        query = Query(kind="releases", environment=environment, app=app, limit=KEPT_MAX)
         found = cast("tuple[ReleaseView, ...]", await client.get(query))
         if not found:
             raise NotFound(

@@ -13,7 +13,7 @@ from cli.early_lines import LINES_MAX, ORB, EarlyLines
 from cli.formatting import now, plain, repeats
 from cli.older_servers import failed_replica, paused_by
 from cli.progress import News, block, summary, troubles
-from cli.queries import AppliedRelease, Failed, LogQuery, Query, StillGoing, Unreachable, View
+from cli.queries import AppliedRelease, Failed, LogQuery, StillGoing, Unreachable, View
 from cli.release_state import ReleaseState, outcome, with_views
 from cli.scope import finish, lost_contact
 from cli.screen import Screen, note
@@ -41,8 +41,7 @@ async def follow(client: "Client", known: ReleaseState, screen: Screen) -> Relea
     news = News()
 
     async def feed(kind: str) -> None:
-        query = Query(kind=kind, environment=known.environment, app=known.app)
-        async for views in client.watch(query):
+        async for views in client.watch(known.query(kind)):
             await looks.put((kind, views))
 
     async with asyncio.TaskGroup() as group:
@@ -118,8 +117,7 @@ async def refreshed(client: "Client", known: ReleaseState) -> ReleaseState:
     """The state after new queries; if no server answers, it keeps the old data."""
     with contextlib.suppress(Unavailable, Unreachable):
         for kind in _KINDS:
-            query = Query(kind=kind, environment=known.environment, app=known.app)
-            known = with_views(known, kind, await client.get(query))
+            known = with_views(known, kind, await client.get(known.query(kind)))
     return replace(known, now=now())
 
 

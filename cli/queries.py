@@ -93,6 +93,10 @@ class Unreachable(OrbError):
     """No server answered; nothing was done, unless the message says that an answer was lost."""
 
 
+KEPT_MAX: Final = 5_000
+"""More than the kept releases of any app, to request all of them."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Query:
     """Selects objects. Empty fields match all."""

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from typing import cast
 
 from cli.older_servers import changed_parts, is_scaled, paused_by
-from cli.queries import View
+from cli.queries import KEPT_MAX, Query, View
 from orb.cluster import ReleaseView, ReplicaView, RolloutView, ServiceView
 
 
@@ -44,6 +44,12 @@ class ReleaseState:
     def is_complete(self) -> bool:
         """Whether all parts are known."""
         return None not in (self.releases, self.services, self.replicas, self.rollouts)
+
+    def query(self, kind: str) -> Query:
+        """Asks for the views of one kind. A release that this command has not made may be older
+        than those that servers send without a limit."""
+        limit = KEPT_MAX if kind == "releases" and not self.changed else 0
+        return Query(kind=kind, environment=self.environment, app=self.app, limit=limit)
 
     def rollout(self, service: str) -> RolloutView | None:
         """The rollout of the service in this release, while it is rolling."""

@@ -1,6 +1,6 @@
 """`orbctl rollout`: shows the progress of a release and controls it."""
 
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, cast
 
 import click
 
@@ -12,7 +12,7 @@ from cli.formatting import coloured, local_time, now, plain
 from cli.kept_services import finished_services
 from cli.naming import find_app, split_release
 from cli.output import document_option, listing, print_document, print_views, single
-from cli.queries import AppliedRelease, Query
+from cli.queries import KEPT_MAX, AppliedRelease, Query
 from cli.rollbacks import warn_of_rollback
 from cli.scope import Scope, timeout_option, with_scope
 from cli.screen import note
@@ -25,9 +25,6 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
     from cli.client import Client
-
-KEPT_MAX: Final = 5_000
-"""More than the kept releases of any app, to request all of them."""
 
 app_argument = click.argument("name", metavar="[APP]", default="", shell_complete=complete_name)
 

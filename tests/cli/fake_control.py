@@ -13,6 +13,7 @@ import grpc
 from google.protobuf.message import Message
 
 from cli.queries import USES, UseView, View
+from controlplane.api.releases import RELEASES_SHOWN
 from orb.cluster import (
     Amounts,
     CertificateView,
@@ -353,6 +354,8 @@ class FakeControl(ControlServicer):
             return pb.GetReply(status=to_message(self.cluster.status, types_pb2.StatusView))
         views: list[View] = getattr(self.cluster, kind)
         shown = [to_message(view, MESSAGES[kind]) for view in views if _is_asked(view, request)]
+        if kind == "releases" and not request.limit:
+            del shown[RELEASES_SHOWN:]
         return pb.GetReply(**{kind: shown})
 
     def _note(self, method: str, request: Message, context: grpc.ServicerContext) -> None:

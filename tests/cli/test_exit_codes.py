@@ -152,6 +152,21 @@ def test_waiting_for_a_release_by_its_number_fails_after_its_rollback(
     ]
 
 
+def test_the_oldest_kept_releases_are_judged_too(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    it_is_done(cluster)
+    cluster.releases = [
+        *(a_release_view(number, current=number == 50) for number in range(50, 3, -1)),
+        a_release_view(3, automatic=True, restores=1, current=False),
+        a_release_view(2, status="failed", current=False, message="web/1 did not get ready"),
+        a_release_view(1, current=False),
+    ]
+    results = [orbctl("wait", "--release", number) for number in "12"]
+    assert [(one.exit_code, one.stderr.partition("\n")[0]) for one in results] == [
+        (0, ""),
+        (1, "error: release 2 of shop failed: web/1 did not get ready"),
+    ]
+
+
 def test_waiting_for_an_older_release_names_the_current_one(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
