@@ -270,7 +270,9 @@ async def _follow_rollback(
     way = ReleaseState(environment=known.environment, app=known.app, number=back.number)
     try:
         async with asyncio.timeout_at(until):
-            way = await follow(client, way, screen)
+            # One that has ended may be too old for the answers of a watch.
+            ended = replace(known, number=back.number, brings=frozenset())
+            way = await follow(client, way, screen) if back.current else ended
     except TimeoutError:
         return [f"the return to release {back.restores} is still in progress"]
     except (OrbError, BaseExceptionGroup) as error:

@@ -165,6 +165,7 @@ def test_the_oldest_kept_releases_are_judged_too(orbctl: Orbctl, cluster: FakeCl
         (0, ""),
         (1, "error: release 2 of shop failed: web/1 did not get ready"),
     ]
+    assert "  rolled back to release 1, as release 3" in results[1].stderr.splitlines()
 
 
 def test_waiting_for_an_older_release_names_the_current_one(
