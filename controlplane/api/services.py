@@ -19,6 +19,7 @@ from controlplane.routing.derive import names_of
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_folders import unnamed
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.homes import is_spare_without_node
 from controlplane.state.service_addresses import address_of
 from controlplane.state.tables import Service, Task
 from controlplane.state.view import View
@@ -60,6 +61,7 @@ def service_view(look: Look, service: Service) -> ServiceView:
     """The view of one service."""
     spec, count = service.spec, count_of(look, service)
     down = "" if count.ready else why_down_in_pause(look, service)
+    why = why_not(service, count) + _cause(look, service)
     return ServiceView(
         environment=service.key.environment,
         app=service.key.app,
@@ -73,7 +75,7 @@ def service_view(look: Look, service: Service) -> ServiceView:
         completed=count.completed,
         image=spec.task.container.image,
         ports=published_views(service),
-        message=_removal(look, service) or down or why_not(service, count) + _cause(look, service),
+        message=_removal(look, service) or down or _with_remedy(look, service, why),
         address=address_of(look.state, service),
         names=names_of(service),
         rules=rule_views(service),
@@ -104,6 +106,22 @@ def _cause(look: Look, service: Service) -> str:
     causes = likely_causes(look.state, service)
     why = f", most likely because {', '.join(causes)} is not healthy" if causes else ""
     return f"; all replicas fail their health check, so they keep running{why}"
+
+
+def _with_remedy(look: Look, service: Service, why: str) -> str:
+    """*why*, and how a replica that autoscaling has added stops waiting for a removed node. That
+    does not help the first one: a request would start it again at once."""
+    if not why or service.spec.autoscale is None:
+        return why
+    keys = (ReplicaKey(*service.key, number) for number in range(2, service.spec.replicas + 1))
+    key = next((one for one in keys if is_spare_without_node(look.state, one)), None)
+    if key is None:
+        return why
+    where = "" if key.environment == "default" else f" --env {key.environment}"
+    return (
+        f"{why.rstrip('.')}. Or give up the data of {key.name} with `orbctl scale{where} "
+        f"{key.app}.{key.service}={key.number - 1}`; autoscaling then adds it with empty volumes"
+    )
 
 
 def _removal(look: Look, service: Service) -> str:

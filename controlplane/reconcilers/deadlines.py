@@ -163,7 +163,7 @@ def stuck_at(survey: Survey, service: Service, places: Sequence[Place]) -> Failu
     for place in places:
         new = [task for task in place.wanted if task.revision == service.revision]
         if not any(survey.is_proven(task) for task in new):
-            stays = why_it_stays(survey, place)
+            stays = why_it_stays(survey, place) or _why_its_turn_is_late(survey, place, places)
             return Failure(stays) if stays else _of_place(survey, place, new)
         if is_in_steps(service) and (sidecar := missing_sidecar(survey.state, new[-1])):
             name = place.replica.key.name
@@ -174,6 +174,17 @@ def stuck_at(survey: Survey, service: Service, places: Sequence[Place]) -> Failu
     for number in numbers:
         return Failure(f"{ReplicaKey(*service.key, number).name} was never made")
     return Failure(f"{service.key.service} does not match its release")
+
+
+def _why_its_turn_is_late(survey: Survey, place: Place, places: Sequence[Place]) -> str:
+    """Why an old task does not stop for its update, if only replicas without a node are ahead."""
+    if not place.service.stops_first or not place.wanted or _has_got_newest(place):
+        return ""
+    ahead = [one for one in places if _has_got_newest(one)]
+    late = [one for one in ahead if not any(map(survey.is_proven, one.wanted))]
+    if not late or not all(map(survey.lacks_node, late)):
+        return ""
+    return f"{place.replica.key.name} is not updated while no node takes {late[0].replica.key.name}"
 
 
 def _has_got_newest(place: Place) -> bool:

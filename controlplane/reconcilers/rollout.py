@@ -35,6 +35,7 @@ from controlplane.reconcilers.withdrawn import to_replace
 from controlplane.state.colocation import leaders_of
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import PROVEN_FIRST_RULES, has_been_good, is_outgoing
+from controlplane.state.homes import is_spare_without_node
 from controlplane.state.records import Cause
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Service, Task
@@ -223,10 +224,14 @@ def _room(survey: Survey, places: Sequence[Place], service: Service) -> int:
 
 def _may_go_on(survey: Survey, places: Sequence[Place], service: Service) -> bool:
     """Whether one more replica may stop because only replicas without a node hold up the rollout.
-    Another one must serve meanwhile; and a database could lose its majority."""
-    if not service.stops_first or service.is_stateful:
+    Another one must serve meanwhile; and a database could lose its majority, unless autoscaling
+    can do without them anyway."""
+    if not service.stops_first:
         return False
     held_up = [place for place in places if _is_updating(survey, place)]
+    are_spare = (is_spare_without_node(survey.state, place.replica.key) for place in held_up)
+    if service.is_stateful and not all(are_spare):
+        return False
     if not all(map(survey.lacks_node, held_up)):
         return False
     replicas = survey.state.replicas_in(service.key)

@@ -268,7 +268,8 @@ class Survey:
             return False
         tasks = (*place.ended, *place.stopping, *place.wanted)
         placed = [task for task in tasks if task.node is not None]
-        if placed and max(placed, key=lambda task: task.id).state is TaskState.LOST:
+        is_lost = placed and max(placed, key=lambda task: task.id).state is TaskState.LOST
+        if is_lost or homes.is_spare_without_node(self.state, place.replica.key):
             return True
         service = place.service
         older = [task for task in tasks if task.revision != service.revision]

@@ -217,6 +217,13 @@ def data_home(state: State, key: ReplicaKey) -> NodeName | None:
     return replica.home if is_named or replica.home in state.nodes else None
 
 
+def is_spare_without_node(state: State, key: ReplicaKey) -> bool:
+    """Whether autoscaling can do without the replica, and its data is on a removed node."""
+    autoscale, home = state.services[key.owner].spec.autoscale, data_home(state, key)
+    is_spare = autoscale is not None and key.number > autoscale.least
+    return is_spare and home is not None and home not in state.nodes
+
+
 def tracked_volumes(service: ServiceKey, spec: TaskSpec) -> tuple[str, ...]:
     """The full names of a service's volumes, which nodes report."""
     return tuple(f"{service.environment}.{service.app}.{name}" for name in spec.named_volumes)

@@ -1,0 +1,81 @@
+"""A replica that autoscaling adds again, but whose data is on a removed node."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.api.look import Filter
+from controlplane.api.status import status
+from controlplane.state.choices import ChooseReplicas
+from controlplane.state.commands import RemoveNode
+from orb.autoscale import Autoscale
+from orb.ids import NodeName
+from orb.lifecycle import ReleaseStatus
+from orb.resources import Resources
+from orb.spec import ServiceSpec
+from tests.api.looks import a_look
+from tests.factories import a_service_key, a_service_spec, a_volume
+from tests.reconcilers.settling import Toy
+
+DB = replace(
+    a_service_spec("db", replicas=3, mounts=(a_volume(),)), autoscale=Autoscale(least=1, most=3)
+)
+NEWER = replace(DB, task=replace(DB.task, container=replace(DB.task.container, image="db:2")))
+LARGER = replace(DB, task=replace(DB.task, reservations=Resources(milli_cpus=2_000)))
+WIDER = replace(DB, autoscale=Autoscale(least=1, most=6))
+
+
+def short(replicas: int = 3) -> Toy:
+    """A cluster in which db/2 waits for n2, which was removed while the load was low."""
+    cluster, key = Toy(nodes=3), a_service_key("db")
+    cluster.apply_app(DB)
+    cluster.run(5)
+    cluster.do(ChooseReplicas(service=key, old=3, new=1))
+    cluster.run(5)
+    cluster.silent.append("n2")
+    cluster.run(20)
+    cluster.do(RemoveNode(node=NodeName("n2")))
+    cluster.do(ChooseReplicas(service=key, old=1, new=replicas))
+    cluster.run(20)
+    return cluster
+
+
+@pytest.mark.parametrize(("spec", "revision"), [(NEWER, 2), (LARGER, 2), (WIDER, 1)])
+def test_it_does_not_hold_up_a_release(spec: ServiceSpec, revision: int) -> None:
+    cluster = short()
+
+    cluster.apply_app(spec)
+    cluster.run(120, 2_000)
+
+    assert cluster.release() == (2, ReleaseStatus.DONE, "")
+    assert cluster.living() == [
+        f"db/1@n1 r{revision} RUNNING",
+        f"db/2@None r{revision} NEW",
+        f"db/3@n3 r{revision} RUNNING",
+    ]
+
+
+@pytest.mark.parametrize(("replicas", "least"), [(2, 1), (3, 3)])
+def test_no_other_stops_if_it_is_the_last_one_or_the_service_has_fewer_than_min(
+    replicas: int, least: int
+) -> None:
+    cluster = short(replicas)
+
+    cluster.apply_app(replace(NEWER, autoscale=Autoscale(least=least, most=3)))
+    cluster.run(120, 2_000)
+    assert cluster.living()[0] == "db/1@n1 r1 RUNNING"
+    cluster.run(600, 10_000)
+
+    why = "db/1 is not updated while no node takes db/2: no progress within the deadline"
+    assert cluster.state.releases[a_service_key("db").owner][2].message == why
+
+
+def test_status_says_how_it_starts_without_its_data() -> None:
+    state = short().state
+    look = a_look(state, pending=dict.fromkeys(state.unplaced, "To place it: bring n2 back."))
+
+    expected = (
+        "shop.db: 1 of 3 not ready: To place it: bring n2 back. Or give up the data of db/2 with "
+        "`orbctl scale shop.db=1`; autoscaling then adds it with empty volumes"
+    )
+    assert status(look, Filter()).problems == (expected,)
