@@ -8,6 +8,7 @@ from controlplane.reconcilers.replica_tasks import (
     has_completed,
     has_succeeded,
     needs_no_more,
+    repeats_work,
 )
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import ReapReplicas, ReapTasks
@@ -39,8 +40,9 @@ def _old_tasks(survey: Survey) -> Iterator[TaskId]:
     for places in survey.unsettled.values():
         for place in places:
             old = place.ended[:-ENDED_TASKS_PER_REPLICA_MAX]
-            kept = (*_of_use(survey, place), _last_placed(place)) if old else ()
-            yield from (task.id for task in old if task not in kept)
+            if old:
+                kept = (*_of_use(survey, place), _last_placed(place), _last_served(place))
+                yield from (task.id for task in old if task not in kept)
 
 
 def _of_use(survey: Survey, place: Place) -> Sequence[Task | None]:
@@ -61,6 +63,18 @@ def _last_placed(place: Place) -> Task | None:
         task for task in (*place.ended, *place.stopping, *place.wanted) if task.node is not None
     )
     return max(placed, key=lambda task: task.id, default=None)
+
+
+def _last_served(place: Place) -> Task | None:
+    """The last task that has served, unless one has completed since. It shows that the service is a
+    worker, whose later tasks are replaced if they hang at their start."""
+    spec = place.service.spec
+    if not repeats_work(place.service) or spec.is_job or spec.task.healthcheck:
+        return None
+    tasks = (*place.ended, *place.stopping, *place.wanted)
+    known = (task for task in tasks if task.served_since is not None or has_succeeded(task))
+    last = max(known, key=lambda task: task.id, default=None)
+    return None if last is None or has_succeeded(last) else last
 
 
 def _last_good(survey: Survey, place: Place) -> Task | None:

@@ -126,8 +126,8 @@ def _may_be_one_time(state: State, service: Service) -> bool:
 
 
 def _was_worker(state: State, service: Service, replica: Replica) -> bool:
-    """Whether the replica has served since it last completed. After many restarts that task is
-    forgotten, but a release that is done has seen it."""
+    """Whether the replica has served since it last completed. Older servers forget that task after
+    many restarts, but a release that is done has seen it."""
     for task in reversed(state.tasks_in(replica.key)):
         if has_succeeded(task) or task.served_since is not None:
             return not has_succeeded(task)

@@ -12,8 +12,9 @@ from controlplane.reconcilers.unhealthy import (
     likely_causes,
     to_end,
 )
+from controlplane.state.commands import ReportTasks
 from controlplane.state.tables import Replica, Service, State, Task
-from orb.ids import Millis, TaskId
+from orb.ids import Millis, NodeName, TaskId
 from orb.lifecycle import Desired, ReleaseStatus, TaskState
 from orb.spec import (
     Condition,
@@ -27,6 +28,7 @@ from orb.spec import (
     RestartPolicy,
     ServiceSpec,
 )
+from orb.work import Report
 from tests.factories import (
     NOW,
     a_node,
@@ -40,7 +42,7 @@ from tests.factories import (
     a_task_spec,
     a_volume,
 )
-from tests.reconcilers.settling import Toy
+from tests.reconcilers.settling import Toy, failed
 
 LATER = Millis(NOW + 2 * TRIAL_MS)
 CHECK = Healthcheck(test=("CMD-SHELL", "wget -qO- http://db:5432/"))
@@ -288,6 +290,19 @@ def test_a_worker_stays_one_when_its_last_healthy_task_is_forgotten(
 ) -> None:
     worker, replica = portless(RestartCondition.ON_FAILURE), a_replica("web/1", restarts=4)
     assert ended(a_state(worker, replica, replacement(1, 1), done=done), 1) == expected
+
+
+def test_a_worker_that_hangs_at_each_start_is_ended_also_if_no_release_is_done() -> None:
+    cluster = Toy(nodes=1)
+    cluster.apply_app(portless(RestartCondition.ON_FAILURE).spec)
+    cluster.run(5)
+    cluster.behaviour = lambda task: Report(task=task.id, state=TaskState.RUNNING, ready=False)
+    for _ in range(6):
+        (task,) = (one for one in cluster.state.tasks.values() if one.wanted)
+        assert ended(cluster.state, task.id, since=cluster.now, now=cluster.now) == [task.id]
+        cluster.do(ReportTasks(node=NodeName("n1"), reports=(failed(task),)))
+        cluster.run(40, 4_000)
+    assert cluster.release()[1] is ReleaseStatus.FAILED
 
 
 def test_a_server_that_is_never_restarted_is_ended_for_the_check_of_its_image() -> None:
