@@ -12,6 +12,7 @@ from controlplane.reconcilers.replica_tasks import Place, has_succeeded, runs_on
 from controlplane.reconcilers.split_data import why_it_cannot_join, why_old_task_stays
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.former_revisions import earlier_spec
+from controlplane.state.lost_work import is_awaited
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import arrivals, missing_sidecar
 from controlplane.state.tables import Release, Service, Task
@@ -43,7 +44,8 @@ def overdue(
     if not stuck:
         return None
     last = max(last, *(_last_progress(survey, service) for service in services))
-    in_time = [service for service in late if survey.now - last <= allowed_ms(service)]
+    working = [*late, *(one for one in services if _is_awaited_at_work(survey, one))]
+    in_time = [service for service in working if survey.now - last <= allowed_ms(service)]
     waiting = _with_dependents(survey, late, in_time)
     stuck.sort(key=lambda service: bool(awaited_services(survey, service)))  # the cause first
     return next((service for service in stuck if service.key not in waiting), None)
@@ -109,9 +111,16 @@ def _is_on_silent_nodes(survey: Survey, service: Service) -> bool:
 
 def is_at_work(survey: Survey, service: Service) -> bool:
     """Whether a job of the service runs; its result is known only when it ends."""
-    return service.spec.is_job and any(
-        task.wanted and task.state is TaskState.RUNNING for task in _tasks(survey, service)
-    )
+    return service.spec.is_job and _runs(survey, service)
+
+
+def _is_awaited_at_work(survey: Survey, service: Service) -> bool:
+    """Whether others wait for it to complete. It counts as ready meanwhile, and so is not late."""
+    return is_awaited(survey.state, service) and _runs(survey, service)
+
+
+def _runs(survey: Survey, service: Service) -> bool:
+    return any(task.wanted and task.state is TaskState.RUNNING for task in _tasks(survey, service))
 
 
 def _last_progress(survey: Survey, service: Service) -> Millis:
