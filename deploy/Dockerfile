@@ -6,18 +6,20 @@
 # PIP_FLAGS `--no-index` takes every package from build/wheels, which `lab.sh wheels` fills
 ARG BASE=debian:12-slim
 FROM ${BASE}
-ARG PIP_FLAGS=
+# Since Debian 13, the program `docker` has a package of its own.
 RUN set -e; \
     missing=; \
-    for program in dockerd haproxy tini iptables python3 ip; do \
+    for program in docker dockerd haproxy tini iptables python3 ip; do \
       command -v "$program" >/dev/null || missing="$missing $program"; \
     done; \
     if [ -n "$missing" ]; then \
       apt-get update; \
       apt-get install -y --no-install-recommends \
         ca-certificates docker.io haproxy iptables iproute2 procps python3 python3-venv tini; \
+      command -v docker >/dev/null || apt-get install -y --no-install-recommends docker-cli; \
       rm -rf /var/lib/apt/lists/*; \
     fi
+ARG PIP_FLAGS=
 COPY . /src
 RUN python3 -m venv /opt/orb \
     && /opt/orb/bin/pip install --quiet --disable-pip-version-check ${PIP_FLAGS} \

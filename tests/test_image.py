@@ -1,7 +1,12 @@
 """What a build of deploy/Dockerfile copies into the image."""
 
+import os
+import re
+import shutil
+import subprocess
 from pathlib import Path
 
+import pytest
 from docker.utils.build import exclude_paths
 
 ROOT = Path(__file__).parents[1]
@@ -36,3 +41,32 @@ def test_the_image_gets_no_keys_that_lie_in_the_clone(tmp_path: Path) -> None:
     rules = [line for line in lines if not line.startswith("#")]
     sent = exclude_paths(str(tmp_path), rules, "deploy/Dockerfile")
     assert {name for name in sent if (tmp_path / name).is_file()} == NEEDED
+
+
+def builds_of_the_lab(folder: Path, fails_with: str) -> tuple[int, list[str]]:
+    """The exit code of `lab.sh image`, and the flags for pip in each build. A build fails if its
+    arguments match the pattern *fails_with*."""
+    shutil.copytree(ROOT / "deploy", folder / "deploy")
+    (folder / "bin").mkdir()
+    docker = f'echo "$*" >>calls; case "$*" in build{fails_with}) exit 1 ;; esac'
+    for name, script in {"docker": docker, "pip": ""}.items():
+        (folder / "bin" / name).write_text(f"#!/bin/sh\n{script}\n")
+        (folder / "bin" / name).chmod(0o755)
+    variables = {"PATH": f"{folder}/bin:{os.defpath}", "VENV": str(folder), "PIP_FLAGS": "--pre"}
+    command = ["sh", "deploy/lab/lab.sh", "image"]
+    ran = subprocess.run(command, cwd=folder, env=variables, capture_output=True, check=False)
+    return ran.returncode, re.findall(r"PIP_FLAGS=(\S*)", (folder / "calls").read_text())
+
+
+@pytest.mark.parametrize(
+    ("fails_with", "expected"),
+    [
+        ("-never", (0, ["--no-index"])),
+        ("*--no-index*", (0, ["--no-index", "--pre"])),
+        ("*", (1, ["--no-index", "--pre"])),
+    ],
+)
+def test_the_lab_downloads_packages_if_those_of_the_machine_do_not_fit_the_image(
+    tmp_path: Path, fails_with: str, expected: tuple[int, list[str]]
+) -> None:
+    assert builds_of_the_lab(tmp_path, fails_with) == expected

@@ -3,6 +3,8 @@
 #
 # BASE is the base image. The default is debian:12-slim. If that cannot be pulled and debootstrap is
 # installed, the script creates a base from Debian packages.
+# PIP_FLAGS, such as `--index-url URL`, is for pip in the image. It downloads packages only if those of
+# this machine do not fit the Python of the image.
 set -eu
 cd "$(dirname "$0")/../.."
 image=${ORB_LAB_IMAGE:-orb:lab}
@@ -47,12 +49,20 @@ wheels() {
   "$venv/bin/pip" wheel --quiet --disable-pip-version-check --wheel-dir build/wheels '.[all]' 'hatchling>=1.21' 'editables'
 }
 
+build_with() {
+  docker build --quiet --file deploy/Dockerfile --build-arg "BASE=$BASE" \
+    --build-arg "PIP_FLAGS=$1" --tag "$image" . >/dev/null
+}
+
 build() {
   base
   wheels
   say "building $image on $BASE …"
-  docker build --quiet --file deploy/Dockerfile --build-arg "BASE=$BASE" \
-    --build-arg PIP_FLAGS=--no-index --tag "$image" . >/dev/null
+  # The packages are for the Python of this machine, and the image may have another one.
+  if ! build_with --no-index 2>/dev/null; then
+    say "the collected packages are not enough: building again with downloads …"
+    build_with "${PIP_FLAGS:-}"
+  fi
   sh deploy/example-image.sh
   mkdir -p build/lab
   docker save --output build/lab/example.tar orb-example:1
