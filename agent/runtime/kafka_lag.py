@@ -190,7 +190,8 @@ def _first_answer(
     """The first broker that answers, and the leaders of the partitions."""
     problem = Problem("no broker is named")
     for number, address in enumerate(known):
-        brokers.share(len(known) - number)  # one that hangs must leave time for the others
+        # One that hangs must leave time for the others, but a long list must not rush slow ones.
+        brokers.share(min(2, len(known) - number))
         try:
             # The last byte: the request must not create the topic.
             body = _array([_text(topic)]) + b"\0"

@@ -7,6 +7,7 @@ import subprocess
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import closing
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -118,6 +119,24 @@ RIGHT = {
     2: ONE + text(TOPIC) + ONE + struct.pack(">ihqq", 0, 0, -1, 7),
 }  # fmt: skip
 """One partition, of which the group has read 5."""
+
+
+@pytest.mark.parametrize("listed", [1, 3, 9])
+def test_a_slow_first_answer_counts_however_many_brokers_are_listed(
+    monkeypatch: pytest.MonkeyPatch, listed: int
+) -> None:
+    class Slow(Said):
+        def ask(self, address: tuple[str, int], request: tuple[int, int], body: bytes) -> Answer:
+            left, needed = self._left(), 4 if request[0] == 3 else 0
+            now[0] += min(left, needed)
+            if left < needed:
+                raise Problem("it does not answer in time")
+            return super().ask(address, request, body)
+
+    now = [0.0]
+    monkeypatch.setattr(kafka_lag, "time", SimpleNamespace(monotonic=lambda: now[0]))
+
+    assert lag(Slow(RIGHT), [("kafka", 9092)] * listed, TOPIC, GROUP) == (0, 1, 0)
 
 
 def test_messages_that_were_deleted_unread_do_not_wait() -> None:
