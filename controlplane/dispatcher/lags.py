@@ -31,12 +31,10 @@ FAILURES_MIN: Final = 3
 OUTPUT_BYTES_MAX: Final = 4_096
 """The output of a command; more is an error."""
 AMOUNT_MAX: Final = 1e15
-_FETCH: Final = (
-    'command -v curl >/dev/null || exec wget -q -O - "$0"; '
-    f'wget -q -T {WITHIN_S:.0f} -t 1 -O - "$0" 2>/dev/null || exec curl -fsS "$0"'
-)
+_FETCH: Final = 'command -v curl >/dev/null && exec curl -fsSLg "$0"; exec wget -q -O - "$0"'
 """Fetches a URL, which is an argument and not part of the script, with a program of the image. At
-the timeout the agent ends only the shell, so a program replaces the shell or ends by itself."""
+the timeout the agent ends only the shell, so the program replaces the shell. Like wget, curl
+follows redirects (`-L`) and takes brackets as they are (`-g`)."""
 
 _TOO_OLD: Final = ("sh", "-c", "echo 'the agent of this node is too old to ask Kafka' >&2; exit 1")
 """What an agent without support for Kafka runs instead."""

@@ -112,18 +112,19 @@ def fetched_with(folder: Path, programs: dict[str, int]) -> tuple[int, list[str]
     return ran.returncode, [f"exec {call}" if int(pid) == ran.pid else call for pid, call in calls]
 
 
-WGET = "wget -q -T 10 -t 1 -O - http://queue/length"
-CURL = "exec curl -fsS http://queue/length"
+WGET = "exec wget -q -O - http://queue/length"
+"""No `-T`: some builds of busybox crash on it."""
+CURL = "exec curl -fsSLg http://queue/length"
 
 
 @pytest.mark.parametrize(
     ("programs", "expected"),
     [
-        ({"wget": 0}, (0, ["exec wget -q -O - http://queue/length"])),
-        ({"wget": 4}, (4, ["exec wget -q -O - http://queue/length"])),
+        ({"wget": 0}, (0, [WGET])),
+        ({"wget": 4}, (4, [WGET])),
         ({"curl": 0}, (0, [CURL])),
-        ({"wget": 0, "curl": 0}, (0, [WGET])),
-        ({"wget": 1, "curl": 0}, (0, [WGET, CURL])),
+        ({"wget": 0, "curl": 0}, (0, [CURL])),
+        ({"wget": 0, "curl": 22}, (22, [CURL])),
     ],
 )
 def test_a_web_address_that_hangs_leaves_no_program_in_the_container(
