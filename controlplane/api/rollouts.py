@@ -6,6 +6,7 @@ from typing import Final
 
 from controlplane.api.former_secrets import before_new_secrets
 from controlplane.api.look import Filter, Look, option_for, reported
+from controlplane.api.nodes import listed, natural
 from controlplane.api.paused_services import why_down_in_pause
 from controlplane.api.replicas import NO_REASON, StateReason, state_reason
 from controlplane.api.services import Count, count_of, has_done_its_work
@@ -14,11 +15,11 @@ from controlplane.reconcilers.deadlines import why_it_stays
 from controlplane.reconcilers.dependencies import why_it_cannot_complete
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.health import health_of
-from controlplane.reconcilers.releases import watched_until
+from controlplane.reconcilers.releases import is_settled, watched_until
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
 from controlplane.reconcilers.taken_room import taken_room
-from controlplane.state.former_revisions import status_for
+from controlplane.state.former_revisions import last_done, status_for
 from controlplane.state.shares import is_in_steps, step_count, steps_of
 from controlplane.state.tables import Release, Service, State
 from controlplane.state.view import View
@@ -28,6 +29,7 @@ from orb.lifecycle import Desired, ReleaseStatus
 from orb.spec import DEFAULT_ENVIRONMENT
 
 AS_IT_SHOULD_BE: Final = "as it should be"
+_ALL_UPDATED: Final = "all updated"
 START_MS: Final = Millis(5_000)
 """A younger task is still starting, so it does not count as an obstacle."""
 PHASES_MAX: Final = 5
@@ -46,11 +48,33 @@ def rollouts(look: Look, wanted: Filter) -> Iterator[RolloutView]:
         if wanted.name in {"", key.service}:
             release = look.state.releases[app.key][app.release]
             health, why = health_of(survey, service)
-            view = _view(look, service, release)
-            stays = "" if view.message else _why_it_stays(survey, service, release)
+            held = _held_by_brake(survey, service, release)
+            view = _view(look, service, release, _ALL_UPDATED if held else AS_IT_SHOULD_BE)
+            stays = "" if view.message else held or _why_it_stays(survey, service, release)
             if stays:
                 view = replace(view, message=stays, cause=stays)
             yield replace(view, health=health.value, failure=why)
+
+
+def _held_by_brake(survey: Survey, service: Service, release: Release) -> str:
+    """For which silent nodes the release waits while the brake is on; empty if for none."""
+    if release.status is not ReleaseStatus.ROLLING or survey.state.brake_since is None:
+        return ""
+    good = last_done(survey.state, release.app, release.number)
+    if good is not None and service.release <= good.number:
+        return ""  # the release does not change it
+    nodes = {
+        str(task.node)
+        for place in survey.unsettled.get(service.key, ())
+        for task in place.wanted
+        if task.node in survey.silent and not is_settled(survey, place)
+    }
+    if not nodes:
+        return ""
+    return (
+        f"the release waits for {listed(sorted(nodes, key=natural))} to answer, because evictions "
+        "are paused; `orbctl forget` gives up a node that is lost for good"
+    )
 
 
 def _why_it_stays(survey: Survey, service: Service, release: Release) -> str:
@@ -66,25 +90,26 @@ def _why_it_stays(survey: Survey, service: Service, release: Release) -> str:
 
 def under_way(look: Look, wanted: Filter) -> Iterator[str]:
     """The requested apps whose release is rolling, paused, failed or was rolled back."""
+    survey = survey_of(View(state=look.state), look.now)
     for key in wanted.apps(look.state):
         try:
-            line = _status_of(look, key)
+            line = _status_of(look, survey, key)
         except Exception as error:  # noqa: BLE001 - one faulty record must not hide other apps
             line = f"{key.app}: {reported(error, '/'.join(key))}"
         if line:
             yield line
 
 
-def _status_of(look: Look, key: AppKey) -> str:
+def _status_of(look: Look, survey: Survey, key: AppKey) -> str:
     """The status of the app's release; empty if there is nothing to report."""
     release = look.state.releases[key][look.state.apps[key].release]
     where = "" if key.environment == DEFAULT_ENVIRONMENT else f" in {key.environment}"
     name = f"{key.app}{where}: release {release.number}"
     if release.status is ReleaseStatus.ROLLING:
-        return f"{name} is rolling: {_listed(look, release)}"
+        return f"{name} is rolling: {_listed(look, survey, release)}"
     if release.status in {ReleaseStatus.PAUSED, ReleaseStatus.FAILED}:
         if release.paused_by:
-            return f"{name} is paused by {release.paused_by}: {_listed(look, release)}"
+            return f"{name} is paused by {release.paused_by}: {_listed(look, survey, release)}"
         return f"{name} {_WORDS[release.status]}: {release.message}{_ways_on(look, release)}"
     if release.automatic:
         return (
@@ -107,7 +132,7 @@ def _ways_on(look: Look, release: Release) -> str:
 _WORDS: Final = {ReleaseStatus.PAUSED: "is paused", ReleaseStatus.FAILED: "has failed"}
 
 
-def _listed(look: Look, release: Release) -> str:
+def _listed(look: Look, survey: Survey, release: Release) -> str:
     """The phases of the release's services; services that are up to date are left out."""
     phases: list[str] = []
     going = look.state.apps[release.app].outgoing
@@ -119,7 +144,9 @@ def _listed(look: Look, release: Release) -> str:
         phase = _phase(look, service, release, count)
         if release.status is ReleaseStatus.PAUSED:
             phase = _how_far(look, service, count) + remarks(look.state, service, look.now)
-        if phase:
+        if held := _held_by_brake(survey, service, release):
+            phases.append(f"{name} {phase or _ALL_UPDATED} ({held})")
+        elif phase:
             is_problem = count.ready < count.desired  # `status` tells why below
             obstacle = "" if is_problem else _obstacle(look, service, release).message
             phases.append(f"{name} {phase}{f' ({obstacle})' if obstacle else ''}")
@@ -127,7 +154,7 @@ def _listed(look: Look, release: Release) -> str:
     return "; ".join(phases[:PHASES_MAX]) + more or AS_IT_SHOULD_BE
 
 
-def _view(look: Look, service: Service, release: Release) -> RolloutView:
+def _view(look: Look, service: Service, release: Release, last_phase: str) -> RolloutView:
     count, rollout, at_step = count_of(look, service), service.rollout, is_in_steps(service)
     why = StateReason(release.message, release.message)
     why = why if release.message else _obstacle(look, service, release)
@@ -138,7 +165,7 @@ def _view(look: Look, service: Service, release: Release) -> RolloutView:
         service=service.key.service,
         release=release.number,
         status=release.status.name.lower(),
-        phase=_phase(look, service, release, count) or AS_IT_SHOULD_BE,
+        phase=_phase(look, service, release, count) or last_phase,
         desired=count.desired,
         updated=_completed(service, count) if service.spec.is_job else count.updated,
         old=_old(look.state, service),
@@ -214,7 +241,7 @@ def _phase(look: Look, service: Service, release: Release, count: Count) -> str:
     if not is_watched(look.state, release, service):
         return ""
     left = _watched_ms(look, service, release, count)
-    return f"all updated, watched for another {-(-left // 1000)} s" if left > 0 else "all updated"
+    return f"all updated, watched for another {-(-left // 1000)} s" if left > 0 else _ALL_UPDATED
 
 
 def _watched_ms(look: Look, service: Service, release: Release, count: Count) -> int:

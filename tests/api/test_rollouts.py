@@ -242,3 +242,29 @@ def test_beside_other_environments_the_default_one_is_named_too() -> None:
         "shop: release 2 is paused: web/1 failed; `orbctl rollout resume shop -e default` tries "
         "again, `orbctl undo shop -e default` goes back"
     )
+
+
+def test_a_release_that_the_brake_holds_names_the_nodes_that_it_waits_for() -> None:
+    toy, other = Toy(), a_service_spec("mail", replicas=3)
+    toy.apply_app(a_service_spec("web", replicas=3), other)
+    toy.run(30)
+    toy.silent = ["n2", "n3"]
+    toy.run(10)
+    toy.apply_app(a_service_spec("web", replicas=5), other)
+    toy.run(20)
+    why = (
+        "the release waits for n2, n3 to answer, because evictions are paused; "
+        "`orbctl forget` gives up a node that is lost for good"
+    )
+
+    look = a_look(toy.state)
+    assert list(under_way(look, ALL)) == [f"shop: release 2 is rolling: web all updated ({why})"]
+    assert [(view.service, view.phase, view.message) for view in rollouts(look, ALL)] == [
+        ("mail", "as it should be", ""),
+        ("web", "all updated", why),
+    ]
+
+    toy.silent = []
+    toy.run(5)
+    assert toy.is_braked()
+    assert list(under_way(a_look(toy.state), ALL)) == []
