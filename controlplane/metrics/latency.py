@@ -66,6 +66,8 @@ class Latency:
         """When the number of replicas last changed."""
         self._too_much: tuple[Millis, float] | None = None
         """The time and the requests per second of each replica when responses were too slow."""
+        self._target_ms = 0
+        """The target of the last call."""
 
     def __len__(self) -> int:
         """The number of slices."""
@@ -78,6 +80,9 @@ class Latency:
     def needed(self, now: Millis, target_ms: int, replicas: int, rate: float) -> float | None:
         """How many replicas are needed; None if unknown. Measurements with another number of
         replicas do not count."""
+        if target_ms > self._target_ms:
+            self._too_much = None  # what was too slow may be fast enough now
+        self._target_ms = target_ms
         if replicas != self._replicas:
             self._new = max(0, replicas - self._replicas) if self._replicas else 0
             self._replicas, self._since = replicas, now

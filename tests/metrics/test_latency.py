@@ -36,6 +36,19 @@ def test_a_load_that_was_too_much_is_not_reached_again_for_an_hour() -> None:
     assert needed(latency, 2_000 + FORGET_MS, 10, 6, 400) == 6 * 0.7
 
 
+@pytest.mark.parametrize(("target_ms", "expected"), [(100, 5), (2_000, 6 * 0.7)])
+def test_a_load_that_was_too_much_is_forgotten_if_the_target_is_raised(
+    target_ms: int, expected: float
+) -> None:
+    latency = Latency()
+    needed(latency, 0, 300, 4, 400)
+    needed(latency, 1_000, 300, 4, 400)
+    needed(latency, 20_000, 10, 6, 400)
+
+    latency.add(answers(10))
+    assert latency.needed(Millis(21_000), target_ms, 6, 400) == expected
+
+
 def test_no_more_answers_are_kept_than_are_judged() -> None:
     latency = Latency()
     for now in range(0, 20 * WINDOW_MS, 2_000):
