@@ -16,6 +16,7 @@ from controlplane.reconcilers.dependencies import why_it_cannot_complete
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.health import health_of
 from controlplane.reconcilers.releases import is_settled, watched_until
+from controlplane.reconcilers.replica_tasks import stops_first
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
 from controlplane.reconcilers.taken_room import taken_room
@@ -66,8 +67,10 @@ def _held_by_brake(survey: Survey, service: Service, release: Release) -> str:
     nodes = {
         str(task.node)
         for place in survey.unsettled.get(service.key, ())
-        for task in place.wanted
+        for task in (*place.wanted, *place.stopping)
         if task.node in survey.silent and not is_settled(survey, place)
+        # An old task that may run beside its successor is updated without its node.
+        if stops_first(survey.state, place) or (task.wanted and task.revision == service.revision)
     }
     if not nodes:
         return ""

@@ -21,7 +21,7 @@ from orb.contents import FileKind
 from orb.errors import InvalidInput, NotFound
 from orb.ids import AppKey, Millis
 from orb.lifecycle import Desired, ReleaseStatus, TaskState
-from orb.spec import Mode, RestartCondition, RestartPolicy
+from orb.spec import Mode, RestartCondition, RestartPolicy, UpdateConfig, UpdateOrder
 from orb.traffic import RolloutSpec
 from tests.api.looks import a_look
 from tests.factories import (
@@ -268,3 +268,22 @@ def test_a_release_that_the_brake_holds_names_the_nodes_that_it_waits_for() -> N
     toy.run(5)
     assert toy.is_braked()
     assert list(under_way(a_look(toy.state), ALL)) == []
+
+
+@pytest.mark.parametrize(
+    ("order", "expected"),
+    [(UpdateOrder.START_FIRST, ""), (UpdateOrder.STOP_FIRST, "the release waits for n2, n3")],
+)
+def test_an_update_waits_for_silent_nodes_only_if_old_tasks_must_stop_first(
+    order: UpdateOrder, expected: str
+) -> None:
+    toy, update = Toy(), UpdateConfig(order=order)
+    toy.apply_app(a_service_spec(update=update))
+    toy.run(30)
+    toy.silent = ["n2", "n3"]
+    toy.run(10)
+    toy.apply_app(a_service_spec(image="app:v2", update=update))
+    toy.run(0.5)
+
+    (view,) = rollouts(a_look(toy.state), ALL)
+    assert view.message.partition(" to answer")[0] == expected
