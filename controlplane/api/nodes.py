@@ -19,7 +19,7 @@ from orb.address_blocks import OFF, span_of
 from orb.cluster import Amounts, NodeView
 from orb.ids import ReplicaKey, ServiceKey
 from orb.images import is_identity
-from orb.lifecycle import Availability
+from orb.lifecycle import Availability, NodeStatus
 from orb.resources import Resources
 from orb.spec import REPLICAS_MAX
 
@@ -184,10 +184,21 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
             f"{listed([f'{key.app}.{key.service}' for key in idle])}, which has no replica now: "
             f"{_scaling(look, dict.fromkeys(idle, 1))} copies it"
         )
+    yield from _held_by_brake(look, node)
     if movable and not any(other.schedulable for other in look.state.nodes.values()):
         yield f"no node takes {_names(movable)}"
     elif waits:
         yield f"no other node takes {listed(list(waits))}: {next(iter(waits.values()))}"
+
+
+def _held_by_brake(look: Look, node: Node) -> Iterator[str]:
+    """A silent node cannot report that its tasks have ended, and the brake does not give it up."""
+    is_held = node.status is NodeStatus.SUSPECT and look.state.brake_since is not None
+    if is_held and look.state.tasks_on_node.get(node.name):
+        yield (
+            "it must answer to stop its tasks, because evictions are paused; "
+            f"`orbctl forget {node.name}` gives it up if it is lost for good"
+        )
 
 
 def _way_out(look: Look, node: Node, bound: Sequence[ReplicaKey]) -> str:

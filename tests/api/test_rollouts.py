@@ -20,7 +20,7 @@ from orb.cluster import ServiceView
 from orb.contents import FileKind
 from orb.errors import InvalidInput, NotFound
 from orb.ids import AppKey, Millis
-from orb.lifecycle import Desired, ReleaseStatus, TaskState
+from orb.lifecycle import Availability, Desired, ReleaseStatus, TaskState
 from orb.spec import Mode, RestartCondition, RestartPolicy, UpdateConfig, UpdateOrder
 from orb.traffic import RolloutSpec
 from tests.api.looks import a_look
@@ -287,3 +287,18 @@ def test_an_update_waits_for_silent_nodes_only_if_old_tasks_must_stop_first(
 
     (view,) = rollouts(a_look(toy.state), ALL)
     assert view.message.partition(" to answer")[0] == expected
+
+
+def test_a_drain_that_the_brake_holds_says_what_it_waits_for() -> None:
+    toy = Toy()
+    toy.apply_app(a_service_spec())
+    toy.run(30)
+    toy.silent = ["n2", "n3"]
+    toy.run(10)
+    toy.set_availability("n2", Availability.DRAINING)
+    toy.run(20)
+
+    assert status(a_look(toy.state), ALL).problems[-1] == (
+        "n2 cannot be drained: it must answer to stop its tasks, because evictions are paused; "
+        "`orbctl forget n2` gives it up if it is lost for good"
+    )
