@@ -87,9 +87,12 @@ def _ports(spec: TaskSpec) -> set[tuple[int, Protocol]]:
 def waits_for_givers(survey: Survey, service: Service) -> bool:
     """Whether another service of the app, which may be removed by now, got the data of this one
     while it had no replicas, and still has to give it back. One whose new version waits for this
-    service does not count: each would wait for the other."""
+    service does not count: each would wait for the other. Only data of the open revision counts,
+    because the newest one waits in `data_in_use`."""
     spec = service.spec.task
     wanted = frozenset((*volumes_of(spec), *folders_of(service.spec)))
+    if wanted and service.opened not in {0, service.revision}:
+        wanted &= survey.data_moves.data(service.key, service.opened)
     if not wanted:
         return False
     for data, tasks in _given(survey, service, wanted):
@@ -103,8 +106,10 @@ def waits_for_givers(survey: Survey, service: Service) -> bool:
 
 
 def _waits_for(state: State, task: Task, service: Service) -> bool:
-    """Whether the new version of the task's service has to wait for *service*."""
+    """Whether the task stays for a new version of its service that has to wait for *service*."""
     other = state.services[task.replica.owner]
+    if is_off(other.spec):
+        return False
     awaited = (each.service for each in other.spec.depends_on)
     return other.opened != other.revision and service.key.service in awaited
 

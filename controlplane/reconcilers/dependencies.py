@@ -114,6 +114,7 @@ def _makes_way(survey: Survey, service: Service) -> bool:
         must_release_data(survey, service)
         or has_released_data(survey, service)
         or has_lost_data(survey, service)
+        or bool(service.opened and waits_for_givers(survey, service))
         or _loses_data(survey, service, service.opened)
         or bool(old and _loses_data(survey, service, old))
     )

@@ -29,9 +29,11 @@ class SlowStops(Toy):
     def _step(self, task: Task) -> Report | None:
         return None if self.linger and task.desired is Desired.STOP else super()._step(task)
 
-    def deploy(self, replicas: dict[str, int]) -> None:
+    def deploy(self, replicas: dict[str, int], **changes: dict[str, object]) -> None:
         keys = {"volumes": [f"{self.data}:/data"], "stop_grace_period": "5m"}
         services = {name: service("pg:16", count, **keys) for name, count in replicas.items()}
+        for name, changed in changes.items():
+            services[name].update(changed)
         text = yaml.safe_dump({"name": "shop", "services": services, "volumes": {"rows": NFS}})
         self.do(ApplyApp(environment="default", spec=loaded(self.folder, text).app))
         self.run(20)
@@ -90,3 +92,30 @@ def test_a_removed_service_still_serves_beside_one_that_stays_off(tmp_path: Path
     shop.deploy({"db": 1, "tool": 0})
     spec = shop.state.releases[SHOP][1].spec
     assert list(outgoing(shop.state, SHOP, 2, replace(spec, services=spec.services[1:]))) == ["db"]
+
+
+@pytest.mark.parametrize("data", ["rows", "/srv/rows"])
+def test_it_waits_for_one_whose_new_version_depends_on_it(tmp_path: Path, data: str) -> None:
+    """Without replicas, that one stops even if its new version has to wait."""
+    shop = SlowStops(tmp_path, data)
+    shop.deploy({"db": 0, "repair": 1})
+    shop.deploy({"db": 1, "repair": 0}, repair={"image": "pg:17", "depends_on": ["db"]})
+    assert shop.writers() == ["repair/1"]
+    shop.linger = False
+    shop.run(20)
+    assert shop.writers() == ["db/1"]
+
+
+@pytest.mark.parametrize("data", ["rows", "/srv/rows"])
+@pytest.mark.parametrize("db", [{"db": 0}, {}], ids=["scaled to zero", "removed"])
+def test_it_still_waits_after_another_release_has_changed_it(
+    tmp_path: Path, data: str, db: dict[str, int]
+) -> None:
+    shop = SlowStops(tmp_path, data)
+    shop.deploy({"db": 1, "pg": 0})
+    shop.deploy({**db, "pg": 1})
+    shop.deploy({**db, "pg": 1}, pg={"image": "pg:17"})
+    assert shop.writers() == ["db/1"]
+    shop.linger = False
+    shop.run(20)
+    assert shop.writers() == ["pg/1"]
