@@ -12,7 +12,7 @@ from cli.merging import clashes, merged, touched, with_held_reservations
 from cli.older_servers import changed_parts, is_outdated, newer_parts, paused_by
 from cli.queries import AppliedRelease, Query, StillGoing, Unreachable
 from cli.screen import note
-from cli.second_writers import refuse_second_writers
+from cli.second_writers import refuse_beside_unselected, refuse_second_writers
 from orb.errors import Conflict, NotFound, Unavailable
 from orb.spec import AppSpec
 
@@ -84,9 +84,11 @@ def with_other_services(
     if seen.spec is not None:
         spec = with_known_names(spec, seen.spec, loaded.given.attached)
     spec = _with_others(seen, spec, loaded, keep=keep or only)
-    if seen.spec is not None and (keep or only) and not share:
+    if seen.spec is not None and not share:
         ended = finished_services(seen.spec, seen.services)
-        refuse_second_writers(spec, seen.spec, loaded, ended, keep=keep)
+        refuse_beside_unselected(spec, seen.spec, loaded, ended)
+        if keep or only:
+            refuse_second_writers(spec, seen.spec, loaded, ended, keep=keep)
     if only:
         spec = without_missing_dependencies(spec)
     return spec if seen.spec is None else with_held_reservations(spec, seen.spec, loaded.reserving)

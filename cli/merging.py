@@ -4,11 +4,11 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
-from orb.combined_specs import aligned, by_name, files_of, volumes_of
+from orb.combined_specs import aligned, by_name, files_of, missing, volumes_of
 from orb.container import NetworkSpec
 from orb.contents import FileKind
 from orb.equivalent_specs import means_the_same, with_old_reservation
-from orb.second_writers import may_be_renamed, second_writers
+from orb.second_writers import is_likely_renamed, may_be_renamed, second_writers
 from orb.spec import AppSpec, ServiceSpec
 
 PARTS: Final[Mapping[str, str]] = {
@@ -52,7 +52,8 @@ def clashes(
     changed = touched(base, theirs).union(since)
     both = touched(base, mine, reserving) & touched(mine, theirs) & changed
     writers = second_writers(merged(base, mine, theirs, reserving), theirs, mine)
-    return sorted(both.union(f"who writes to {one.data}" for one in writers if may_be_renamed(one)))
+    is_rename = may_be_renamed if missing(base.services, mine.services) else is_likely_renamed
+    return sorted(both.union(f"who writes to {one.data}" for one in writers if is_rename(one)))
 
 
 def touched(old: AppSpec, new: AppSpec, reserving: Collection[str] = ()) -> frozenset[str]:

@@ -8,7 +8,13 @@ import click
 from cli.screen import note
 from orb.combined_specs import missing
 from orb.errors import InvalidInput
-from orb.second_writers import is_likely_renamed, may_be_renamed, second_writers
+from orb.second_writers import (
+    SecondWriter,
+    are_databases,
+    is_likely_renamed,
+    may_be_renamed,
+    second_writers,
+)
 from orb.spec import AppSpec
 
 if TYPE_CHECKING:
@@ -39,17 +45,35 @@ def refuse_second_writers(
         if old.name in whole.unselected or old.name in ended:
             continue
         if not keep or is_likely_renamed(found):
-            raise InvalidInput(
-                f"{new.name} takes over {data} from {old.name}, which would keep running: "
-                "both would write to it",
-                remedy=f"apply the whole manifest without --keep, which stops "
-                f"{old.name} first; if they are meant to share it, add --share-data once",
-            )
+            how = f"apply the whole manifest without --keep, which stops {old.name} first"
+            raise _refusal(found, how)
         if may_be_renamed(found):
             note(
                 f"warning: {new.name} will write to {data} beside {old.name}, which --keep keeps\n"
                 f"  → if {new.name} is its new name, apply the manifest without --keep"
             )
+
+
+def refuse_beside_unselected(
+    spec: AppSpec, now: AppSpec, loaded: "Loaded", ended: "Collection[str]"
+) -> None:
+    """Check the databases that stay as they are *now* because no enabled profile selects them: one
+    may have been moved into a profile to retire it. Raises InvalidInput."""
+    whole = loaded.whole or loaded
+    for found in second_writers(spec, _with_replicas(now), whole.app):
+        old = found.staying.name
+        stays = old in whole.unselected and old not in ended
+        if stays and are_databases(found) and is_likely_renamed(found):
+            raise _refusal(found, f"no enabled profile selects {old}: scale it to 0 first")
+
+
+def _refusal(found: SecondWriter, remedy: str) -> InvalidInput:
+    new, old, data = found
+    return InvalidInput(
+        f"{new.name} takes over {data} from {old.name}, which would keep running: "
+        "both would write to it",
+        remedy=f"{remedy}; if they are meant to share it, add --share-data once",
+    )
 
 
 def _with_replicas(spec: AppSpec) -> AppSpec:

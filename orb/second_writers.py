@@ -53,6 +53,17 @@ def are_databases(found: SecondWriter) -> bool:
     )
 
 
+def have_own_databases(found: SecondWriter) -> bool:
+    """Whether each has its database elsewhere, so that they share only a folder such as that for
+    backups."""
+    new, old = (
+        {_data(mount) for mount in _written(one) if _is_for_database(mount.target)}
+        for one in (found.coming, found.staying)
+    )
+    is_extra = all(source != found.data for source, _ in new | old)
+    return bool(new and old) and is_extra and new.isdisjoint(old)
+
+
 def run_same_program(found: SecondWriter) -> bool:
     """Whether both differ at most in the source and version of the image, and in added flags."""
     short, long = sorted(map(_program, (found.coming, found.staying)), key=len)
@@ -67,8 +78,16 @@ def may_be_renamed(found: SecondWriter) -> bool:
 
 def is_likely_renamed(found: SecondWriter) -> bool:
     """Whether the two are so alike that a person must confirm that they share the data."""
-    is_twin = _program(found.coming) == _program(found.staying)
-    return is_twin or (are_databases(found) and may_be_renamed(found))
+    if are_databases(found):
+        return may_be_renamed(found) and not have_own_databases(found)
+    return _program(found.coming) == _program(found.staying)
+
+
+def _is_for_database(path: str) -> bool:
+    """Whether the path is like `/data/db`, `/var/lib/mysql` or `/var/lib/postgresql/data`."""
+    *above, name = path.split("/")
+    is_named = name == "db" or name.endswith("data") or bool(_DATABASE.search(name))
+    return is_named and "etc" not in above and keeps_data(path)
 
 
 def _paths(service: ServiceSpec, data: str) -> set[str]:

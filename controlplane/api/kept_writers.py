@@ -12,7 +12,13 @@ from controlplane.state.tables import State
 from orb.equivalent_specs import KEYS_KNOWN
 from orb.errors import Conflict
 from orb.ids import AppKey
-from orb.second_writers import are_databases, at_same_path, run_same_program, second_writers
+from orb.second_writers import (
+    are_databases,
+    at_same_path,
+    have_own_databases,
+    run_same_program,
+    second_writers,
+)
 from orb.spec import AppSpec
 from orb.v1 import control_pb2 as pb
 
@@ -26,7 +32,8 @@ def check_kept_writers(state: State, app: AppKey, spec: AppSpec, request: pb.App
     had = {name: one.task.container.image for name, one in diffs.by_name(now.spec).items()}
     declared = tuple(one for one in spec.services if had.get(one.name) != one.task.container.image)
     for found in second_writers(spec, now.spec, replace(spec, services=declared)):
-        if are_databases(found) and at_same_path(found) and run_same_program(found):
+        is_same = at_same_path(found) and run_same_program(found)
+        if is_same and are_databases(found) and not have_own_databases(found):
             new, old = found.coming.name, found.staying.name
             raise Conflict(
                 f"{new} would write to {found.data} beside {old}, with the same program",

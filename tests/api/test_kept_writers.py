@@ -76,3 +76,12 @@ async def test_other_services_share_data_as_before(
 async def test_a_second_worker_is_accepted_as_in_the_first_release(tmp_path: Path) -> None:
     worker = writer(image="worker:1")
     await check(tmp_path, worker, worker, pb.ApplyRequest(), first=worker)
+
+
+@pytest.mark.parametrize("path", ["/backups", "/docker-entrypoint-initdb.d", "/etc/postgresql"])
+async def test_a_second_database_with_its_own_data_is_accepted(tmp_path: Path, path: str) -> None:
+    db, pg = (
+        writer(volumes=[f"{folder}:/var/lib/postgresql/data", f"rows:{path}"])
+        for folder in ("/srv/one", "/srv/two")
+    )
+    await check(tmp_path, db, pg, pb.ApplyRequest(), first=db)

@@ -56,6 +56,15 @@ def test_two_renames_of_a_database_do_not_go_together() -> None:
     assert clashes(shop(db), shop(db, pg), shop(db, web())) == []
 
 
+def test_two_programs_may_be_added_to_one_volume_at_the_same_time() -> None:
+    app, cron, mail = (
+        a_service_spec(name, image=f"{name}:1", mounts=(a_volume(),))
+        for name in ("app", "cron", "mail")
+    )
+    assert clashes(shop(app), shop(app, cron), shop(app, mail)) == []
+    assert clashes(shop(app), shop(cron), shop(mail)) == ["who writes to data"]
+
+
 def test_what_somebody_has_taken_back_meanwhile_does_not_return() -> None:
     """Release 2 brought web:2, release 3 took it back; the job that brings it is run again."""
     base, mine = shop(api(), web()), shop(api(), web("web:2"))

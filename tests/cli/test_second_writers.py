@@ -101,6 +101,40 @@ def test_a_service_takes_its_turn_only_if_the_other_one_is_named(
     assert applied(tmp_path, old, new, "db", "pg", keep=False) == ["db", "pg"]
 
 
+@pytest.mark.parametrize("names", [[], ["pg"]])
+@pytest.mark.parametrize("keep", [False, True])
+@pytest.mark.parametrize("declared", [False, True])
+def test_a_database_does_not_start_beside_one_whose_profile_is_not_enabled(
+    tmp_path: Path, names: list[str], *, keep: bool, declared: bool
+) -> None:
+    idle = writer(deploy={"replicas": 0})
+    old = {"db": writer(), **({"pg": idle} if declared else {})}
+    new = {"db": writer(profiles=["old"]), "pg": writer()}
+    with pytest.raises(InvalidInput) as refused:
+        applied(tmp_path, old, new, *names, keep=keep)
+    assert refused.value.remedy == (
+        "no enabled profile selects db: scale it to 0 first; "
+        "if they are meant to share it, add --share-data once"
+    )
+    assert applied(tmp_path, old, new, *names, keep=keep, share=True) == ["db", "pg"]
+    assert applied(tmp_path, {**old, "db": idle}, new, *names, keep=keep) == ["db", "pg"]
+
+
+def test_a_database_may_share_a_folder_beside_its_own_data(tmp_path: Path) -> None:
+    db = writer(volumes=["/srv/one:/data", "rows:/backups"])
+    pg = writer(volumes=["/srv/two:/data", "rows:/backups"])
+    assert applied(tmp_path, {"db": db}, {"pg": pg}, keep=True) == ["db", "pg"]
+    unselected = {"db": {**db, "profiles": ["old"]}, "pg": pg}
+    assert applied(tmp_path, {"db": db}, unselected, keep=False) == ["db", "pg"]
+
+
+@pytest.mark.parametrize(("data", "extra"), [("/data", "/backups/postgres"), ("/srv", "/data")])
+def test_a_new_folder_does_not_hide_a_rename(tmp_path: Path, data: str, extra: str) -> None:
+    pg = writer(volumes=[f"rows:{data}", f"other:{extra}"])
+    with pytest.raises(InvalidInput, match="pg takes over rows from db"):
+        applied(tmp_path, {"db": writer(f"rows:{data}")}, {"pg": pg}, keep=True)
+
+
 def test_a_volume_moves_only_if_both_services_are_named(tmp_path: Path) -> None:
     old, new = {"db": writer()}, {"db": writer("other:/data"), "pg": writer()}
     with pytest.raises(InvalidInput):
@@ -112,7 +146,7 @@ def test_a_volume_moves_only_if_both_services_are_named(tmp_path: Path) -> None:
     ("old", "new", "keep"),
     [
         ({"db": writer()}, {"db": writer(), "pg": writer()}, False),
-        ({"db": writer()}, {"db": writer(profiles=["data"]), "pg": writer()}, False),
+        ({"db": writer()}, {"db": writer(profiles=["a"]), "pg": writer(image="cron:1")}, False),
         ({"db": writer(), "pg": writer()}, {"pg": writer(image="postgres:16")}, False),
         ({"db": writer()}, {"pg": writer("rows:/data:ro")}, False),
         ({"db": writer(deploy={"replicas": 0})}, {"pg": writer()}, False),
