@@ -107,6 +107,8 @@ class UnknownTasks:
         state, why = self._state, self.why_data_waits()
         if not why or self._clock.monotonic() - self._began_s >= WAIT_S_MAX:  # no agent may call
             return ""
+        if not self._has_begun.is_set():
+            why = "waits for the first agent to connect; without one, the vote takes ten minutes"
         has_writers = any(writes_shared_data(state, task) for task in state.tasks.values())
         return f"after the recovery, a service {why}" if has_writers else ""
 

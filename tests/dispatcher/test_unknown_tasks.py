@@ -252,3 +252,15 @@ def test_no_other_server_can_lead_while_data_waits(
             return -1
 
     assert run(story()) == seconds
+
+
+def test_without_any_agent_the_wait_for_a_vote_says_how_long_it_is(tmp_path: Path) -> None:
+    async def story() -> str:
+        async with started(tmp_path, with_database(NFS)) as dispatcher:
+            await asyncio.sleep(90)
+            return dispatcher.unknown.why_votes_wait()
+
+    assert run(story()) == (
+        "after the recovery, a service waits for the first agent to connect; "
+        "without one, the vote takes ten minutes"
+    )
