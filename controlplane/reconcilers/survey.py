@@ -199,7 +199,7 @@ class Survey:
         state = self.state
         if not state.ties or key.owner.owner not in state.ties:
             return homes.data_home(state, key)
-        members = (key, *closest_members(state, key), *colocation.group(state, key))
+        members = chain([key], closest_members(state, key), colocation.group(state, key))
         return next(filter(None, (homes.data_home(state, each) for each in members)), None)
 
     def data_users(self, app: AppKey, data: Iterable[str]) -> Iterator[Service]:

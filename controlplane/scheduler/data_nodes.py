@@ -41,9 +41,10 @@ def _joined(state: State, task: Task) -> list[Task]:
     return found[1:]
 
 
-def closest_members(state: State, key: ReplicaKey) -> tuple[ReplicaKey, ...]:
+def closest_members(state: State, key: ReplicaKey) -> Iterator[ReplicaKey]:
     """The members of its group whose data counts first, in that order."""
-    return (*kept_sidecars(state, key), *colocation.closest(state, key))
+    yield from kept_sidecars(state, key)
+    yield from colocation.closest(state, key)
 
 
 def closest_data_node(state: State, key: ReplicaKey) -> NodeName | None:
