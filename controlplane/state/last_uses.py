@@ -22,6 +22,8 @@ LAST_USES_RULES: Final = 3
 """Since these rules, nodes record the volumes that replicas have last used there."""
 USES_MAX: Final = 1_000
 """Uses that are recorded for a node; the oldest are dropped first."""
+OF: Final = " of "
+"""Stands before the service in the key of an own copy (controlplane.state.own_copies)."""
 
 
 class Data(NamedTuple):
@@ -52,6 +54,8 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
         _drop(state, [_unnamed_key(key, folder) for folder in folders or ()])
         return
     uses = [Use(key=data.key) for data in named(key, spec)]
+    copies = [own_key(use.key, key.service) for use in uses]
+    uses += [Use(key=one) for one in copies if one in state.used_on]  # they follow the replica
     if folders is not None and not service.spec.is_job and shows_folders(state, task):
         own = _not_replaced(state, spec, folders)
         uses += [Use(key=_unnamed_key(key, folder)) for folder in own]
@@ -193,8 +197,7 @@ def _found(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[tuple[Data
         return
     for data in named(key, spec):
         name = node_with(state, data.key)
-        is_silent = name is not None and state.nodes[name].status is not NodeStatus.READY
-        if name is not None and (is_silent or has_copy(state, key, data, name)):
+        if name is not None and may_still_have(state, key, data, name):
             yield data, name
     for folder in () if service.is_job else (*_mounted(spec), *_declared(state, key, spec)):
         data = Data(_unnamed_key(key, folder), folder)
@@ -205,6 +208,16 @@ def _found(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[tuple[Data
 def node_with(state: State, key: str) -> NodeName | None:
     """The node with the use that has this key."""
     return state.used_on[key][0] if key in state.used_on else None
+
+
+def own_key(data: str, service: str) -> str:
+    """The key for the copy of a volume that the replica of one service has."""
+    return f"{data}{OF}{service}"
+
+
+def may_still_have(state: State, key: ReplicaKey, data: Data, name: NodeName) -> bool:
+    """Whether the node has a named volume, or is silent."""
+    return state.nodes[name].status is not NodeStatus.READY or has_copy(state, key, data, name)
 
 
 def has_copy(state: State, key: ReplicaKey, data: Data, name: NodeName) -> bool:

@@ -5,40 +5,45 @@ other nodes stay there. Nodes record that, so that they also return there after 
 homes: by a release that gives them other volumes, or by a deletion.
 """
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import Final
 
 from controlplane.state import last_uses
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.last_uses import OF, Data, own_key
 from controlplane.state.records import Use
 from controlplane.state.tables import Release, Service, State
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.spec import AppSpec, TaskSpec
 
-_OF: Final = " of "
-
 
 def note(state: State, services: Sequence[Service]) -> None:
-    """Record the own copies of these services, also of replicas that were scaled away."""
+    """Record the copies of services with replicas on several nodes, also of replicas that were
+    scaled away. A later release may add the service that shares them."""
     for service in services if state.used_on else ():
         replicas = state.replicas_in(service.key)
-        for other in _sharers(state, service) if len(replicas) > 1 else ():
-            theirs = {one.home for one in state.replicas_in(other.key) if one.home is not None}
-            for replica in replicas if theirs else ():
-                if replica.home in state.nodes and replica.home not in theirs:
-                    _note_replica(state, replica.key, replica.home, other)
+        homes = {one.key: one.home for one in replicas if one.home and one.home in state.nodes}
+        if len({*homes.values()}) > 1 and not service.spec.is_global:
+            for key, home in homes.items():
+                used = _used_at(state, key, home)
+                last_uses.record(state, home, (Use(key=own_key(one, key.service)) for one in used))
 
 
-def _note_replica(state: State, key: ReplicaKey, home: NodeName, other: Service) -> None:
+def _used_at(state: State, key: ReplicaKey, home: NodeName) -> Iterator[str]:
+    """The keys of the volumes that the replica has used at its home. The last use by its number may
+    be that of another service."""
+    served = (t for t in state.tasks_in(key) if t.node == home and t.served_since is not None)
+    had = {data for task in served for data in last_uses.named(key, state.spec_of(task))}
     for data in last_uses.named(key, state.services[key.owner].spec.task):
-        is_shared = data.name in other.spec.task.local_volumes
-        if is_shared and last_uses.node_with(state, data.key) == home:
-            last_uses.record(state, home, [Use(key=_key(data.key, key.service))])
+        if data in had or last_uses.node_with(state, data.key) == home:
+            yield data.key
 
 
 def pass_on(state: State, app: AppKey, before: Sequence[Service]) -> None:
     """Give the own copies of the services that a release removes to those that it adds with the
-    same volumes, as in a rename. *before* are the services of the app as they were."""
+    same volumes, as in a rename. Only volumes that were shared count; `taken_over` finds the
+    others. *before* are the services of the app as they were."""
+    users = Counter(one for old in before for one in dict.fromkeys(old.spec.task.local_volumes))
     names = {old.key.service for old in before}
     gone = {
         old.key.service
@@ -49,30 +54,30 @@ def pass_on(state: State, app: AppKey, before: Sequence[Service]) -> None:
     for name in state.services_of_app.get(app, ()) if gone else ():
         task = state.services[ServiceKey(*app, name)].spec.task
         for volume in () if name in names else task.local_volumes:
-            heirs.setdefault(f"{app.environment}.{app.app}.{volume}", []).append(name)
+            if users[volume] > 1:
+                heirs.setdefault(f"{app.environment}.{app.app}.{volume}", []).append(name)
     for key in sorted(state.used_on) if heirs else ():
-        data, of, owner = key.rpartition(_OF)
+        data, of, owner = key.rpartition(OF)
         if of and owner in gone and (node := last_uses.node_with(state, key)) is not None:
-            uses = [Use(key=_key(data, name)) for name in heirs.get(data.partition("/")[0], ())]
+            uses = [Use(key=own_key(data, name)) for name in heirs.get(data.partition("/")[0], ())]
             last_uses.record(state, node, uses)
 
 
 def volumes_at(state: State, key: ReplicaKey, spec: TaskSpec, node: NodeName) -> Iterator[str]:
     """The volumes of *spec* of which the replica has its own copy on the node."""
-    for data in last_uses.named(key, spec):
-        is_recorded = last_uses.node_with(state, _key(data.key, key.service)) == node
-        if is_recorded and last_uses.has_copy(state, key, data, node):
-            yield data.name
+    return (data.name for data, there in _copies(state, key, spec) if there == node)
 
 
 def node_of(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
-    """The node with an own copy of a volume of *spec*, unless a replica of that number has used the
-    volume elsewhere since."""
-    for data in last_uses.named(key, spec):
-        node = last_uses.node_with(state, _key(data.key, key.service))
-        if node is not None and node in last_uses.nodes_of_volume(state, key, spec, data.name):
-            return node
-    return None
+    """The node with an own copy of a volume of *spec*."""
+    return next((node for _, node in _copies(state, key, spec)), None)
+
+
+def _copies(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[tuple[Data, NodeName]]:
+    for data in () if state.services[key.owner].spec.is_global else last_uses.named(key, spec):
+        node = last_uses.node_with(state, own_key(data.key, key.service))
+        if node is not None and last_uses.may_still_have(state, key, data, node):
+            yield data, node
 
 
 def warnings(state: State, release: Release, earlier: AppSpec | None) -> Iterator[str]:
@@ -84,9 +89,9 @@ def warnings(state: State, release: Release, earlier: AppSpec | None) -> Iterato
             state.services[ServiceKey(*release.app, declared.name)],
             had.get(declared.name),
         )
-        replicas = (one for one in state.replicas_in(service.key) if one.home in state.nodes)
-        count = len({one.home for one in replicas if one.key.number <= service.spec.replicas})
-        for other in _sharers(state, service) if count > 1 else ():
+        sharers = _sharers(state, service)
+        count = len({*_homes(state, service)}) if sharers else 0
+        for other in sharers if count > 1 else ():
             name = other.key.service
             new = {*declared.task.local_volumes}.intersection(other.spec.task.local_volumes)
             if old is not None and name in had and old.replicas >= declared.replicas:
@@ -99,11 +104,17 @@ def warnings(state: State, release: Release, earlier: AppSpec | None) -> Iterato
                 )
 
 
+def _homes(state: State, service: Service) -> Iterator[NodeName]:
+    """The nodes with the data of its replicas, also of those that are yet to return."""
+    for number in range(1, service.spec.replicas + 1):
+        key = ReplicaKey(*service.key, number)
+        replica = state.replicas.get(key)
+        home = node_of(state, key, service.spec.task) if replica is None else replica.home
+        if home is not None and home in state.nodes:
+            yield home
+
+
 def _sharers(state: State, service: Service) -> list[Service]:
     ties = state.ties.get(service.key.owner)
     names = () if ties is None else ties.shares.get(service.key.service, ())
     return [state.services[ServiceKey(*service.key.owner, name)] for name in names]
-
-
-def _key(data: str, service: str) -> str:
-    return f"{data}{_OF}{service}"

@@ -37,7 +37,8 @@ def shared_elsewhere(
     the node of a service that shares it."""
     is_new = all(task.node is None for task in state.tasks_in(key))
     is_back = is_new and own_copies.node_of(state, key, spec) == home
-    if not is_back and node_apart(state, key, spec) != home:
+    takes_over = node_apart(state, key, spec) == home
+    if not is_back and not takes_over:
         return
     others = [
         state.replicas.get(one)
@@ -47,8 +48,16 @@ def shared_elsewhere(
     for data in last_uses.named(key, spec):
         for other in () if last_uses.has_copy(state, key, data, home) else filter(None, others):
             has_it = data.name in state.services[other.key.owner].spec.task.local_volumes
-            if has_it and other.key.owner != key.owner and other.home and other.home != home:
+            counts = has_it and (takes_over or _may_have_had(state, other.key, data, key))
+            if counts and other.key.owner != key.owner and other.home and other.home != home:
                 yield data, other.home
+
+
+def _may_have_had(state: State, other: ReplicaKey, data: last_uses.Data, key: ReplicaKey) -> bool:
+    """Whether *other* may have had the volume before the service of *key* was created. A new one
+    starts empty on each node."""
+    is_older = state.services[other.owner].created_at < state.services[key.owner].created_at
+    return is_older or f"{data.reported}/{other.number}" in state.left_on
 
 
 def _of_removed(state: State, key: ReplicaKey) -> set[str]:

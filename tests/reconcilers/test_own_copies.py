@@ -6,6 +6,7 @@ import pytest
 
 from controlplane.scheduler import schedule
 from controlplane.state.commands import DeleteApp
+from orb.lifecycle import Availability
 from tests.reconcilers.test_down_in_pause import SHOP
 from tests.reconcilers.test_renamed_and_shared import APART, DONE, FILES, ROWS, Shop
 from tests.reconcilers.unnamed_volumes import service
@@ -90,3 +91,58 @@ def test_a_release_warns_once_of_a_volume_that_only_some_replicas_share(tmp_path
 
 def test_no_warning_if_each_replica_has_a_counterpart(tmp_path: Path) -> None:
     assert Shop(tmp_path).release_of(db=service(volumes=[ROWS]), web=WEB, backup=WEB) == []
+
+
+def test_though_a_service_after_them_has_used_the_shared_copy_last(shop: Shop) -> None:
+    shop.release_of(db=DB, web=WEB, worker=WEB)
+    shop.release_of(db=DB, web=service(replicas=3, volumes=[NEW]), worker=WEB)
+    shop.undo()
+    assert (shop.users("web"), shop.release()[1]) == (APART, DONE)
+    delete(shop)
+    shop.release_of(db=DB, web=WEB, worker=WEB)
+    assert (shop.users("web"), shop.release()[1]) == (APART, DONE)
+
+
+def test_after_their_counterparts_were_scaled_away_and_a_deletion(tmp_path: Path) -> None:
+    shop, worker = Shop(tmp_path), service(volumes=[FILES])
+    shop.release_of(web=WEB, worker=WEB)
+    shop.release_of(web=WEB, worker=worker)
+    delete(shop)
+    shop.release_of(web=WEB, worker=worker)
+    assert (shop.users("web"), shop.release()[1]) == (APART, DONE)
+
+
+@pytest.mark.parametrize(("own", "shared"), [([FILES], FILES), ([FILES, NEW], NEW)])
+def test_if_the_sharing_begins_after_a_deletion(
+    tmp_path: Path, own: list[str], shared: str
+) -> None:
+    shop = Shop(tmp_path)
+    delete(shop)
+    web = service(replicas=3, volumes=own, depends_on=["db"])
+    told = shop.release_of(db=service(volumes=[ROWS, shared]), web=web)
+    assert [line.partition(",")[0] for line in told] == [
+        "warning: the replicas of web stay with their data on 3 nodes"
+    ]
+    assert (shop.users("web"), shop.release()[1]) == (APART, DONE)
+
+
+def test_replicas_stay_with_their_sidecars_if_they_get_only_a_shared_volume(tmp_path: Path) -> None:
+    shop, db = Shop(tmp_path), service(volumes=[ROWS])
+    side = service(replicas=3, volumes=["logs:/logs"], network_mode="service:web")
+    shop.release_of(db=db, web=WEB, side=side)
+    shop.release_of(db=db, web=service(replicas=3, volumes=[ROWS]), side=side)
+    assert [[shop.where(f"{name}/{n}") for n in (1, 2, 3)] for name in ("web", "side")] == [
+        APART,
+        APART,
+    ]
+
+
+def test_a_single_replica_does_not_take_the_copy_of_another_number(tmp_path: Path) -> None:
+    shop = Shop(tmp_path)
+    shop.release_of(web=WEB, db=service(volumes=[FILES]))
+    shop.set_availability("n1", Availability.CORDONED)
+    shop.change("web", [NEW], [NEW])
+    shop.set_availability("n1", Availability.ACTIVE)
+    before = shop.living()
+    shop.change("web", [FILES], [FILES, NEW])
+    assert [one for one in shop.living() if one.startswith("db")] == before[:1]
