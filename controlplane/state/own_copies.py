@@ -18,25 +18,32 @@ from orb.spec import AppSpec, TaskSpec
 
 
 def note(state: State, services: Sequence[Service]) -> None:
-    """Record the copies of services with replicas on several nodes, also of replicas that were
-    scaled away. A later release may add the service that shares them."""
-    for service in services if state.used_on else ():
-        replicas = state.replicas_in(service.key)
-        homes = {one.key: one.home for one in replicas if one.home and one.home in state.nodes}
-        if len({*homes.values()}) > 1 and not service.spec.is_global:
-            for key, home in homes.items():
-                used = _used_at(state, key, home)
-                last_uses.record(state, home, (Use(key=own_key(one, key.service)) for one in used))
+    """Record which copy each of several replicas has of a volume that is on several nodes, also if
+    it was scaled away. A later release may add the service that shares it."""
+    copies = [
+        (replica.key, data, replica.home)
+        for service in (services if state.used_on else ())
+        if service.spec.task.local_volumes and not service.spec.is_global
+        for replica in state.replicas_in(service.key)
+        if replica.home is not None and replica.home in state.nodes
+        for data in _used_at(state, replica.key, replica.home)
+    ]
+    last = {data.name: home for _, data, home in copies}
+    apart = {data.name for _, data, home in copies if home != last[data.name]}
+    several = {one.key for one in services if apart and len(state.replicas_in(one.key)) > 1}
+    for key, data, home in copies:
+        if data.name in apart and key.owner in several:
+            last_uses.record(state, home, [Use(key=own_key(data.key, key.service))])
 
 
-def _used_at(state: State, key: ReplicaKey, home: NodeName) -> Iterator[str]:
-    """The keys of the volumes that the replica has used at its home. The last use by its number may
-    be that of another service."""
+def _used_at(state: State, key: ReplicaKey, home: NodeName) -> Iterator[Data]:
+    """The volumes that the replica has used at its home. The last use by its number may be that of
+    another service."""
     served = (t for t in state.tasks_in(key) if t.node == home and t.served_since is not None)
     had = {data for task in served for data in last_uses.named(key, state.spec_of(task))}
     for data in last_uses.named(key, state.services[key.owner].spec.task):
         if data in had or last_uses.node_with(state, data.key) == home:
-            yield data.key
+            yield data
 
 
 def pass_on(state: State, app: AppKey, before: Sequence[Service]) -> None:

@@ -146,3 +146,12 @@ def test_a_single_replica_does_not_take_the_copy_of_another_number(tmp_path: Pat
     before = shop.living()
     shop.change("web", [FILES], [FILES, NEW])
     assert [one for one in shop.living() if one.startswith("db")] == before[:1]
+
+
+def test_replicas_on_one_node_return_there_though_their_counterparts_are_apart(shop: Shop) -> None:
+    db, new = service(volumes=[ROWS]), service(replicas=3, volumes=[NEW])
+    shop.release_of(db=DB, web=WEB, worker=WEB)
+    shop.release_of(db=db, web=WEB, worker=WEB)
+    shop.release_of(db=db, web=new, worker=new)
+    shop.undo()
+    assert (shop.users("web"), shop.users("worker")) == (APART, [["n1"]] * 3)
