@@ -89,7 +89,7 @@ class FormerNetworks:
     async def follow(self, inspected: Mapping[str, Any]) -> None:
         """Lead an inspected container to the present network, if that is not done yet."""
         identity, pid, network = inspected["Id"], inspected["State"]["Pid"], self._network
-        labels = inspected["Config"]["Labels"] or {}
+        labels = inspected["Config"].get("Labels") or {}
         first, replica = labels.get(LABEL_SERVICES), read_replica(labels.get(LABEL_REPLICA, ""))
         if not (first and replica and pid and network):
             self._containers.pop(identity, None)
