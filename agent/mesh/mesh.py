@@ -34,7 +34,7 @@ from agent.mesh.routes import (
 )
 from agent.mesh.state import MeshState, PeerState
 from agent.mesh.table import card_name, table_name
-from agent.mesh.watch import Changed, Watch
+from agent.mesh.watch import Changed, Watch, has_table
 from orb.clock import Clock
 from orb.concurrency import run_until_first_ends
 from orb.logs import Logger
@@ -62,8 +62,9 @@ class Mesh:
         own = SystemCommands()
         self._commands = commands or own
         self._firewall = Firewall(self._commands, forwarding)
-        self._sole = Sole(f"orb-{table_name(cluster)}")
-        self._watch = Watch(table_name(cluster), clock, own.processes)
+        self._table = table_name(cluster)
+        self._sole = Sole(f"orb-{self._table}")
+        self._watch = Watch(self._table, clock, own.processes)
         self._changing = asyncio.Lock()
         self._plan: Plan | None = None
         self._in_force: Plan | None = None
@@ -103,6 +104,10 @@ class Mesh:
             if traces and traces.way in set(Way):
                 return traces.way if await self._firewall.has(table_name(traces.cluster)) else ""
         return ""
+
+    def has_rules(self) -> bool:
+        """Whether the firewall has rules of this cluster, of whichever agent."""
+        return has_table(self._table)
 
     async def put(self, plan: Plan) -> MeshState:
         """Apply *plan*. Failures are recorded in the state, and `run` retries them.

@@ -1,8 +1,9 @@
-"""Notices changes of the machine's network through the kernel's netlink sockets."""
+"""Observes the machine's network through the kernel's netlink sockets."""
 
 import asyncio
 import contextlib
 import socket
+import struct
 import sys
 from collections.abc import Callable, Collection
 from enum import Flag, auto
@@ -24,6 +25,27 @@ _WRITER: Final = slice(12, 16)
 """The part of a message that holds the process that made the change."""
 _OTHERS: Final = (b"DOCKER-USER", b"DOCKER-ISOLATION", b"firewalld")
 """The chain with our rule for the engine, those that must follow it, and the table of firewalld."""
+_HEAD: Final = struct.Struct("=IHH8xB3xHH")
+"""A question: its length, kind and flags, the address family, and the length and kind of a name."""
+_TABLE, _GET_TABLE, _REQUEST, _NAME = 0xA00, 0xA01, 1, 1
+"""From Linux' `nf_tables.h` and `netlink.h`."""
+_KIND: Final = slice(4, 6)
+
+
+def has_table(table: str) -> bool:
+    """Whether the kernel has this firewall table, as far as the agent may know. It does not use
+    `nft`, which may be missing."""
+    name = table.encode() + b"\0"
+    head = _HEAD.pack(
+        _HEAD.size + len(name), _GET_TABLE, _REQUEST, socket.AF_INET, 4 + len(name), _NAME
+    )
+    try:
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETFILTER) as kernel:
+            kernel.send(head + name)  # the kernel answers during this call
+            answer = kernel.recv(BYTES_MAX, socket.MSG_DONTWAIT)
+    except OSError:
+        return False
+    return int.from_bytes(answer[_KIND], sys.byteorder) == _TABLE
 
 
 class Changed(Flag):

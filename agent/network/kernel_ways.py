@@ -37,8 +37,15 @@ class KernelWays:
         self._address_of: dict[TaskId, IPv4Address] = {}
         self._services = ""
         """The address range of services."""
-        self.leads = False
+        self.is_planned = False
         """By the last plan, also that of an earlier agent, it leads connections to tasks."""
+        self.is_unused = False
+        """The last plan has failed, and the firewall has no rules of an earlier one."""
+
+    @property
+    def leads(self) -> bool:
+        """Whether it leads connections to tasks, or is about to."""
+        return self.is_planned and not self.is_unused
 
     def leading(
         self,
@@ -48,8 +55,8 @@ class KernelWays:
     ) -> Leading:
         """The input of the next plan. *direct* are the blocks of other nodes that answer, *running*
         the containers of each service. Without *routes* the kernel balances nothing."""
-        self.leads = routes is not None and self._commands.has(PROGRAM)
-        if routes is None or not self.leads:
+        self.is_planned = routes is not None and self._commands.has(PROGRAM)
+        if routes is None or not self.is_planned:
             return Leading()
         now, self._services = self._clock.monotonic(), routes.network
         self._look(routes, now)
@@ -62,7 +69,8 @@ class KernelWays:
 
     async def follow(self) -> None:
         """Wait until the kernel uses the newest routes. Raises ProxyFailure."""
-        if self.leads and (why := await self.in_force()):
+        why = await self.in_force() if self.leads else ""
+        if why and self.leads:  # the attempt may have shown that there are no rules
             raise ProxyFailure(f"the firewall still leads to older tasks: {why}")
 
     async def busy(self, tasks: Collection[TaskId]) -> frozenset[TaskId]:

@@ -144,7 +144,7 @@ class NodeMeshing:
             if not self._parts.blocks.known:
                 self._parts.blocks.take(own.blocks)
             self._take(kept)
-            self._parts.kernel.leads = bool(kept.way)  # as the agent has left it
+            self._parts.kernel.is_planned = bool(kept.way)  # as the agent has left it
             if kept.way and own.part.peers and own.part.machine == machine():
                 # Without a reboot the tunnel is still there, and the proxies' ports may be closed.
                 zones = self._parts.blocks.zones
@@ -212,6 +212,8 @@ class NodeMeshing:
                 self._way = self._table.way or self._way or (left if is_known else "")
                 if self._parts.blocks.wanted and self._way:
                     await self._put(Way(self._way))
+                    is_unused = bool(self._stuck) and not self._parts.mesh.has_rules()
+                    self._parts.kernel.is_unused = is_unused
                     if self._reached or self._trouble:
                         self._tried.set()
                 if not (self._table.way and (self._reached or self._is_starting)):

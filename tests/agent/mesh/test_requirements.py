@@ -1,9 +1,13 @@
 """The kernel settings that the container network needs."""
 
 import asyncio
+import sys
 from pathlib import Path
 
+import pytest
+
 from agent.mesh.requirements import have_settings
+from tests.agent.mesh.lab import ROOT, machines, needs_root
 
 
 class Kernel:
@@ -33,3 +37,13 @@ def test_bridges_of_others_stay_as_they_are(tmp_path: Path) -> None:
     of_all.write_text("1\n")  # as somebody else wants it
     asyncio.run(have_settings(Kernel(tmp_path), tmp_path))
     assert of_all.read_text() == "1\n"
+
+
+@pytest.mark.slow
+def test_the_kernel_says_which_tables_it_has(tmp_path: Path) -> None:
+    needs_root()
+    code = "from agent.mesh.watch import has_table; print(*map(has_table, ('orb_a', 'orb_bc')))"
+    words = ("env", f"PYTHONPATH={ROOT}", sys.executable, "-c", code)
+    with machines(1, tmp_path) as [machine]:
+        machine.run("nft", "add", "table", "ip", "orb_a")
+        assert machine.run(*words) == "True False\n"

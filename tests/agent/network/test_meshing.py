@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from ipaddress import IPv4Network
 from pathlib import Path
@@ -11,6 +12,7 @@ import pytest
 from agent.mesh.mesh import Mesh
 from agent.mesh.plan import Plan, Way
 from agent.mesh.state import MeshState, PeerState
+from agent.network.base import ProxyFailure
 from agent.network.kernel_ways import KernelWays
 from agent.network.mesh_part import machine
 from agent.network.meshing import (
@@ -46,6 +48,7 @@ class OnPaper(Mesh):
         self.missing = ""
         self.lacks_tunnel = ""
         self.left = ""
+        self.has_old_rules = False
         self.kernel = KernelWays(LoopClock(), Programs())
         self.plans: list[Plan] = []
 
@@ -57,6 +60,9 @@ class OnPaper(Mesh):
 
     async def left_way(self) -> str:
         return self.left
+
+    def has_rules(self) -> bool:
+        return self.has_old_rules or bool(self.plans)
 
     async def put(self, plan: Plan) -> MeshState:
         self.plans.append(plan)
@@ -474,6 +480,29 @@ def test_an_agent_that_cannot_apply_its_first_plan_assumes_nothing(tmp_path: Pat
         blocks.zones.look = look
         await meshing.ready()
         assert (blocks.zones.is_on, meshing.direct) == (False, set())
+
+    store = MeshStore(tmp_path, "0123456789ab")
+    play(first, store)
+    play(second, store, ())
+
+
+@pytest.mark.parametrize("has_old_rules", [False, True])
+def test_routes_of_a_restarted_node_without_nft_wait_only_for_rules_that_exist(
+    tmp_path: Path, *, has_old_rules: bool
+) -> None:
+    async def first(meshing: NodeMeshing, _: Blocks, __: OnPaper) -> None:
+        meshing.take(said())
+        await asyncio.sleep(2 * KEEP_SECONDS)
+
+    async def second(meshing: NodeMeshing, _: Blocks, mesh: OnPaper) -> None:
+        mesh.missing, mesh.has_old_rules = "`nft` is missing", has_old_rules
+        with pytest.raises(ProxyFailure) if has_old_rules else nullcontext():
+            await mesh.kernel.follow()
+        assert mesh.kernel.leads == has_old_rules
+        mesh.missing = ""
+        meshing.change()
+        await asyncio.sleep(1)
+        assert not mesh.kernel.is_unused
 
     store = MeshStore(tmp_path, "0123456789ab")
     play(first, store)
