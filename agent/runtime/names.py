@@ -1,7 +1,9 @@
 """The DNS settings of containers: their resolvers and search domains."""
 
+import contextlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Protocol
 
 from orb.ids import AppKey, ServiceKey
@@ -16,6 +18,30 @@ class Resolver:
     """Fallback resolvers while it does not answer; they do not know services."""
     network: str = ""
     """The network of services, which contains *address*."""
+
+
+@dataclass(frozen=True, slots=True)
+class MachineDns:
+    """The DNS settings that the engine copies into containers which have none of their own."""
+
+    options: tuple[str, ...] = ()
+    search: tuple[str, ...] = ()
+
+
+def machine_dns(path: Path = Path("/etc/resolv.conf")) -> MachineDns:
+    """The current settings of this machine."""
+    options: list[str] = []
+    search: list[str] = []
+    with contextlib.suppress(OSError):
+        for line in path.read_text(errors="replace").splitlines():
+            match line.partition("#")[0].partition(";")[0].split():
+                case ["options", *words]:
+                    options += words
+                case ["search" | "domain", *words]:
+                    search = [word for word in words if word != "."]
+                case _:
+                    pass
+    return MachineDns(tuple(options), tuple(search))
 
 
 @dataclass(frozen=True, slots=True)

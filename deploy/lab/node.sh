@@ -19,9 +19,7 @@ if [ -f "$groups/cgroup.type" ]; then # the root group of a machine has no type
   sed 's/[^ ][^ ]*/+&/g' "$groups/cgroup.controllers" >"$groups/cgroup.subtree_control"
 fi
 rm -f /var/run/docker.pid
-# The outer engine gives this container the DNS option `ndots`. An engine whose containers inherit it
-# does not pass on short names such as `web`. Any other option replaces it.
-dockerd --live-restore --userland-proxy=false --dns-opt attempts:2 \
+dockerd --live-restore --userland-proxy=false \
   --cgroup-parent "/lab/$(hostname)" >/var/log/dockerd.log 2>&1 &
 engine=$!
 tries=0

@@ -1,6 +1,7 @@
 """Where a container asks for names, and which domains it tries for short ones."""
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -8,7 +9,7 @@ from agent.runtime.containers.body import Owner, container_body
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.tasks import Callers, asking
-from agent.runtime.names import Caller, Resolver
+from agent.runtime.names import Caller, Resolver, machine_dns
 from orb.container import Networking
 from tests.agent.builders import an_assignment
 
@@ -33,6 +34,37 @@ def test_domains_of_the_cluster_are_tried_only_where_a_short_name_is_not_enough(
     task = replace(task, spec=replace(task.spec, container=container))
     told = asking(task, Resolver("10.210.0.1", ())).spec.container.networking
     assert told.dns_search == domains
+
+
+@pytest.mark.parametrize(
+    ("text", "networking", "options", "domains"),
+    [
+        ("", Networking(), (), ()),
+        ("search corp\noptions edns0 trust-ad # ndots:2", Networking(), (), ()),
+        ("search corp\noptions ndots:0", Networking(), ("attempts:2",), ()),
+        ("options ndots:0\noptions rotate", Networking(), ("rotate",), ()),
+        ("options ndots:0", Networking(mode="bridge"), ("attempts:2",), OWN),
+        ("", Networking(dns_opt=("ndots:0",)), ("attempts:2",), ()),
+        ("domain old\nsearch a b\noptions ndots:5", Networking(), ("ndots:5",), (*OWN, "a", "b")),
+        ("search a", Networking(mode="bridge"), (), (*OWN, "a")),
+        ("search .\noptions ndots:5", Networking(), ("ndots:5",), OWN),
+        ("search a\noptions ndots:5", Networking(dns_search=("b",)), ("ndots:5",), (*OWN, "b")),
+        ("search a\noptions ndots:5", Networking(dns_opt=("use-vc",)), ("use-vc",), ()),
+    ],
+)
+def test_short_names_are_found_whatever_the_machine_says_of_ndots(
+    tmp_path: Path,
+    text: str,
+    networking: Networking,
+    options: tuple[str, ...],
+    domains: tuple[str, ...],
+) -> None:
+    path, task = tmp_path / "resolv.conf", an_assignment()
+    path.write_text(text)
+    container = replace(task.spec.container, networking=networking)
+    task = replace(task, spec=replace(task.spec, container=container))
+    told = asking(task, Resolver("10.210.0.1"), machine_dns(path)).spec.container.networking
+    assert (told.dns_opt, told.dns_search) == (options, domains)
 
 
 @pytest.mark.parametrize(

@@ -47,7 +47,7 @@ from agent.runtime.containers.streams import Command, tcp_answers
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
 from agent.runtime.containers.volumes import Volumes
 from agent.runtime.docker_inspections import Inspections
-from agent.runtime.names import Resolving, no_resolver
+from agent.runtime.names import Resolving, machine_dns, no_resolver
 from agent.runtime.surroundings import Surroundings
 from agent.runtime.task_files import Places
 from orb.container import Hook
@@ -307,7 +307,7 @@ class DockerRuntime:
         ports = known_ports(assignment.spec.ports, exposed)
         resolver = self._resolving()
         if resolver is not None and self._networks.lead_to_node(assignment.spec.container):
-            assignment = asking(assignment, resolver)
+            assignment = asking(assignment, resolver, machine_dns())
         by_node = resolver is not None and bool(ports)
         return replace(assignment, spec=replace(assignment.spec, ports=ports)), by_node
 

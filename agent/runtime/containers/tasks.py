@@ -29,7 +29,7 @@ from agent.runtime.containers.frozen_starts import end_frozen_starts
 from agent.runtime.containers.hooks import DEFAULT_SIGNAL, KILL, own_signal, send, stop
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.observed import addresses_of
-from agent.runtime.names import Caller, Resolver, Resolving, no_resolver, search_domains
+from agent.runtime.names import Caller, MachineDns, Resolver, Resolving, no_resolver, search_domains
 from agent.runtime.zones import Zones
 from orb.container import Networking
 from orb.ids import AppKey, Millis, ReplicaKey, ServiceKey, TaskId
@@ -45,6 +45,9 @@ log = Logger("docker")
 
 ENGINE_DNS: Final = "127.0.0.11"
 """The engine's DNS in a container. Named in `dns`, it would ask itself for seconds."""
+USUAL_OPTION: Final = "attempts:2"
+"""A default of resolvers. A container without any option would get those of its machine."""
+PLAIN_MACHINE: Final = MachineDns()
 LOOK_SECONDS_MIN: Final = 0.2
 """The minimum time between two listings; callers in between wait for the next one."""
 STRANGERS_MAX: Final = 1_000
@@ -260,15 +263,18 @@ def _resolvers_of(container: Mapping[str, Any]) -> tuple[str, ...] | None:
     return tuple(takewhile(lambda one: not (one.startswith("127.") or one == "::1"), named))
 
 
-def asking(assignment: Assignment, resolver: Resolver) -> Assignment:
+def asking(
+    assignment: Assignment, resolver: Resolver, machine: MachineDns = PLAIN_MACHINE
+) -> Assignment:
     """The task with the node as its container's DNS server, before its own resolvers."""
     container, replica = assignment.spec.container, assignment.replica
-    networking = container.networking
+    networking = _with_ndots(container.networking, machine)
     # Without the engine's DNS in between, some programs query all listed servers at once.
     others = () if networking.mode == "bridge" else (networking.dns or resolver.others)
     search = networking.dns_search
     if not _finds_short_names(networking):
-        search = (*search_domains(AppKey(replica.environment, replica.app)), *search)
+        own = search_domains(AppKey(replica.environment, replica.app))
+        search = (*own, *(search or machine.search))
     told = replace(
         networking, dns=(resolver.address, *others), dns_search=tuple(dict.fromkeys(search))
     )
@@ -279,15 +285,32 @@ def asking(assignment: Assignment, resolver: Resolver) -> Assignment:
     return replace(assignment, spec=replace(assignment.spec, container=changed))
 
 
+def _with_ndots(networking: Networking, machine: MachineDns) -> Networking:
+    """The settings with the option `ndots` that the container would inherit, but without `ndots:0`.
+
+    The engine's DNS adds that one itself, and then still forwards short names. Search domains would
+    be no remedy: with `ndots:0`, musl (Alpine) tries none.
+    """
+    options = networking.dns_opt or machine.options
+    if not _has_ndots(options):
+        return networking
+    options = tuple(option for option in options if option != "ndots:0") or (USUAL_OPTION,)
+    return replace(networking, dns_opt=options)
+
+
+def _has_ndots(options: Iterable[str]) -> bool:
+    return any("ndots" in option for option in options)
+
+
 def _finds_short_names(networking: Networking) -> bool:
     """Whether the node receives queries for the plain name `web`, and knows the asking container.
 
     Then the container keeps the search domains of its machine, as in Compose: users reach company
     hosts by short names, and `nslookup` of busybox fails if one domain lacks the name. The engine
-    does not forward short names if the user has set `ndots`.
+    does not forward short names if `ndots` is set.
     """
     has_engine_resolver = not networking.mode
-    return has_engine_resolver and not any("ndots" in option for option in networking.dns_opt)
+    return has_engine_resolver and not _has_ndots(networking.dns_opt)
 
 
 def read_replica(text: str) -> ReplicaKey | None:
