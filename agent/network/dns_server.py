@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import struct
 from collections.abc import Awaitable, Callable, Sequence
+from ipaddress import IPv4Address
 from pathlib import Path
 from random import Random
 from typing import Final, cast
@@ -38,6 +39,9 @@ CONNECTION_SECONDS: Final = 10.0
 """An idle connection is closed after this time."""
 RESOLVERS_MAX: Final = 3
 RESOLVERS_READ_SECONDS: Final = 5.0
+FALLBACKS_MAX: Final = 2
+SYSTEMD_STUB: Final = "127.0.0.53"
+"""The address of systemd-resolved, which lists its own resolvers in another file."""
 _LENGTH: Final = struct.Struct("!H")
 log = Logger("dns")
 
@@ -250,6 +254,27 @@ def resolvers_in(text: str, own: str) -> tuple[str, ...]:
     lines = [line.split() for line in text.splitlines()]
     found = [words[1] for words in lines if len(words) > 1 and words[0] == "nameserver"]
     return tuple(address for address in found if address != own)[:RESOLVERS_MAX]
+
+
+def fallbacks(own: str, root: Path = Path("/")) -> tuple[str, ...]:
+    """The resolvers of this machine that containers use while the one at *own* does not answer.
+
+    Only IPv4: the engine writes other addresses into the container's file. Programs then ask them
+    beside the node, and hear that services do not exist.
+    """
+    found: tuple[str, ...] = ()
+    with contextlib.suppress(OSError):
+        found = resolvers_in((root / "etc/resolv.conf").read_text(errors="replace"), own)
+        if found == (SYSTEMD_STUB,):
+            behind = root / "run/systemd/resolve/resolv.conf"
+            found = resolvers_in(behind.read_text(errors="replace"), own)
+    return tuple(filter(_is_for_containers, found))[:FALLBACKS_MAX]
+
+
+def _is_for_containers(resolver: str) -> bool:
+    with contextlib.suppress(ValueError):
+        return not IPv4Address(resolver).is_loopback
+    return False
 
 
 class _Datagrams(asyncio.DatagramProtocol):

@@ -16,7 +16,7 @@ from random import Random
 from typing import Final
 
 from agent.network.addresses import own_ipv4, why_not
-from agent.network.dns_server import PORT, Dns, resolvers_in
+from agent.network.dns_server import PORT, Dns, fallbacks
 from agent.network.kept_port import let_go
 from agent.network.moved_ports import MovedPorts
 from agent.network.names import Members, Names, no_members, not_led
@@ -42,8 +42,6 @@ programs may delete them, or give up the network."""
 LEFT_SECONDS: Final = 15.0
 """If the proxy of another agent serves the network, that agent gets this time to restart: a
 takeover would interrupt the services twice."""
-FALLBACKS_MAX: Final = 2
-"""Resolvers of the node that containers use while the agent's does not answer."""
 
 NAME_BYTES_MAX: Final = 99
 _LOCKS: Final = "orb-services-"
@@ -262,11 +260,7 @@ class ServiceNetwork:
 
     def _resolver(self) -> Resolver:
         own = _first(self._wanted)
-        found: tuple[str, ...] = ()
-        with contextlib.suppress(OSError):
-            found = resolvers_in(Path("/etc/resolv.conf").read_text(errors="replace"), own)
-        others = [address for address in found if not address.startswith("127.")]
-        return Resolver(own, tuple(others[:FALLBACKS_MAX]), self._wanted)
+        return Resolver(own, fallbacks(own), self._wanted)
 
     async def _route(self, network: str) -> bool:
         """Make every address of the network local. Returns whether they are."""

@@ -1,6 +1,7 @@
 import socket
 import struct
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -14,7 +15,7 @@ from agent.network.dns_packet import (
     refusal,
     write_answer,
 )
-from agent.network.dns_server import resolvers_in
+from agent.network.dns_server import fallbacks, resolvers_in
 from agent.network.names import Names, variables
 from agent.runtime.names import NoCallers
 from orb.ids import ServiceKey
@@ -346,6 +347,27 @@ def test_the_resolvers_of_the_machine_are_asked_but_not_we_ourselves() -> None:
     text = "search x\nnameserver 10.210.0.1\nnameserver 9.9.9.9 # a\nnameserver\nnameserver ::1\n"
 
     assert resolvers_in(text, "10.210.0.1") == ("9.9.9.9", "::1")
+
+
+@pytest.mark.parametrize(
+    ("listed", "used"),
+    [
+        ("", ()),
+        ("192.0.2.1 192.0.2.2 192.0.2.3", ("192.0.2.1", "192.0.2.2")),
+        ("2001:db8::1 localhost 192.0.2.1", ("192.0.2.1",)),
+        ("127.0.0.1", ()),
+        ("127.0.0.53", ("192.0.2.9",)),
+    ],
+)
+def test_containers_fall_back_on_resolvers_that_the_engine_asks_for_them(
+    tmp_path: Path, listed: str, used: tuple[str, ...]
+) -> None:
+    for folder, addresses in (("etc", listed), ("run/systemd/resolve", "192.0.2.9")):
+        (tmp_path / folder).mkdir(parents=True)
+        lines = (f"nameserver {address}\n" for address in addresses.split())
+        (tmp_path / folder / "resolv.conf").write_text("".join(lines))
+
+    assert fallbacks("10.210.0.1", tmp_path) == used
 
 
 def test_where_no_containers_are_nobody_has_to_be_looked_for() -> None:
