@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from controlplane.reconcilers.braked import half_answer_since, is_braked
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import is_opening, unmet, waits_for
 from controlplane.reconcilers.failing import Failure, watch_ms
@@ -43,7 +44,8 @@ def overdue(
     stuck = [service for service in late if service.key not in excused]
     if not stuck:
         return None
-    last = max(last, *(_last_progress(survey, service) for service in services))
+    progress = (_last_progress(survey, service) for service in services)
+    last = max(last, half_answer_since(survey), *progress)
     working = [*late, *(one for one in services if _is_awaited_at_work(survey, one))]
     in_time = [service for service in working if survey.now - last <= allowed_ms(service)]
     waiting = _with_dependents(survey, late, in_time)
@@ -95,7 +97,17 @@ def starts_within_ms(service: Service) -> int:
 def _may_be_slow(survey: Survey, service: Service) -> bool:
     if is_in_steps(service) and service.rollout.reached_at is not None:
         return True
+    if _waits_for_brake(survey, service):
+        return True
     return is_at_work(survey, service) or _is_on_silent_nodes(survey, service)
+
+
+def _waits_for_brake(survey: Survey, service: Service) -> bool:
+    """Whether the brake holds up a replica, while all new tasks work."""
+    if not any(is_braked(survey, place) for place in survey.kept.get(service.key, ())):
+        return False
+    wanted = (task for task in _tasks(survey, service) if task.wanted)
+    return all(survey.is_proven(task) for task in wanted if task.revision == service.revision)
 
 
 def _is_on_silent_nodes(survey: Survey, service: Service) -> bool:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 
+from controlplane.reconcilers.braked import is_braked
 from controlplane.reconcilers.deadlines import allowed_ms, may_end
 from controlplane.reconcilers.failing import gets_another_try, has_failed_with_newest
 from controlplane.reconcilers.first_data import without_early_sidecars
@@ -72,12 +73,15 @@ def _withdrawn(survey: Survey, chosen: Sequence[Place]) -> Iterator[Place]:
         if not service.rollout.withdrawn or key in busy:
             continue
         if not service.stops_first or survey.now >= _pause_until(survey, service):
-            yield from to_replace(survey, service, places)
+            due = to_replace(survey, service, places)
+            yield from (place for place in due if not is_braked(survey, place))
 
 
 def _chosen(survey: Survey) -> Iterator[Place]:
     stuck: list[Place] = []
-    yield from one_per_node(survey, _due(survey, stuck))
+    # One that waits for the brake uses up its turn, so that those that answer keep serving.
+    due = (place for place in _due(survey, stuck) if not is_braked(survey, place))
+    yield from one_per_node(survey, due)
     yield from fitting_together(survey, stuck)
 
 
@@ -91,10 +95,12 @@ def _due(survey: Survey, stuck: list[Place]) -> Iterator[Place]:
             continue
         old = [place for place in places if place.wanted and not place.count(service.revision)]
         ready = [place for place in old if _may_try(survey, place)]
-        due = [place for place in ready if _fits(survey, place)]
+        due = [place for place in ready if is_braked(survey, place) or _fits(survey, place)]
+        is_slowed = not is_in_steps(service) and any(is_braked(survey, one) for one in places)
         fresh: list[Place] = []
         for place in due:
-            if _has_begun(survey, place) or _waits_in_vain(survey, place):
+            is_down = is_slowed and all(task.served_since is None for task in place.wanted)
+            if is_down or _has_begun(survey, place) or _waits_in_vain(survey, place):
                 yield place
             else:
                 fresh.append(place)
