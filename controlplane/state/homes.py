@@ -218,8 +218,14 @@ def data_home(state: State, key: ReplicaKey) -> NodeName | None:
 
 
 def is_spare_without_node(state: State, key: ReplicaKey) -> bool:
-    """Whether autoscaling can do without the replica, and its data is on a removed node."""
-    autoscale, home = state.services[key.owner].spec.autoscale, data_home(state, key)
+    """Whether autoscaling can do without the replica, and its data is on a removed node; or the
+    same holds for one whose container it joins."""
+    return any(_is_spare(state, one) for one in (key, *colocation.all_leaders(state, key)))
+
+
+def _is_spare(state: State, key: ReplicaKey) -> bool:
+    service, home = state.services.get(key.owner), data_home(state, key)
+    autoscale = None if service is None else service.spec.autoscale
     is_spare = autoscale is not None and key.number > autoscale.least
     return is_spare and home is not None and home not in state.nodes
 

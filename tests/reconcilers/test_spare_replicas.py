@@ -12,9 +12,9 @@ from orb.autoscale import Autoscale
 from orb.ids import NodeName
 from orb.lifecycle import ReleaseStatus
 from orb.resources import Resources
-from orb.spec import ServiceSpec
+from orb.spec import Mount, ServiceSpec
 from tests.api.looks import a_look
-from tests.factories import a_service_key, a_service_spec, a_volume
+from tests.factories import a_service_key, a_service_spec, a_task_spec, a_volume
 from tests.reconcilers.settling import Toy
 
 DB = replace(
@@ -25,10 +25,10 @@ LARGER = replace(DB, task=replace(DB.task, reservations=Resources(milli_cpus=2_0
 WIDER = replace(DB, autoscale=Autoscale(least=1, most=6))
 
 
-def short(replicas: int = 3) -> Toy:
+def short(replicas: int = 3, *others: ServiceSpec) -> Toy:
     """A cluster in which db/2 waits for n2, which was removed while the load was low."""
     cluster, key = Toy(nodes=3), a_service_key("db")
-    cluster.apply_app(DB)
+    cluster.apply_app(DB, *others)
     cluster.run(5)
     cluster.do(ChooseReplicas(service=key, old=3, new=1))
     cluster.run(5)
@@ -52,6 +52,34 @@ def test_it_does_not_hold_up_a_release(spec: ServiceSpec, revision: int) -> None
         f"db/1@n1 r{revision} RUNNING",
         f"db/2@None r{revision} NEW",
         f"db/3@n3 r{revision} RUNNING",
+    ]
+
+
+def sidecar(image: str, *mounts: Mount) -> ServiceSpec:
+    task = a_task_spec(image=image, ports=(), mounts=mounts)
+    networking = replace(task.container.networking, mode="service:db")
+    container = replace(task.container, networking=networking)
+    return a_service_spec("side", replicas=3, task=replace(task, container=container))
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ((), sidecar("side:1")),
+        ((sidecar("side:1", a_volume("logs")),), sidecar("side:2", a_volume("logs"))),
+    ],
+)
+def test_nor_does_its_sidecar(before: tuple[ServiceSpec, ...], after: ServiceSpec) -> None:
+    cluster = short(3, *before)
+
+    cluster.apply_app(DB, after)
+    cluster.run(120, 2_000)
+
+    assert cluster.release() == (2, ReleaseStatus.DONE, "")
+    assert cluster.living()[3:] == [
+        "side/1@n1 r2 RUNNING",
+        "side/2@None r2 NEW",
+        "side/3@n3 r2 RUNNING",
     ]
 
 
