@@ -112,13 +112,19 @@ def _of_app(known: ReleaseState, release: ReleaseView) -> str:
 
 
 def _unchanged_parts(known: ReleaseState) -> frozenset[str]:
-    """The awaited parts that no later release has changed."""
+    """The awaited parts that no later release has changed. Scaling only replaces scaling."""
     later = [view for view in known.releases or () if view.number > known.number]
+    if not _has_only_scaled(known):
+        later = [view for view in later if not is_scaled(view)]
     return frozenset(
         part
         for part in awaited_parts(known)
         if all(_changes_others(view, frozenset({part})) for view in later)
     )
+
+
+def _has_only_scaled(known: ReleaseState) -> bool:
+    return not known.brings and known.release is not None and is_scaled(known.release)
 
 
 def successor(known: ReleaseState) -> int | None:
@@ -133,7 +139,7 @@ def successor(known: ReleaseState) -> int | None:
     if not is_over or not later:
         return None
     mine = awaited_parts(known)
-    own_scaling = not known.brings and known.release is not None and is_scaled(known.release)
+    own_scaling = _has_only_scaled(known)
     goes_on = all(
         _changes_others(view, mine) or (is_scaled(view) and not (view.automatic and own_scaling))
         for view in later

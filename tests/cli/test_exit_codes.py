@@ -213,6 +213,19 @@ def test_an_older_release_has_failed_if_a_service_is_down_that_it_changed_last(
     assert orbctl("wait", "--release", "1").exit_code == code
 
 
+@pytest.mark.parametrize(("has_only_scaled", "code"), [(False, 1), (True, 0)])
+def test_a_later_scaling_does_not_excuse_the_release_that_brought_the_version(
+    orbctl: Orbctl, cluster: FakeCluster, *, has_only_scaled: bool, code: int
+) -> None:
+    it_is_down(cluster)
+    cluster.releases = [
+        a_release_view(3, parts=("web",), scaled=True),
+        a_release_view(2, current=False, parts=("web",), scaled=has_only_scaled),
+        a_release_view(1, current=False),
+    ]
+    assert orbctl("wait", "--release", "2").exit_code == code
+
+
 @pytest.mark.parametrize(
     ("number", "restores", "code", "said"),
     [
