@@ -87,6 +87,8 @@ class Authority:
     digest: str
     """The digest of its certificate and key, as PEM."""
     span: Span
+    former_ends_at: Millis = Millis(0)
+    """The end of the certificate that it has replaced, which machines may still trust; 0: none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -18,6 +18,7 @@ from orb.certificates import (
 from orb.cluster import CertificateView
 from orb.errors import InvalidInput, NotFound
 from orb.ids import Millis, ServiceKey
+from orb.tls_renewal import day, ends_soon
 from orb.traffic import TLS_AUTO, TLS_OFF
 from orb.v1 import control_pb2 as pb
 
@@ -79,7 +80,25 @@ def problems(look: Look) -> Iterator[str]:
                 yield _by_own(look, host)
         elif problem := problem_of(look.now, _view(look, host, tls, key)):
             yield problem
+    if (end := trusted_until(look)) is not None and ends_soon(end, look.now):
+        yield (
+            f"a certificate of {issuer_words(OWN)} ends on {day(end)}, and machines that have "
+            "only that one then refuse HTTPS: if you have not done so, give them the renewed one "
+            "from `orbctl certificate authority > orb.pem`"
+        )
     yield from _of_directories(look)
+
+
+def trusted_until(look: Look) -> Millis | None:
+    """When machines with the oldest valid file of the cluster's own CA begin to refuse its
+    certificates; None if no host uses one."""
+    own = look.state.authority
+    if own is None or not any(
+        one.digest and one.source == OWN and one.unwanted_since is None
+        for one in look.state.certificates.values()
+    ):
+        return None
+    return own.former_ends_at if look.now < own.former_ends_at else own.span.not_after
 
 
 def _of_directories(look: Look) -> Iterator[str]:

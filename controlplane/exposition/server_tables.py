@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from controlplane.api.certificates import first_to_expire
+from controlplane.api.certificates import first_to_expire, trusted_until
 from controlplane.api.look import Look
 from controlplane.raft.log import LogStatus, Role
 from orb.ids import Millis, NodeName
@@ -134,10 +134,16 @@ def _certificates(look: Look) -> Iterator[Row]:
         if kind != "node" or NodeName(name) in look.state.nodes:
             yield [kind, name], _ending(at, is_due=ends_soon(at, look.now))
     if leads:
-        for host in sorted({*look.state.certificates, *look.state.hosted}):
-            if (one := first_to_expire(look, host)) is not None:
-                end = one.span.not_after
-                yield ["host", host], _ending(end, is_due=one.is_late(look.now))
+        yield from _of_hosts(look)
+
+
+def _of_hosts(look: Look) -> Iterator[Row]:
+    for host in sorted({*look.state.certificates, *look.state.hosted}):
+        if (one := first_to_expire(look, host)) is not None:
+            end = one.span.not_after
+            yield ["host", host], _ending(end, is_due=one.is_late(look.now))
+    if (until := trusted_until(look)) is not None:
+        yield ["authority", "orb.pem"], _ending(until, is_due=ends_soon(until, look.now))
 
 
 _CALLERS: Final = frozenset({"node", "user"})

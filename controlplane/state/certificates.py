@@ -57,6 +57,8 @@ snapshot could name another one than the others."""
 REPLACED_RULES: Final = 2
 """Since these rules, the time is stored when a certificate replaced one of another directory, and
 the replaced certificate's size counts as free."""
+FORMER_END_RULES: Final = 3
+"""Since these rules, a renewed authority has the end of its former certificate."""
 LIKELY_BYTES: Final = 8_192
 """The typical maximum size of a public chain with its key."""
 HINT: Final = "set acme-directory on the servers for a public one"
@@ -289,7 +291,8 @@ def _put_authority(state: State, stamp: Stamp, command: PutAuthority) -> Answer:
     if refused:
         return Refused(refused)
     digest = blobs.keep_one(state, command.pem)
-    state.authority = Authority(digest=digest, span=command.span)
+    former = old.span.not_after if old and state.rules >= FORMER_END_RULES else Millis(0)
+    state.authority = Authority(digest=digest, span=command.span, former_ends_at=former)
     if old is not None:
         blobs.let_go(state, (old.digest,))
     verb = "has" if old is None else "has renewed"

@@ -2,12 +2,16 @@
 
 import asyncio
 import datetime as dt
+from dataclasses import replace
 
 import pytest
 from cryptography import x509
 from cryptography.x509.verification import PolicyBuilder, Store
 
+from controlplane.api.certificates import problems
+from controlplane.exposition.server_tables import certificate_table
 from orb.certificates import DAY_MS
+from tests.api.looks import a_look
 from tests.certificates.scene import HOST
 from tests.certificates.test_keeper import Scene, play
 
@@ -73,5 +77,35 @@ def test_regular_renewals_do_not_make_certificates_longer() -> None:
             await scene.days_later(61)
         span = scene.chain().span
         assert (span.not_after - span.not_before) // DAY_MS == YEAR_DAYS + 90
+
+    play(scene, story)
+
+
+def warnings(scene: Scene) -> tuple[list[str], list[list[str]]]:
+    """The problems in `status`, and the labels of the alerts."""
+    look = replace(a_look(scene.state), now=scene.clock.now())
+    due = [list(labels) for labels, (_, is_due) in certificate_table(look).rows if is_due]
+    return list(problems(look)), due
+
+
+def test_the_end_of_each_file_that_machines_trust_is_announced_for_30_days() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.declare(HOST)
+        await asyncio.sleep(5)
+        for _ in range(2):
+            end = authority(scene).not_valid_after_utc
+            await scene.days_later((int(end.timestamp()) * 1000 - scene.clock.now()) // DAY_MS - 31)
+            assert warnings(scene) == ([], [])
+            await scene.days_later(2)
+            told = (
+                f"a certificate of the cluster's own authority ends on {end:%Y-%m-%d}, and "
+                "machines that have only that one then refuse HTTPS: if you have not done so, "
+                "give them the renewed one from `orbctl certificate authority > orb.pem`"
+            )
+            assert warnings(scene) == ([told], [["authority", "orb.pem"]])
+            await scene.days_later(31)
+            assert warnings(scene) == ([], [])
 
     play(scene, story)

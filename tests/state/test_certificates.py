@@ -259,7 +259,9 @@ def test_of_two_leaders_that_make_an_authority_the_first_has_made_it() -> None:
     assert do(state, PutAuthority(replaces=digest_of(b"one"), pem=b"two", span=SPAN)) == Applied(
         number=1
     )
-    assert state.authority == Authority(digest=digest_of(b"two"), span=SPAN)
+    assert state.authority == Authority(
+        digest=digest_of(b"two"), span=SPAN, former_ends_at=SPAN.not_after
+    )
     assert state.blobs == {digest_of(b"two"): b"two"}
 
 
