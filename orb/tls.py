@@ -210,9 +210,13 @@ class Authority:
 
     @property
     def ends_too_soon(self) -> bool:
-        """Whether it expires before a certificate that it would sign now."""
+        """Whether it expires before the usual end of a certificate that it would sign now."""
+        return self._days_left < LEAF_DAYS
+
+    @property
+    def _days_left(self) -> float:
         now = dt.datetime.now(dt.UTC)  # noqa: TID251 - certificates are dated by the wall clock
-        return self._certificate.not_valid_after_utc < now + dt.timedelta(days=LEAF_DAYS)
+        return (self._certificate.not_valid_after_utc - now) / dt.timedelta(days=1)
 
     def renewed(self) -> "Authority":
         """The same CA with a new certificate. Name, key and mark stay, so machines with the old and
@@ -261,8 +265,10 @@ class Authority:
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
         if identity.kind == "server":
             usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
+        # It ends with its `ca.pem`: servers see only this certificate, and warn of its end.
+        days = min(LEAF_DAYS, self._days_left) if self._days_left > 0 else LEAF_DAYS
         certificate = (
-            _builder(_name(str(identity)), self._certificate.subject, key.public_key(), LEAF_DAYS)
+            _builder(_name(str(identity)), self._certificate.subject, key.public_key(), days)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_key_usage(sign_certificates=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
@@ -359,7 +365,7 @@ def _key_usage(*, sign_certificates: bool) -> "x509.KeyUsage":
 
 
 def _builder(
-    subject: "x509.Name", issuer: "x509.Name", key: "ec.EllipticCurvePublicKey", days: int
+    subject: "x509.Name", issuer: "x509.Name", key: "ec.EllipticCurvePublicKey", days: float
 ) -> "x509.CertificateBuilder":
     from cryptography import x509
 

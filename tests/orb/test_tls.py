@@ -11,6 +11,7 @@ import pytest
 from agent.link import dial_with
 from orb.errors import InvalidInput
 from orb.tls import Authority, Identity, addresses_of, cluster_mark, peer_contexts
+from orb.tls_renewal import ends
 
 
 def _truncate(path: Path) -> None:
@@ -85,3 +86,10 @@ def test_a_damaged_ca_identifies_no_cluster(tmp_path: Path) -> None:
     (tmp_path / "ca.pem").write_bytes(b"")
     with pytest.raises(InvalidInput, match="is not a certificate"):
         cluster_mark(tmp_path / "ca.pem")
+
+
+def test_a_certificate_ends_with_the_ca_file_beside_it(tmp_path: Path) -> None:
+    """Else nothing warns of a node that has kept its `ca.pem` after the servers got a new one."""
+    files = Authority.create("test", days=100).issue(Identity("node", "n1"), tmp_path)
+    found = ends(files)
+    assert round((found["cert.pem"] - found["ca.pem"]) / 3_600_000) == 0
