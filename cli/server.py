@@ -219,12 +219,20 @@ async def _take_next_step(client: "Client", new: New, leaves: str) -> tuple[str,
     _check_version(found)
     if not found.healthy or found.behind is None:
         return f"waiting for it at {new.place.peer}: start it there with `join`", False
+    if found.behind > BEHIND_MAX:
+        return f"catching up: {found.behind:,} entries behind", False
+    return await _give_vote(client, view, new, leaves)
+
+
+async def _give_vote(client: "Client", view: StatusView, new: New, leaves: str) -> tuple[str, bool]:
+    """The next step once *new* has all data. *leaves* goes first, unless a majority needs it."""
+    goes_later = _is_needed(view, leaves)
     try:
-        if found.behind > BEHIND_MAX:
-            return f"catching up: {found.behind:,} entries behind", False
-        goes_later = _is_needed(view, leaves)
         if leaves and not goes_later and await client.remove_server(leaves):
             return f"has all data; {leaves} is removed", False
+    except Conflict:  # it is needed after all: the view does not show full disks
+        goes_later = True
+    try:
         await client.promote_server(new.name)
     except Conflict as error:
         return f"has all data, but cannot vote yet: {error.message}", False

@@ -117,6 +117,23 @@ def test_a_live_server_goes_after_its_replacement_has_a_vote_if_another_one_is_d
     assert asked == {"AddServerRequest", "PromoteServerRequest"}
 
 
+def test_a_server_goes_after_its_replacement_has_a_vote_if_another_one_has_a_full_disk(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    others = (a_server("s2"), a_server("s3"), a_server("s4", "learner"))
+    cluster.status = a_status(servers=(a_server("s1", "leader"), *others))
+    refusal = Refusal(
+        code=grpc.StatusCode.FAILED_PRECONDITION,
+        error="Conflict",
+        details="only 1 of the 2 voting servers would answer and have free disk space (full: s2)",
+        method="RemoveServer",
+    )
+    cluster.refusals = deque([refusal] * 200)
+    result = orbctl("server", "replace", "s3", S4, "-y", "--timeout", "2s")
+    assert result.stdout == "s4  has a vote; 4 servers vote now, 1 may fail\n"
+    assert result.exit_code == 3  # this cluster never shows that vote, so s3 is still to go
+
+
 def test_the_only_server_goes_after_its_replacement_has_a_vote(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
