@@ -292,6 +292,8 @@ class Dispatcher:
                 self.sessions.wake_those_behind(self.state)
             else:
                 self.stop_serving()
+            if status.role is Role.FOLLOWER and status.leader is not None:
+                self.unknown.follow()
 
     async def _sweep(self) -> None:
         words = self.state.words

@@ -38,7 +38,9 @@ class UnknownTasks:
         self._state = state
         self._clock = clock
         self._is_recovered = False
-        self._has_begun = asyncio.Event()
+        self._has_begun = False
+        self._is_found = asyncio.Event()
+        """Set once an agent has called this server or another leader."""
         self._began_s = clock.monotonic()
         self._awaited: set[NodeName] = set()
         """The nodes that have not connected in this term, and were not down before it."""
@@ -51,7 +53,7 @@ class UnknownTasks:
         mark = folder / RECOVERED
         self._is_recovered = mark.exists()
         if self._is_recovered:
-            await self._has_begun.wait()
+            await self._is_found.wait()
             await self._clock.sleep(WAIT_S_MAX)
             self._is_recovered = False
             with suppress(OSError):  # then the next start waits again
@@ -60,10 +62,17 @@ class UnknownTasks:
     def begin(self) -> None:
         """Start a term as leader, when the first agent calls."""
         nodes = self._state.nodes.values()
-        self._has_begun.set()
+        self._has_begun = True
+        self._is_found.set()
         self._began_s = self._clock.monotonic()
         self._awaited = {node.name for node in nodes if node.status is not NodeStatus.DOWN}
         self._stopping.clear()
+
+    def follow(self) -> None:
+        """Another server leads. If agents call it, the mark must not stay for a much later term."""
+        nodes = self._state.nodes.values()
+        if self._is_recovered and any(node.status is NodeStatus.READY for node in nodes):
+            self._is_found.set()
 
     def connected(self, node: NodeName, reports: Sequence[Report]) -> None:
         """Process the reports of all tasks that the agent of *node* has."""
@@ -90,7 +99,7 @@ class UnknownTasks:
             if node is None or node.status is not NodeStatus.DOWN:
                 return f"waits until {name} has stopped unknown tasks, which may have its data"
         patience = KNOWN_CONNECT_S if self._awaited else CONNECT_S
-        if not self._has_begun.is_set() or self._clock.monotonic() - self._began_s < patience:
+        if not self._has_begun or self._clock.monotonic() - self._began_s < patience:
             return "waits up to a minute for all nodes to connect: one may still use its data"
         return ""
 
@@ -107,7 +116,7 @@ class UnknownTasks:
         state, why = self._state, self.why_data_waits()
         if not why or self._clock.monotonic() - self._began_s >= WAIT_S_MAX:  # no agent may call
             return ""
-        if not self._has_begun.is_set():
+        if not self._has_begun:
             why = "waits for the first agent to connect; without one, the vote takes ten minutes"
         has_writers = any(writes_shared_data(state, task) for task in state.tasks.values())
         return f"after the recovery, a service {why}" if has_writers else ""

@@ -22,6 +22,7 @@ from orb.spec import Mount, MountKind, VolumeSpec
 from orb.v1 import control_pb2 as pb
 from orb.work import Report, Usage
 from tests.api.test_servers import FakeMembers
+from tests.dispatcher.fake_log import FakeLog
 from tests.dispatcher.test_dispatcher import Scene
 from tests.dispatcher.traffic_scene import fall_silent
 from tests.factories import (
@@ -264,3 +265,22 @@ def test_without_any_agent_the_wait_for_a_vote_says_how_long_it_is(tmp_path: Pat
         "after the recovery, a service waits for the first agent to connect; "
         "without one, the vote takes ten minutes"
     )
+
+
+@pytest.mark.parametrize(("nodes", "why"), [(NodeStatus.READY, ""), (NodeStatus.SUSPECT, CONNECTS)])
+def test_nothing_waits_at_a_later_failover_if_the_agents_have_called_another_leader(
+    nodes: NodeStatus, why: str, tmp_path: Path
+) -> None:
+    async def story() -> str:
+        (tmp_path / RECOVERED).touch()
+        state = a_state_with(replace(a_node("n1"), status=nodes))
+        dispatcher = Scene(state, FakeLog(leads=False)).dispatcher
+        async with asyncio.TaskGroup() as group:
+            works = [dispatcher.unknown.run(tmp_path), dispatcher.run()]
+            running = [group.create_task(work) for work in works]
+            await asyncio.sleep(WAIT_S_MAX + 1)
+            for one in running:
+                one.cancel()
+        return dispatcher.unknown.why_data_waits()
+
+    assert (run(story()), (tmp_path / RECOVERED).exists()) == (why, bool(why))
