@@ -96,11 +96,12 @@ def _paths(service: ServiceSpec, data: str) -> set[str]:
 
 def _program(service: ServiceSpec) -> tuple[str, ...]:
     """The last part of the image's name, and the words of the command. A first word such as
-    `redis-server` for `redis` is what the image runs anyway."""
+    `redis-server` for `redis` is what the image runs anyway, unlike a tool such as `redis-cli`."""
     container = service.task.container
     name = repository_of(container.image).rpartition("/")[2]
     words = (*(container.entrypoint or ()), *(container.command or ()))
-    return (name, *(words[1:] if words and words[0].startswith(name) else words))
+    is_usual = bool(words) and words[0] in {name, f"{name}d", f"{name}d_safe", f"{name}-server"}
+    return (name, *(words[1:] if is_usual else words))
 
 
 def _lasting(spec: AppSpec) -> AppSpec:

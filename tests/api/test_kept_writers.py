@@ -73,6 +73,24 @@ async def test_other_services_share_data_as_before(
     await check(tmp_path, db, pg, pb.ApplyRequest())
 
 
+@pytest.mark.parametrize(
+    ("image", "server", "tool"),
+    [
+        ("mariadb:11", "mariadbd", "mariadb-backup --backup --target-dir=/backups"),
+        ("mysql:8", "mysqld", "mysqldump --all-databases"),
+        ("mongo:7", "mongod", "mongodump --out /data/dump"),
+        ("redis:7", "redis-server", "redis-cli -h db --rdb /data/copy.rdb"),
+    ],
+)
+async def test_a_tool_of_the_image_is_not_its_database(
+    tmp_path: Path, image: str, server: str, tool: str
+) -> None:
+    db = writer(image=image)
+    await check(tmp_path, db, writer(image=image, command=tool), pb.ApplyRequest(), first=db)
+    with pytest.raises(Conflict):
+        await check(tmp_path, db, writer(image=image, command=server), pb.ApplyRequest(), first=db)
+
+
 async def test_a_second_worker_is_accepted_as_in_the_first_release(tmp_path: Path) -> None:
     worker = writer(image="worker:1")
     await check(tmp_path, worker, worker, pb.ApplyRequest(), first=worker)
