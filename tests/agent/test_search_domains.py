@@ -72,14 +72,15 @@ def test_short_names_are_found_whatever_the_machine_says_of_ndots(
     [
         (Networking(), None),
         (Networking(dns=("192.0.2.1", "192.0.2.2")), ("192.0.2.1", "192.0.2.2")),
-        (Networking(dns=("127.0.0.1", "192.0.2.2")), ()),
-        (Networking(dns=("192.0.2.1", "::1", "192.0.2.2")), ("192.0.2.1",)),
+        (Networking(dns=("127.0.0.1", "192.0.2.2")), ("127.0.0.1",)),
+        (Networking(dns=("127.0.0.53",)), ("127.0.0.53",)),
+        (Networking(dns=("192.0.2.1", "::1", "192.0.2.2")), ("192.0.2.1", "::1")),
         (Networking(dns=("127.0.0.11", "192.0.2.2")), ("192.0.2.2",)),
         (Networking(dns=("127.0.0.11",)), None),
         (Networking(mode="bridge", dns=("127.0.0.1", "192.0.2.2")), ("127.0.0.1", "192.0.2.2")),
     ],
 )
-def test_the_node_leaves_a_dns_server_in_the_container_to_the_engine(
+def test_the_node_asks_no_dns_server_after_one_that_may_be_in_the_container(
     networking: Networking, asked: tuple[str, ...] | None
 ) -> None:
     owner, engine, task = Owner("cluster", "n1"), Engine("unix:///nowhere"), an_assignment()

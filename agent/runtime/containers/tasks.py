@@ -9,7 +9,6 @@ must not run.
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from itertools import takewhile
 from typing import Any, Final
 
 import docker.errors
@@ -254,13 +253,14 @@ class Callers:
 
 def _resolvers_of(container: Mapping[str, Any]) -> tuple[str, ...] | None:
     """The `dns` servers of a listed container that the node asks; None: it has none. One at a
-    loopback address runs in the container. So the node stops before it and reports a failure, and
-    the engine's DNS goes on from there. The default bridge has no such DNS."""
+    loopback address runs on the node or in the container. So the node stops after it and reports a
+    failure, and the engine's DNS tries the container. The default bridge has no such DNS."""
     listed = container["Labels"].get(LABEL_DNS, "").split(",")
     named = tuple(one for one in listed if one not in {"", ENGINE_DNS})
     if not named or container["HostConfig"]["NetworkMode"] == "bridge":
         return named or None
-    return tuple(takewhile(lambda one: not (one.startswith("127.") or one == "::1"), named))
+    local = (at for at, one in enumerate(named, 1) if one.startswith("127.") or one == "::1")
+    return named[: next(local, None)]
 
 
 def asking(
