@@ -22,7 +22,7 @@ def note(state: State, services: Sequence[Service]) -> None:
     it was scaled away. A later release may add the service that shares it."""
     copies = [
         (replica.key, data, replica.home)
-        for service in (services if state.used_on else ())
+        for service in (services if state.rules >= last_uses.LAST_USES_RULES else ())
         if service.spec.task.local_volumes and not service.spec.is_global
         for replica in state.replicas_in(service.key)
         if replica.home is not None and replica.home in state.nodes

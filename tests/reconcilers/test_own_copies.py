@@ -6,6 +6,8 @@ import pytest
 
 from controlplane.scheduler import schedule
 from controlplane.state.commands import DeleteApp
+from controlplane.state.last_uses import LAST_USES_RULES
+from controlplane.state.own_commands import SetRules
 from orb.lifecycle import Availability
 from tests.reconcilers.test_down_in_pause import SHOP
 from tests.reconcilers.test_renamed_and_shared import APART, DONE, FILES, ROWS, Shop
@@ -49,6 +51,15 @@ def test_after_a_deletion_with_the_data_of_their_sidecars(shop: Shop) -> None:
     delete(shop)
     shop.release_of(db=DB, web=WEB, side=side)
     assert (shop.users("web"), shop.users("side"), shop.release()[1]) == (APART, APART, DONE)
+
+
+def test_after_a_deletion_that_is_the_first_change_since_an_upgrade(tmp_path: Path) -> None:
+    shop = Shop(tmp_path, rules=LAST_USES_RULES - 1)
+    shop.release_of(db=DB, web=WEB)
+    shop.do(SetRules(rules=LAST_USES_RULES))
+    delete(shop)
+    shop.release_of(db=DB, web=WEB)
+    assert (shop.users("web"), shop.release()[1]) == (APART, DONE)
 
 
 def test_though_replicas_with_their_numbers_have_used_the_shared_copy(shop: Shop) -> None:

@@ -11,7 +11,7 @@ from controlplane.scheduler import schedule
 from controlplane.state.choices import ChooseReplicas
 from controlplane.state.commands import ApplyApp, RegisterNode, RemoveNode, UndoRelease
 from controlplane.state.homes import tracked_volumes
-from controlplane.state.tables import Task
+from controlplane.state.tables import RULES, Task
 from orb.ids import NodeName, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.work import Report
@@ -27,8 +27,9 @@ FILES, ROWS = "files:/files", "rows:/rows"
 class Shop(WithVolumes):
     """Three replicas of `web` have their files on three nodes. `db` has its rows on the first."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, rules: int = RULES) -> None:
         super().__init__(folder)
+        self.state.rules = rules
         self.change("web", [FILES], [ROWS])
         assert (self.users("web"), self.where("db/1")) == (APART, ["n1"])
 
