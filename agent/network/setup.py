@@ -17,7 +17,7 @@ from agent.contents import Contents
 from agent.mesh.commands import SystemCommands
 from agent.mesh.mesh import Mesh
 from agent.mesh.ownership import leave as leave_mesh
-from agent.network.addresses import ip_of, own_address, own_addresses
+from agent.network.addresses import ip_of, is_loopback, own_address, own_addresses
 from agent.network.base import Network, NoNetwork
 from agent.network.certificates import DiskCertificates
 from agent.network.datagrams import Datagrams
@@ -42,6 +42,11 @@ PROXY_FOLDER: Final = "proxy"
 """In the folder of the agent."""
 MESH_FOLDER: Final = "mesh"
 ROUTES_FILE: Final = "routes.pb"
+NO_PROXY: Final = (
+    "HAProxy is missing or does not run, so containers here may not find services: `apt-get "
+    "install haproxy`, then `orbctl rollout restart` the apps that have started here without it; "
+    "if the node needs no proxy, give its agent `proxy = off`"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +60,18 @@ class Made:
     """Fetches contents from the servers."""
     blocks: Blocks
     meshing: Meshing
+    had_proxy: bool = False
+    """An earlier agent has applied routes here."""
+
+    def trouble(self, ip: str) -> str:
+        """A problem if containers of the node at *ip* need a proxy that it lacks.
+
+        At a loopback address, as in `orbctl dev`, all containers are on one engine, whose DNS finds
+        them; but not those that were created for the node's DNS.
+        """
+        if self.network.proxy or self.services is None or not self.services.has_containers:
+            return ""
+        return NO_PROXY if self.had_proxy or not is_loopback(ip) else ""
 
     def resolver(self) -> Resolver | None:
         """The resolver that containers use."""
@@ -125,7 +142,7 @@ def make(
     )
     services.known, services.members = meshing.change, meshing.members
     services.by_kernel = lambda: kernel.leads
-    return Made(network, services, contents, blocks, meshing)
+    return Made(network, services, contents, blocks, meshing, (folder / ROUTES_FILE).exists())
 
 
 def _own_ip(config: AgentConfig) -> str:
