@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.runtime.containers.body import Owner, container_body
+from agent.runtime.containers.body import LABEL_DNS, Owner, container_body
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.tasks import Callers, asking
@@ -91,3 +91,25 @@ def test_the_node_asks_no_dns_server_after_one_that_may_be_in_the_container(
     networks = {"a": {"NetworkID": "a", "IPAddress": "10.8.0.2"}}
     callers.take([{**body, "NetworkSettings": {"Networks": networks}}])
     assert callers.known == {"10.8.0.2": Caller(task.replica.owner, asked)}
+
+
+@pytest.mark.parametrize(
+    ("dns", "fallbacks"),
+    [
+        (("2001:db8::1", "192.0.2.1"), ("192.0.2.1",)),
+        (("192.0.2.1", "::1"), ("192.0.2.1", "::1")),
+        (("2001:db8::1",), ("2001:db8::1",)),
+        (("127.0.0.1", "2001:db8::1"), ("127.0.0.1", "2001:db8::1")),
+    ],
+)
+def test_ipv6_servers_are_left_to_the_node_if_the_container_has_another_fallback(
+    dns: tuple[str, ...], fallbacks: tuple[str, ...]
+) -> None:
+    task = an_assignment()
+    container = replace(task.spec.container, networking=Networking(dns=dns))
+    task = replace(task, spec=replace(task.spec, container=container))
+    told = asking(task, Resolver("10.9.0.1")).spec.container
+    assert (told.networking.dns, told.labels[LABEL_DNS]) == (
+        ("10.9.0.1", *fallbacks),
+        ",".join(dns),
+    )

@@ -270,7 +270,7 @@ def asking(
     container, replica = assignment.spec.container, assignment.replica
     networking = _with_ndots(container.networking, machine)
     # Without the engine's DNS in between, some programs query all listed servers at once.
-    others = () if networking.mode == "bridge" else (networking.dns or resolver.others)
+    others = () if networking.mode == "bridge" else (_fallbacks(networking) or resolver.others)
     search = networking.dns_search
     if not _finds_short_names(networking):
         own = search_domains(AppKey(replica.environment, replica.app))
@@ -283,6 +283,18 @@ def asking(
         labels[LABEL_DNS] = ",".join(networking.dns)
     changed = replace(container, networking=told, labels=labels)
     return replace(assignment, spec=replace(assignment.spec, container=changed))
+
+
+def _fallbacks(networking: Networking) -> tuple[str, ...]:
+    """The `dns` servers that a container asks itself if its node gets no answer.
+
+    The engine writes IPv6 addresses into the container's file. Some programs then ask them beside
+    the node, and hear that services do not exist. So they are left to the node, unless the
+    container would have no fallback.
+    """
+    if all(":" in one or one.startswith("127.") for one in networking.dns):
+        return networking.dns
+    return tuple(one for one in networking.dns if ":" not in one or one == "::1")
 
 
 def _with_ndots(networking: Networking, machine: MachineDns) -> Networking:
