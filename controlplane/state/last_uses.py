@@ -21,7 +21,7 @@ from orb.spec import Mount, MountKind, TaskSpec
 LAST_USES_RULES: Final = 3
 """Since these rules, nodes record the volumes that replicas have last used there."""
 USES_MAX: Final = 1_000
-"""Uses that are recorded for a node; the oldest are dropped first."""
+"""Uses that are recorded for a node, and as many own copies; the oldest are dropped first."""
 OF: Final = " of "
 """Stands before the service in the key of an own copy (controlplane.state.own_copies)."""
 
@@ -90,7 +90,15 @@ def record(state: State, name: NodeName, uses: Iterable[Use]) -> None:
     _drop(state, new)
     if new:
         node = state.nodes[name]
-        indexes.put_node(state, replace(node, used=(*node.used, *new.values())[-USES_MAX:]))
+        indexes.put_node(state, replace(node, used=_newest((*node.used, *new.values()))))
+
+
+def _newest(uses: tuple[Use, ...]) -> tuple[Use, ...]:
+    """Those within the limit. Own copies count apart: they must not push out the last uses."""
+    if len(uses) <= USES_MAX:
+        return uses
+    last, copies = [u for u in uses if OF not in u.key], [u for u in uses if OF in u.key]
+    return (*last[-USES_MAX:], *copies[-USES_MAX:])
 
 
 def _drop(state: State, keys: Collection[str]) -> None:

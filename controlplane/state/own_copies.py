@@ -31,9 +31,12 @@ def note(state: State, services: Sequence[Service]) -> None:
     last = {data.name: home for _, data, home in copies}
     apart = {data.name for _, data, home in copies if home != last[data.name]}
     several = {one.key for one in services if apart and len(state.replicas_in(one.key)) > 1}
+    uses: dict[NodeName, list[Use]] = {}
     for key, data, home in copies:
         if data.name in apart and key.owner in several:
-            last_uses.record(state, home, [Use(key=own_key(data.key, key.service))])
+            uses.setdefault(home, []).append(Use(key=own_key(data.key, key.service)))
+    for home, there in uses.items():
+        last_uses.record(state, home, there)
 
 
 def _used_at(state: State, key: ReplicaKey, home: NodeName) -> Iterator[Data]:

@@ -3,12 +3,15 @@
 from pathlib import Path
 
 import pytest
+import yaml
 
 from controlplane.scheduler import schedule
-from controlplane.state.commands import DeleteApp
+from controlplane.state import last_uses
+from controlplane.state.commands import ApplyApp, DeleteApp
 from controlplane.state.last_uses import LAST_USES_RULES
 from controlplane.state.own_commands import SetRules
 from orb.lifecycle import Availability
+from tests.manifest.loading import loaded
 from tests.reconcilers.test_down_in_pause import SHOP
 from tests.reconcilers.test_renamed_and_shared import APART, DONE, FILES, ROWS, Shop
 from tests.reconcilers.unnamed_volumes import service
@@ -166,3 +169,18 @@ def test_replicas_on_one_node_return_there_though_their_counterparts_are_apart(s
     shop.release_of(db=db, web=new, worker=new)
     shop.undo()
     assert (shop.users("web"), shop.users("worker")) == (APART, [["n1"]] * 3)
+
+
+def test_the_copies_of_another_app_do_not_push_out_the_records_of_last_uses(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(last_uses, "USES_MAX", 6)
+    delete(shop)
+    for image in ("plain:1", "plain:2"):
+        services = {"many": service(image, 9, volumes=[FILES])}
+        text = yaml.safe_dump({"name": "big", "services": services, "volumes": {"files": {}}})
+        shop.do(ApplyApp(environment="default", spec=loaded(shop.folder, text).app))
+        shop.wait()
+    assert last_uses.node_with(shop.state, "default.shop.rows/1") == "n1"
+    shop.release_of(db=DB, web=WEB)
+    assert (shop.users("web"), shop.release()[1]) == (APART, DONE)
