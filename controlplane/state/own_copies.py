@@ -18,8 +18,8 @@ from orb.spec import AppSpec, TaskSpec
 
 
 def note(state: State, services: Sequence[Service]) -> None:
-    """Record which copy each of several replicas has of a volume that is on several nodes, also if
-    it was scaled away. A later release may add the service that shares it."""
+    """Record which copy each of several replicas has of a volume that is or was on several nodes,
+    also if it was scaled away. A later release may add the service that shares it."""
     copies = [
         (replica.key, data, replica.home)
         for service in (services if state.rules >= last_uses.LAST_USES_RULES else ())
@@ -30,10 +30,12 @@ def note(state: State, services: Sequence[Service]) -> None:
     ]
     last = {data.name: home for _, data, home in copies}
     apart = {data.name for _, data, home in copies if home != last[data.name]}
-    several = {one.key for one in services if apart and len(state.replicas_in(one.key)) > 1}
+    several = {one.key for one in services if copies and len(state.replicas_in(one.key)) > 1}
+    copies = [one for one in copies if one[0].owner in several]
+    owned = {key.rpartition(OF)[0] for key in state.used_on if OF in key} if copies else ()
     uses: dict[NodeName, list[Use]] = {}
     for key, data, home in copies:
-        if data.name in apart and key.owner in several:
+        if data.name in apart or data.key in owned:
             uses.setdefault(home, []).append(Use(key=own_key(data.key, key.service)))
     for home, there in uses.items():
         last_uses.record(state, home, there)
@@ -51,8 +53,9 @@ def _used_at(state: State, key: ReplicaKey, home: NodeName) -> Iterator[Data]:
 
 def pass_on(state: State, app: AppKey, before: Sequence[Service]) -> None:
     """Give the own copies of the services that a release removes to those that it adds with the
-    same volumes, as in a rename. Only volumes that were shared count; `taken_over` finds the
-    others. *before* are the services of the app as they were."""
+    same volumes, as in a rename. Only volumes that were shared count, and those of which the new
+    name has an older copy; `taken_over` finds the others. *before* are the services as they were.
+    """
     users = Counter(one for old in before for one in dict.fromkeys(old.spec.task.local_volumes))
     names = {old.key.service for old in before}
     gone = {
@@ -60,16 +63,21 @@ def pass_on(state: State, app: AppKey, before: Sequence[Service]) -> None:
         for old in before
         if old.key not in state.services or is_outgoing(state, old.key)
     }
-    heirs: dict[str, list[str]] = {}
+    heirs: dict[str, list[tuple[str, bool]]] = {}
     for name in state.services_of_app.get(app, ()) if gone else ():
         task = state.services[ServiceKey(*app, name)].spec.task
         for volume in () if name in names else task.local_volumes:
-            if users[volume] > 1:
-                heirs.setdefault(f"{app.environment}.{app.app}.{volume}", []).append(name)
+            if users[volume]:
+                heir = (name, users[volume] > 1)
+                heirs.setdefault(f"{app.environment}.{app.app}.{volume}", []).append(heir)
     for key in sorted(state.used_on) if heirs else ():
         data, of, owner = key.rpartition(OF)
         if of and owner in gone and (node := last_uses.node_with(state, key)) is not None:
-            uses = [Use(key=own_key(data, name)) for name in heirs.get(data.partition("/")[0], ())]
+            uses = [
+                Use(key=own_key(data, name))
+                for name, was_shared in heirs.get(data.partition("/")[0], ())
+                if was_shared or own_key(data, name) in state.used_on
+            ]
             last_uses.record(state, node, uses)
 
 

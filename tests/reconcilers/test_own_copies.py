@@ -184,3 +184,16 @@ def test_the_copies_of_another_app_do_not_push_out_the_records_of_last_uses(
     assert last_uses.node_with(shop.state, "default.shop.rows/1") == "n1"
     shop.release_of(db=DB, web=WEB)
     assert (shop.users("web"), shop.release()[1]) == (APART, DONE)
+
+
+@pytest.mark.parametrize(("own", "of_db"), [([FILES], [ROWS, FILES]), ([ROWS, FILES], [ROWS])])
+def test_a_rename_to_a_former_name_keeps_the_newer_data(
+    tmp_path: Path, own: list[str], of_db: list[str]
+) -> None:
+    shop = Shop(tmp_path)
+    shop.change("web", [ROWS], [ROWS])
+    shop.release_of(db=service(volumes=[ROWS]))
+    shop.change("site", own, of_db)
+    assert shop.users("site") == [["n1"]] * 3
+    shop.change("web", own, of_db)
+    assert (shop.users("web"), shop.release()[1]) == ([["n1"]] * 3, DONE)
