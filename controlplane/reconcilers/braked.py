@@ -1,7 +1,9 @@
-"""Finds the replicas whose update must wait while the brake holds, and when it last held."""
+"""Finds the replicas whose update must wait while the brake holds, and how long it has held."""
 
 from controlplane.reconcilers.replica_tasks import Place, stops_first
+from controlplane.reconcilers.silent_nodes import should_brake
 from controlplane.reconcilers.survey import Survey
+from controlplane.state.tables import Release
 from orb.ids import Millis
 from orb.lifecycle import NodeStatus
 
@@ -15,10 +17,19 @@ def is_braked(survey: Survey, place: Place) -> bool:
     return is_silent and stops_first(survey.state, place)
 
 
-def half_answer_since(survey: Survey) -> Millis:
-    """Since when half of the nodes that are not down have answered; 0 if they do not. That ends the
-    brake, and a single node that comes and goes does not change it."""
-    asked = [node for node in survey.state.nodes.values() if node.status is not NodeStatus.DOWN]
-    times = sorted(node.status_since for node in asked if node.status is NodeStatus.READY)
-    half = (len(asked) + 1) // 2
-    return times[half - 1] if 0 < half <= len(times) else Millis(0)
+def without_brake(survey: Survey, release: Release, last: Millis) -> Millis:
+    """The time of the *last* progress, moved on by as long as the brake has held, at most to its
+    end. So nodes that come and go delay the deadline, but do not prevent it."""
+    total, until, since = release.braked_ms, release.braked_at, survey.state.brake_since
+    if since is not None:
+        total += survey.now - max(since, release.status_since)
+        until = max(until, _eased_at(survey))
+    return Millis(max(last, min(last + total, until)))
+
+
+def _eased_at(survey: Survey) -> Millis:
+    """While the brake holds: when a node last returned, or now if the brake ends in this pass."""
+    if not should_brake(survey):
+        return survey.now
+    ready = (node for node in survey.state.nodes.values() if node.status is NodeStatus.READY)
+    return max((node.status_since for node in ready), default=Millis(0))

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from controlplane.reconcilers.braked import half_answer_since, is_braked
+from controlplane.reconcilers.braked import is_braked, without_brake
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import is_opening, unmet, waits_for
 from controlplane.reconcilers.failing import Failure, watch_ms
@@ -45,7 +45,7 @@ def overdue(
     if not stuck:
         return None
     progress = (_last_progress(survey, service) for service in services)
-    last = max(last, half_answer_since(survey), *progress)
+    last = without_brake(survey, release, max([last, *progress]))
     working = [*late, *(one for one in services if _is_awaited_at_work(survey, one))]
     in_time = [service for service in working if survey.now - last <= allowed_ms(service)]
     waiting = _with_dependents(survey, late, in_time)

@@ -19,13 +19,15 @@ from controlplane.state.own_commands import SetBrake
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Node, State
 from orb.ids import Millis, NodeName
-from orb.lifecycle import Availability, NodeStatus
+from orb.lifecycle import Availability, NodeStatus, ReleaseStatus
 from orb.resources import Resources
 
 NODES_MAX: Final = 20_000
 """Nodes in a cluster; one more cannot join."""
 JOBS_RULES: Final = 2
 """Since these rules, a drain can have a time limit for jobs."""
+BRAKED_RULES: Final = 3
+"""Since these rules, a release keeps the time for which the brake has held."""
 LABELS_PER_NODE_MAX: Final = 200
 """Labels that people may give a node; more are refused."""
 
@@ -166,11 +168,22 @@ def set_brake(state: State, stamp: Stamp, command: SetBrake) -> Answer:
     """Pause or resume evictions."""
     if command.on == (state.brake_since is not None):
         return Applied(changed=False)
+    if state.brake_since is not None and state.rules >= BRAKED_RULES:
+        _note_brake(state, state.brake_since, stamp.now)
     state.brake_since = stamp.now if command.on else None
     kind, what = ("brake.on", "held back") if command.on else ("brake.off", "allowed again")
     why = f": {command.reason}" if command.reason else ""
     events.record(state, stamp, kind, f"evictions are {what}{why}")
     return Applied(number=1)
+
+
+def _note_brake(state: State, since: Millis, now: Millis) -> None:
+    """Add the time of the brake to the rolling releases, whose deadlines do not count it."""
+    for app in state.apps.values():
+        release = state.releases.get(app.key, {}).get(app.release)
+        if release is not None and release.status is ReleaseStatus.ROLLING:
+            total = release.braked_ms + max(0, now - max(since, release.status_since))
+            state.releases[app.key][app.release] = replace(release, braked_ms=total, braked_at=now)
 
 
 def is_amount(resources: Resources) -> bool:

@@ -107,6 +107,10 @@ class Release:
     """The release whose spec it restored; 0 for a new spec."""
     automatic: bool = False
     """Whether it is an automatic rollback, which is never rolled back itself."""
+    braked_ms: int = 0
+    """For how long the brake has held while it was rolling. Since rules 3."""
+    braked_at: Millis = Millis(0)
+    """When that last ended."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

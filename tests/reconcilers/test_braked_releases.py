@@ -4,10 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.state.commands import RegisterNode, RemoveNode
+from orb.ids import NodeName
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import ServiceSpec, UpdateConfig, UpdateOrder
 from orb.work import Report
-from tests.factories import a_service_spec, a_volume
+from tests.factories import a_service_spec, a_volume, some_facts
 from tests.reconcilers.settling import Toy
 
 STOPS_FIRST = a_service_spec(replicas=3, update=UpdateConfig(order=UpdateOrder.STOP_FIRST))
@@ -74,3 +76,87 @@ def test_a_new_version_that_hangs_on_a_node_that_answers_is_rolled_back() -> Non
     cluster.silent = []
     cluster.run(30)
     assert cluster.release() == (3, ReleaseStatus.DONE, "")
+
+
+def hanging(cluster: Toy, spec: ServiceSpec) -> None:
+    """Release a version that never becomes ready."""
+    cluster.apply_app(spec)
+    cluster.run(10)
+    cluster.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.RUNNING, ready=False) if task.revision == 2 else None
+    )
+    cluster.apply_app(newer(spec))
+    cluster.run(5)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "away"), [(1, ["n1"]), (2, ["n1", "n2"]), (3, ["n2", "n3"])], ids=["1", "2", "3"]
+)
+def test_nodes_that_come_and_go_do_not_keep_a_bad_release(nodes: int, away: list[str]) -> None:
+    cluster = Toy(nodes=nodes)
+    hanging(cluster, replace(WITH_DATA, replicas=1))
+
+    for name in away * (8 // len(away)):
+        cluster.silent = [name]
+        cluster.run(5, 1_000)
+        cluster.silent = []
+        cluster.run(120, 10_000)
+
+    assert cluster.living() == ["web/1@n1 r3 RUNNING"]
+
+
+def test_nodes_that_join_do_not_delay_the_deadline() -> None:
+    cluster = Toy(nodes=1)
+    hanging(cluster, replace(WITH_DATA, replicas=1))
+    cluster.run(540, 30_000)
+
+    for name in ("n2", "n3"):
+        cluster.do(RegisterNode(facts=some_facts(name)))
+    cluster.run(90, 10_000)
+
+    assert cluster.living() == ["web/1@n1 r3 RUNNING"]
+
+
+def waiting_for_long(nodes: int, spec: ServiceSpec) -> Toy:
+    """A release that has waited for longer than its deadline: only the last node answers."""
+    cluster = Toy(nodes=nodes, stops_slowly=True)
+    cluster.apply_app(spec)
+    cluster.run(10)
+    cluster.silent = [f"n{number}" for number in range(1, nodes)]
+    cluster.run(10)
+    cluster.apply_app(newer(spec))
+    cluster.run(900, 30_000)
+    return cluster
+
+
+def test_the_update_goes_on_if_only_its_own_node_returns() -> None:
+    cluster = waiting_for_long(5, replace(WITH_DATA, replicas=1))
+
+    cluster.silent.remove("n1")
+    cluster.run(90, 2_000)
+
+    assert cluster.release() == (2, ReleaseStatus.DONE, "")
+
+
+@pytest.mark.parametrize("name", ["n1", "n2"])
+def test_the_update_goes_on_if_a_person_gives_up_a_node(name: str) -> None:
+    cluster = waiting_for_long(3, replace(STOPS_FIRST, replicas=1))
+
+    cluster.do(RemoveNode(node=NodeName(name)))
+    cluster.run(90, 2_000)
+
+    assert cluster.release() == (2, ReleaseStatus.DONE, "")
+
+
+def test_a_long_wait_does_not_lengthen_the_deadline_afterwards() -> None:
+    cluster = waiting_for_long(3, replace(WITH_DATA, replicas=2))
+    cluster.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.RUNNING, ready=False)
+        if (task.revision, task.replica.number) == (2, 2)
+        else None
+    )
+
+    cluster.silent = []
+    cluster.run(700, 10_000)
+
+    assert cluster.living() == ["web/1@n1 r3 RUNNING", "web/2@n2 r3 RUNNING"]
