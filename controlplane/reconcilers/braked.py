@@ -3,7 +3,8 @@
 from controlplane.reconcilers.replica_tasks import Place, stops_first
 from controlplane.reconcilers.silent_nodes import should_brake
 from controlplane.reconcilers.survey import Survey
-from controlplane.state.tables import Release
+from controlplane.state.colocation import all_leaders
+from controlplane.state.tables import Release, Task
 from orb.ids import Millis
 from orb.lifecycle import NodeStatus
 
@@ -15,6 +16,23 @@ def is_braked(survey: Survey, place: Place) -> bool:
         return False
     is_silent = any(task.node in survey.silent for task in (*place.wanted, *place.stopping))
     return is_silent and stops_first(survey.state, place)
+
+
+def keeps_its_turn(survey: Survey, place: Place) -> bool:
+    """Whether the replica is braked, or has data on a silent node. If another one stopped in its
+    place, a database could lose its majority."""
+    if any(task.node in survey.silent for task in place.wanted) and place.service.is_stateful:
+        return survey.may_start(place.service, place.replica)
+    return is_braked(survey, place)
+
+
+def joins_braked(survey: Survey, task: Task) -> bool:
+    """Whether the task waits to join a container on a silent node that is not given up."""
+    state = survey.state
+    if state.brake_since is None or task.node is not None:
+        return False
+    joined = (one for key in all_leaders(state, task.replica) for one in state.tasks_in(key))
+    return any(one.wanted and one.node in survey.silent for one in joined)
 
 
 def without_brake(survey: Survey, release: Release, last: Millis) -> Millis:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from controlplane.reconcilers.braked import is_braked, without_brake
+from controlplane.reconcilers.braked import is_braked, joins_braked, without_brake
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import is_opening, unmet, waits_for
 from controlplane.reconcilers.failing import Failure, watch_ms
@@ -103,11 +103,14 @@ def _may_be_slow(survey: Survey, service: Service) -> bool:
 
 
 def _waits_for_brake(survey: Survey, service: Service) -> bool:
-    """Whether the brake holds up a replica, while all new tasks work."""
-    if not any(is_braked(survey, place) for place in survey.kept.get(service.key, ())):
+    """Whether the brake holds up a replica, while all other new tasks work."""
+    if survey.state.brake_since is None:
         return False
     wanted = (task for task in _tasks(survey, service) if task.wanted)
-    return all(survey.is_proven(task) for task in wanted if task.revision == service.revision)
+    new = [task for task in wanted if task.revision == service.revision]
+    others = [task for task in new if not joins_braked(survey, task)]
+    is_held_up = any(is_braked(survey, place) for place in survey.kept.get(service.key, ()))
+    return (is_held_up or len(others) < len(new)) and all(map(survey.is_proven, others))
 
 
 def _is_on_silent_nodes(survey: Survey, service: Service) -> bool:

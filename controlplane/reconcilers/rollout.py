@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 
-from controlplane.reconcilers.braked import is_braked
+from controlplane.reconcilers.braked import is_braked, keeps_its_turn
 from controlplane.reconcilers.deadlines import allowed_ms, may_end
 from controlplane.reconcilers.failing import gets_another_try, has_failed_with_newest
 from controlplane.reconcilers.first_data import without_early_sidecars
@@ -79,8 +79,8 @@ def _withdrawn(survey: Survey, chosen: Sequence[Place]) -> Iterator[Place]:
 
 def _chosen(survey: Survey) -> Iterator[Place]:
     stuck: list[Place] = []
-    # One that waits for the brake uses up its turn, so that those that answer keep serving.
-    due = (place for place in _due(survey, stuck) if not is_braked(survey, place))
+    # One that waits for its node uses up its turn, so that those that answer keep serving.
+    due = (place for place in _due(survey, stuck) if not keeps_its_turn(survey, place))
     yield from one_per_node(survey, due)
     yield from fitting_together(survey, stuck)
 
@@ -95,7 +95,7 @@ def _due(survey: Survey, stuck: list[Place]) -> Iterator[Place]:
             continue
         old = [place for place in places if place.wanted and not place.count(service.revision)]
         ready = [place for place in old if _may_try(survey, place)]
-        due = [place for place in ready if is_braked(survey, place) or _fits(survey, place)]
+        due = [place for place in ready if keeps_its_turn(survey, place) or _fits(survey, place)]
         is_slowed = not is_in_steps(service) and any(is_braked(survey, one) for one in places)
         fresh: list[Place] = []
         for place in due:

@@ -11,6 +11,8 @@ from orb.spec import ServiceSpec, UpdateConfig, UpdateOrder
 from orb.work import Report
 from tests.factories import a_service_spec, a_volume, some_facts
 from tests.reconcilers.settling import Toy
+from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_spare_replicas import sidecar
 
 STOPS_FIRST = a_service_spec(replicas=3, update=UpdateConfig(order=UpdateOrder.STOP_FIRST))
 WITH_DATA = a_service_spec(replicas=3, mounts=(a_volume(),))
@@ -160,3 +162,46 @@ def test_a_long_wait_does_not_lengthen_the_deadline_afterwards() -> None:
     cluster.run(700, 10_000)
 
     assert cluster.living() == ["web/1@n1 r3 RUNNING", "web/2@n2 r3 RUNNING"]
+
+
+def test_the_last_replica_that_answers_stays_when_the_others_are_given_up() -> None:
+    cluster = Real(nodes=3)
+    cluster.apply_app(WITH_DATA)
+    cluster.run(10)
+    cluster.silent = ["n1", "n2"]
+    cluster.run(10)
+    cluster.apply_app(newer(WITH_DATA))
+    cluster.run(30, 5_000)
+
+    cluster.do(RegisterNode(facts=some_facts("n4")))
+    cluster.run(30, 1_000)
+
+    assert (cluster.is_braked(), cluster.living()[-1]) == (False, "web/3@n3 r1 RUNNING")
+
+
+@pytest.mark.parametrize("before", [(), (sidecar("side:1"),)])
+def test_a_sidecar_waits_for_the_node_of_its_service(before: tuple[ServiceSpec, ...]) -> None:
+    cluster, db = Real(nodes=3), replace(WITH_DATA, name="db")
+    cluster.apply_app(db, *before)
+    cluster.run(10)
+    cluster.silent = ["n1", "n2"]
+    cluster.run(10)
+    cluster.apply_app(db, sidecar("side:2"))
+    cluster.run(900, 30_000)
+
+    cluster.silent = []
+    cluster.run(90, 2_000)
+
+    assert cluster.release() == (2, ReleaseStatus.DONE, "")
+
+
+def test_no_second_replica_with_data_stops_while_one_node_is_suspect() -> None:
+    cluster = running(WITH_DATA)
+    cluster.silent = ["n1"]
+    cluster.run(4)
+    before = cluster.living()
+
+    cluster.apply_app(newer(WITH_DATA))
+    cluster.run(5)
+
+    assert (cluster.is_braked(), cluster.living()) == (False, before)
