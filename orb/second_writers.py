@@ -55,13 +55,14 @@ def are_databases(found: SecondWriter) -> bool:
 
 def have_own_databases(found: SecondWriter) -> bool:
     """Whether each has its database elsewhere, so that they share only a folder such as that for
-    backups."""
+    backups. A new service that has only that folder needs no database."""
     new, old = (
         {_data(mount) for mount in _written(one) if _is_for_database(mount.target)}
         for one in (found.coming, found.staying)
     )
     is_extra = all(source != found.data for source, _ in new | old)
-    return bool(new and old) and is_extra and new.isdisjoint(old)
+    is_backup = all("backup" in path for path in _paths(found.coming, found.data))
+    return bool(old and (new or is_backup)) and is_extra and new.isdisjoint(old)
 
 
 def run_same_program(found: SecondWriter) -> bool:

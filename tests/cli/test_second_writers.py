@@ -128,6 +128,23 @@ def test_a_database_may_share_a_folder_beside_its_own_data(tmp_path: Path) -> No
     assert applied(tmp_path, {"db": db}, unselected, keep=False) == ["db", "pg"]
 
 
+@pytest.mark.parametrize("image", ["postgres:15", "postgres-backup-local:15"])
+def test_a_service_may_share_only_the_backups_of_a_database(tmp_path: Path, image: str) -> None:
+    db = writer(volumes=["other:/var/lib/postgresql/data", "rows:/backups"])
+    backup = writer("rows:/backups", image, command="sh /backup.sh")
+    assert applied(tmp_path, {"db": db}, {"backup": backup}, keep=True) == ["backup", "db"]
+    unselected = {"db": {**db, "profiles": ["db"]}, "backup": backup}
+    assert applied(tmp_path, {"db": db}, unselected, keep=False) == ["backup", "db"]
+
+
+@pytest.mark.parametrize(
+    "mounts", [["rows:/srv", "other:/data"], ["rows:/backups"], ["rows:/data", "other:/backups"]]
+)
+def test_a_folder_less_does_not_hide_a_rename(tmp_path: Path, mounts: list[str]) -> None:
+    with pytest.raises(InvalidInput, match="pg takes over rows from db"):
+        applied(tmp_path, {"db": writer(volumes=mounts)}, {"pg": writer(mounts[0])}, keep=True)
+
+
 @pytest.mark.parametrize(("data", "extra"), [("/data", "/backups/postgres"), ("/srv", "/data")])
 def test_a_new_folder_does_not_hide_a_rename(tmp_path: Path, data: str, extra: str) -> None:
     pg = writer(volumes=[f"rows:{data}", f"other:{extra}"])
