@@ -28,25 +28,35 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
     stay = {*outgoing(state, app, state.apps[app].release + 1, spec)}
     stay.update(one.name for one in spec.services)
     for old in now:
-        tasks = [] if old.key.service in stay else list(_serving(state, old))
-        for new in successors(state, old.spec, beside, spec) if tasks else ():
+        if old.key.service in stay:
+            continue
+        tasks = list(_serving(state, old, NodeStatus.READY))
+        is_braked = state.brake_since is not None
+        silent = next(_serving(state, old, NodeStatus.SUSPECT), None) if is_braked else None
+        for new in successors(state, old.spec, beside, spec) if tasks or silent else ():
+            if silent and (new.replicas or new.is_global):
+                why = f"{silent.node} and most other nodes do not answer"
+                raise _refusal(state, old, new, why, "wait until they do; ")
             if why := _why_it_cannot_start(state, old.spec, tasks, new):
-                name, successor = old.key.service, new.name
-                stop = f"`orbctl scale {app.app}.{name}=0{option_for(state, app.environment)}`"
-                if old.spec.autoscale is not None:
-                    stop = f"apply it {TURNED_OFF}"
-                raise Conflict(
-                    f"{name} would stop, and {successor}, which takes over from it, could not "
-                    f"start: {why}",
-                    remedy=f"if {name} may stop, do that first: {stop}",
-                )
+                raise _refusal(state, old, new, why)
 
 
-def _serving(state: State, service: Service) -> Iterator[Task]:
+def _refusal(state: State, old: Service, new: ServiceSpec, why: str, first: str = "") -> Conflict:
+    environment, app, name = old.key
+    stop = f"`orbctl scale {app}.{name}=0{option_for(state, environment)}`"
+    if old.spec.autoscale is not None:
+        stop = f"apply it {TURNED_OFF}"
+    return Conflict(
+        f"{name} would stop, and {new.name}, which takes over from it, could not start: {why}",
+        remedy=f"{first}if {name} may stop, do that first: {stop}",
+    )
+
+
+def _serving(state: State, service: Service, status: NodeStatus) -> Iterator[Task]:
     for replica in state.replicas_in(service.key):
         for task in state.tasks_in(replica.key):
             node = None if task.node is None else state.nodes.get(task.node)
-            if task.wanted and task.ready and node and node.status is NodeStatus.READY:
+            if task.wanted and task.ready and node and node.status is status:
                 yield task
 
 

@@ -11,8 +11,8 @@ from controlplane.api.successors import check_successors
 from controlplane.state.commands import ApplyApp, UndoRelease
 from controlplane.state.tables import Node, State
 from orb.errors import Conflict
-from orb.ids import AppKey
-from orb.lifecycle import Availability
+from orb.ids import AppKey, Millis
+from orb.lifecycle import Availability, NodeStatus
 from orb.spec import AppSpec, Placement, Port, PublishMode, ServiceSpec
 from orb.v1 import control_pb2 as pb
 from tests.factories import (
@@ -136,3 +136,33 @@ def test_the_command_to_stop_a_service_names_its_environment() -> None:
     assert (
         caught.value.remedy == "if db may stop, do that first: `orbctl scale shop.db=0 -e staging`"
     )
+
+
+def a_silent_shop(*, is_braked: bool, is_on: bool = True) -> State:
+    state = a_shop(a_node("n1", status=NodeStatus.SUSPECT), is_on=is_on)
+    state.brake_since = Millis(1) if is_braked else None
+    return state
+
+
+def test_a_database_on_a_silent_node_is_not_renamed_while_the_brake_holds() -> None:
+    assert refusal(a_silent_shop(is_braked=True), database("pg")) == (
+        (
+            "db would stop, and pg, which takes over from it, could not start: "
+            "n1 and most other nodes do not answer"
+        ),
+        "wait until they do; if db may stop, do that first: `orbctl scale shop.db=0`",
+    )
+
+
+@pytest.mark.parametrize(
+    ("state", "new"),
+    [
+        (a_silent_shop(is_braked=False), database("pg")),
+        (a_silent_shop(is_braked=True, is_on=False), database("pg")),
+        (a_silent_shop(is_braked=True), database("pg", "other")),
+        (a_silent_shop(is_braked=True), database()),
+    ],
+    ids=["no brake", "is off", "other data", "same name"],
+)
+def test_a_silent_node_prevents_no_other_change(state: State, new: ServiceSpec) -> None:
+    check_successors(state, SHOP, an_app_spec(new))
