@@ -37,7 +37,7 @@ def joins_braked(survey: Survey, task: Task) -> bool:
 
 def without_brake(survey: Survey, release: Release, last: Millis) -> Millis:
     """The time of the *last* progress, moved on by as long as the brake has held, at most to its
-    end. So nodes that come and go delay the deadline, but do not prevent it."""
+    end. So nodes that come and go prevent the deadline only if the brake never ends."""
     total, until, since = release.braked_ms, release.braked_at, survey.state.brake_since
     if since is not None:
         total += survey.now - max(since, release.status_since)
