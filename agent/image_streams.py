@@ -1,6 +1,7 @@
 """Streams images out of and into the engine of this node."""
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from pathlib import Path
 from typing import Final
@@ -11,7 +12,7 @@ from agent.partials import Partials
 from agent.receiving import Receiving
 from agent.runtime.base import ImageStore, RuntimeFailure
 from orb.clock import Clock
-from orb.concurrency import run_until_first_ends
+from orb.concurrency import one_at_a_time, run_until_first_ends
 from orb.image_archive import parts_of, sha256
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
@@ -22,6 +23,7 @@ ERROR_CHARACTERS_MAX: Final = 1_000
 
 SourceExchange = Exchange[types_pb2.ImagePart, types_pb2.ImageWord]
 SinkExchange = Exchange[types_pb2.ImageWord, types_pb2.ImagePart]
+Send = Callable[[types_pb2.ImageWord], Awaitable[None]]
 
 
 async def send_image(
@@ -57,35 +59,36 @@ async def receive_image(
     images: Images, exchange: SinkExchange, wanted: pb.StartReceiveImage, clock: Clock
 ) -> None:
     """Receive an image and report the progress. Raises LinkBroken."""
+    send = one_at_a_time(exchange.send)
     try:
         coming = images.receive(wanted)
         try:
-            await _take(coming, exchange, clock)
+            await _take(coming, exchange, send, clock)
         finally:
             coming.leave()
     except (RuntimeFailure, OSError) as failure:
-        await exchange.send(types_pb2.ImageWord(error=str(failure)[:ERROR_CHARACTERS_MAX]))
+        await send(types_pb2.ImageWord(error=str(failure)[:ERROR_CHARACTERS_MAX]))
     else:
-        await exchange.send(types_pb2.ImageWord(loaded=True))
+        await send(types_pb2.ImageWord(loaded=True))
     await exchange.finish()
     await exchange.receive()
 
 
-async def _take(coming: Receiving, exchange: SinkExchange, clock: Clock) -> None:
+async def _take(coming: Receiving, exchange: SinkExchange, send: Send, clock: Clock) -> None:
     await run_until_first_ends(
-        _parts(coming, exchange), _tell(coming, exchange, clock), coming.over.wait()
+        _parts(coming, exchange, send), _tell(coming, send, clock), coming.over.wait()
     )
     if not coming.is_loaded:
         raise RuntimeFailure(coming.failure)
 
 
-async def _parts(coming: Receiving, exchange: SinkExchange) -> None:
+async def _parts(coming: Receiving, exchange: SinkExchange, send: Send) -> None:
     """Write the parts that arrive, until the engine has the whole image."""
     while (part := await exchange.receive()) is not None:
         match part.WhichOneof("part"):
             case "about":
                 wish = await coming.wish(part.about.layers)
-                await exchange.send(types_pb2.ImageWord(wish=wish))
+                await send(types_pb2.ImageWord(wish=wish))
             case "head":
                 await coming.head(part.head)
             case "chunk":
@@ -104,7 +107,7 @@ async def _parts(coming: Receiving, exchange: SinkExchange) -> None:
     raise LinkBroken("the server closed the stream")
 
 
-async def _tell(coming: Receiving, exchange: SinkExchange, clock: Clock) -> None:
+async def _tell(coming: Receiving, send: Send, clock: Clock) -> None:
     while True:
-        await exchange.send(types_pb2.ImageWord(received_bytes=coming.received))
+        await send(types_pb2.ImageWord(received_bytes=coming.received))
         await clock.sleep(TELL_EVERY_SECONDS)

@@ -4,7 +4,7 @@ Unlike a TaskGroup, it raises errors unwrapped.
 """
 
 import asyncio
-from collections.abc import Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -69,6 +69,23 @@ async def run_to_its_end(work: Coroutine[object, object, T]) -> T:
         if not doing.cancelled():
             doing.exception()  # nobody needs it, and asyncio would log it
         raise
+
+
+def one_at_a_time(
+    write: Callable[[T], Awaitable[object]],
+) -> Callable[[T], Coroutine[object, object, None]]:
+    """*write* for a stream that several coroutines write to. gRPC fails a write while another one
+    is under way, even if that was cancelled. So each waits for its turn and runs to its end."""
+    turn = asyncio.Lock()
+
+    async def whole(message: T) -> None:
+        await write(message)
+
+    async def in_turn(message: T) -> None:
+        async with turn:
+            await run_to_its_end(whole(message))
+
+    return in_turn
 
 
 async def _cancel(works: Iterable["asyncio.Future[Any]"]) -> None:

@@ -14,7 +14,7 @@ from controlplane.dispatcher.images import Images
 from controlplane.dispatcher.relays import SinkRelay
 from controlplane.edge import Context
 from controlplane.state.tables import State
-from orb.concurrency import run_until_first_ends
+from orb.concurrency import one_at_a_time, run_until_first_ends
 from orb.errors import Conflict, InvalidInput, Unavailable
 from orb.ids import NodeName
 from orb.images import host_of, is_identity
@@ -173,7 +173,7 @@ class _Push:
         self._images = images
         self._state = state
         self._start = start
-        self._context = context
+        self._write = one_at_a_time(context.write)
 
     async def run(self, parts: Parts, requests: AsyncIterator[pb.PushImageInput]) -> None:
         """Send the image from the caller to the first seed, and from there to the others."""
@@ -191,7 +191,7 @@ class _Push:
             if await self._from_node(holders[0], node):
                 holders.append(node)
         done = pb.ImageHolders(nodes=holders)
-        await self._context.write(pb.PushImageOutput(done=done))
+        await self._write(pb.PushImageOutput(done=done))
 
     async def _ask(self) -> dict[NodeName, agent_pb2.ImageFound]:
         nodes = _nodes(self._images, self._suits)[:ASKED_FIRST]
@@ -234,7 +234,7 @@ class _Push:
         received: list[int] = []
         async for word in words_of(into):
             if word.HasField("wish"):
-                await self._context.write(pb.PushImageOutput(wish=word.wish))
+                await self._write(pb.PushImageOutput(wish=word.wish))
             if is_loaded(word, received.append):
                 return
             if received:
@@ -260,7 +260,7 @@ class _Push:
     async def _tell(self, node: NodeName, source: str, received: int) -> None:
         progress = pb.ImageProgress(node=node, received_bytes=received)
         setattr(progress, "from", source)
-        await self._context.write(pb.PushImageOutput(progress=progress))
+        await self._write(pb.PushImageOutput(progress=progress))
 
 
 async def _start(requests: AsyncIterator[pb.PushImageInput]) -> pb.PushImageStart:

@@ -17,6 +17,7 @@ from orb.lifecycle import Availability, NodeStatus
 from orb.v1 import agent_pb2
 from orb.v1 import control_pb2 as pb
 from tests.factories import a_node, a_state_with
+from tests.slow_stream import SlowStream
 from tests.virtual_time import run
 
 PIN = f"sha256:{'a' * 64}"
@@ -97,7 +98,7 @@ def test_an_image_for_the_few_nodes_of_another_platform_is_offered_to_those(
         with pytest.raises(
             Conflict, match="no node for linux/arm64 is connected and has room"
         ) as refusal:
-            await push_image(agents.parts, cast("Any", agents), said(), cast("Any", None))
+            await push_image(agents.parts, cast("Any", agents), said(), cast("Any", SlowStream()))
         assert refusal.value.remedy == remedy
 
     run(story())
