@@ -1,7 +1,6 @@
 """Notices automatic rollbacks, whose success must not pass for that of the user's own change."""
 
 from collections.abc import Collection
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -47,8 +46,16 @@ class Declared:
 
     async def check_after(self, client: "Client", environment: str) -> None:
         """The same, once the release is done."""
-        with suppress(Unavailable, Unreachable):  # the release is done, even if this is not known
-            self._check(await current_app(client, environment, self.spec.name), "the rest runs")
+        try:
+            now = await current_app(client, environment, self.spec.name)
+        except (Unavailable, Unreachable) as error:
+            note(
+                "warning: the release is done, but it is not known whether another service of "
+                f"this manifest was rolled back: {plain(error.message)}\n"
+                f"  → `orbctl rollout history {self.spec.name}` shows it"
+            )
+        else:
+            self._check(now, "the rest runs")
 
     def _check(self, now: Seen, effect: str) -> None:
         for back in now.releases:

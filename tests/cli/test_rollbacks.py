@@ -1,17 +1,22 @@
 """`apply` is no success if a version that its manifest shares with an earlier release fails."""
 
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, cast
 
 import grpc
 import pytest
 
+from cli.rollbacks import Declared
 from orb import manifest
 from orb.cluster import ReleaseView
+from orb.errors import Unavailable
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import FakeCluster, Refusal, a_release_view, a_service_view
+from tests.factories import a_service_spec, an_app_spec
 
 ERROR = "error: release {} of shop has rolled back the version of web that this manifest declares; "
 OUTDATED = Refusal(
@@ -111,4 +116,19 @@ def test_wait_names_the_other_service_that_was_rolled_back(
     assert (result.exit_code, result.stderr) == (
         0,
         "warning: release 4 of shop rolls back web: web/1 failed\n",
+    )
+
+
+async def test_apply_warns_if_it_cannot_look_for_rollbacks_after_its_release(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    async def describe(*_: str) -> None:
+        raise Unavailable("the servers have no leader")
+
+    declared = Declared(an_app_spec(a_service_spec()), ["web"], (), 2)
+    await declared.check_after(cast("Any", SimpleNamespace(describe=describe)), "default")
+    assert capsys.readouterr().err == (
+        "warning: the release is done, but it is not known whether another service of this "
+        "manifest was rolled back: the servers have no leader\n"
+        "  → `orbctl rollout history shop` shows it\n"
     )
