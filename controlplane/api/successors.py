@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from controlplane.api.look import option_for
 from controlplane.reconcilers.suitability import Suitability
 from controlplane.state.cordons import keeps_data_users
-from controlplane.state.former_revisions import outgoing, successors
+from controlplane.state.former_revisions import outgoing, successors, volumes_of
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.tables import Node, Service, State, Task
 from orb.errors import Conflict
@@ -34,8 +34,9 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
         is_braked = state.brake_since is not None
         silent = next(_serving(state, old, NodeStatus.SUSPECT), None) if is_braked else None
         for new in successors(state, old.spec, beside, spec) if tasks or silent else ():
-            if silent and (new.replicas or new.is_global):
-                why = f"{silent.node} and most other nodes do not answer"
+            awaited = silent or (_silent_holder(state, old, new) if is_braked else None)
+            if awaited and (new.replicas or new.is_global):
+                why = f"{awaited.node} and most other nodes do not answer"
                 raise _refusal(state, old, new, why, "wait until they do; ")
             if why := _why_it_cannot_start(state, old.spec, tasks, new):
                 raise _refusal(state, old, new, why)
@@ -58,6 +59,19 @@ def _serving(state: State, service: Service, status: NodeStatus) -> Iterator[Tas
             node = None if task.node is None else state.nodes.get(task.node)
             if task.wanted and task.ready and node and node.status is status:
                 yield task
+
+
+def _silent_holder(state: State, old: Service, new: ServiceSpec) -> Task | None:
+    """A task on a silent node with a volume of *new*, which waits for its end even if it does not
+    serve."""
+    wanted = set(volumes_of(new.task))
+    for replica in state.replicas_in(old.key):
+        for task in state.tasks_in(replica.key):
+            node = None if task.node is None or task.ended else state.nodes.get(task.node)
+            is_silent = node is not None and node.status is NodeStatus.SUSPECT
+            if is_silent and not wanted.isdisjoint(volumes_of(state.spec_of(task))):
+                return task
+    return None
 
 
 def _why_it_cannot_start(

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Mapping
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -12,7 +13,7 @@ from controlplane.state.commands import ApplyApp, UndoRelease
 from controlplane.state.tables import Node, State
 from orb.errors import Conflict
 from orb.ids import AppKey, Millis
-from orb.lifecycle import Availability, NodeStatus
+from orb.lifecycle import Availability, Desired, NodeStatus
 from orb.spec import AppSpec, Placement, Port, PublishMode, ServiceSpec
 from orb.v1 import control_pb2 as pb
 from tests.factories import (
@@ -166,3 +167,21 @@ def test_a_database_on_a_silent_node_is_not_renamed_while_the_brake_holds() -> N
 )
 def test_a_silent_node_prevents_no_other_change(state: State, new: ServiceSpec) -> None:
     check_successors(state, SHOP, an_app_spec(new))
+
+
+@pytest.mark.parametrize("second", [{"ready": False}, {"desired": Desired.STOP}])
+def test_a_silent_replica_that_does_not_serve_still_has_the_data(second: dict[str, Any]) -> None:
+    """The new service would wait for its end, while the replica that answers has stopped."""
+    state = a_state_with(
+        a_node("n1"),
+        a_node("n2", status=NodeStatus.SUSPECT),
+        a_service("db", spec=replace(database(), replicas=2)),
+        a_task(1, "db/1", node="n1"),
+        replace(a_task(2, "db/2", node="n2"), **second),
+    )
+    state.brake_since = Millis(1)
+    message, _ = refusal(state, database("pg"))
+    assert message == (
+        "db would stop, and pg, which takes over from it, could not start: "
+        "n2 and most other nodes do not answer"
+    )
