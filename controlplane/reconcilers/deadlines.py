@@ -103,9 +103,12 @@ def _may_be_slow(survey: Survey, service: Service) -> bool:
 
 
 def _waits_for_brake(survey: Survey, service: Service) -> bool:
-    """Whether the brake holds up a replica, while all other new tasks work."""
+    """Whether the brake holds up its data, or a replica while all other new tasks work."""
     if survey.state.brake_since is None:
         return False
+    holders = holders_of_data(survey, service) if service.opened != service.revision else ()
+    if any(task.node in survey.silent and not task.wanted for task in holders):
+        return True
     wanted = (task for task in _tasks(survey, service) if task.wanted)
     new = [task for task in wanted if task.revision == service.revision]
     others = [task for task in new if not joins_braked(survey, task)]

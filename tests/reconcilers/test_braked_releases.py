@@ -205,3 +205,18 @@ def test_no_second_replica_with_data_stops_while_one_node_is_suspect() -> None:
     cluster.run(5)
 
     assert (cluster.is_braked(), cluster.living()) == (False, before)
+
+
+@pytest.mark.parametrize("replicas", [0, 3])
+def test_a_renamed_service_waits_for_its_data_on_silent_nodes(replicas: int) -> None:
+    cluster = braked(WITH_DATA)
+    cluster.apply_app(replace(WITH_DATA, replicas=replicas))
+    cluster.run(5)
+    cluster.apply_app(replace(WITH_DATA, name="pg"))
+    number = cluster.release()[0]
+    cluster.run(900, 30_000)
+
+    cluster.silent = []
+    cluster.run(90, 2_000)
+
+    assert cluster.release() == (number, ReleaseStatus.DONE, "")
