@@ -4,6 +4,7 @@ import asyncio
 import os
 import subprocess
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -66,6 +67,31 @@ async def test_the_next_agent_undoes_the_rules(
         await start_agent(tmp_path, network, container)
         rule = f"-A {CHAIN} -d {former} -j NETMAP --to {network}"
         assert rules_of(container["State"]["Pid"]) == [rule]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_the_rules_are_undone_later_if_the_firewall_fails_once(
+    tmp_path: Path,
+    engine: docker.DockerClient,
+    cluster: str,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    restarts: bool,
+) -> None:
+    container, networks = a_container(engine, cluster), [NEW]
+    places = Places(tmp_path, None, former_networks=tmp_path / "former-networks")
+    new_agent = partial(FormerNetworks, lambda: Resolver("", (), networks[-1]), places)
+    former = new_agent()
+    await former.follow(container)
+    networks.append(OLD)
+    former = new_agent() if restarts else former
+    with monkeypatch.context() as patch:
+        patch.setenv("PATH", str(tmp_path))
+        await former.follow(container)
+
+    await former.follow(container)
+
+    assert rules_of(container["State"]["Pid"]) == [f"-A {CHAIN} -d {NEW} -j NETMAP --to {OLD}"]
 
 
 async def test_a_container_that_has_entered_the_network_of_its_node_brings_no_rules_there(

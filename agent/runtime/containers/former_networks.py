@@ -10,7 +10,7 @@ import contextlib
 import re
 import subprocess
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
@@ -27,6 +27,8 @@ from orb.ids import ServiceKey
 from orb.logs import Logger
 
 CHAIN: Final = "ORB-SERVICES"
+TRIES_MAX: Final = 20
+"""Failed attempts to read or undo the rules of a container that is in its first network."""
 _RULE: Final = re.compile(rf"^-A {CHAIN} -d (\S+) -j NETMAP --to (\S+)$", re.MULTILINE)
 _JUMP: Final = f"OUTPUT -j {CHAIN}"
 _OWN_KERNEL: Final = re.compile("runsc|gvisor|kata")
@@ -43,6 +45,8 @@ class _Container:
     pid: int
     network: str
     is_cut_off: bool
+    failures: int = 0
+    """Failed attempts in a row: rules of a change that was undone may be left."""
 
 
 class FormerNetworks:
@@ -95,17 +99,21 @@ class FormerNetworks:
             self._containers.pop(identity, None)
             return
         done = _Container(replica.owner, pid, network, is_cut_off=False)
-        if self._containers.get(identity) == done:
+        last = self._containers.get(identity)
+        if last in {done, replace(done, failures=TRIES_MAX)}:
             return
+        failures = 0
         is_led = first == network  # rules may be left even so: the change was undone
         if not is_led:
             self._remember_change()
         runtime = inspected["HostConfig"].get("Runtime") or ""
         if self._may_have_rules and not _OWN_KERNEL.search(runtime):
             lead = partial(_lead, IPv4Network(first), IPv4Network(network))
-            with contextlib.suppress(OSError):  # the engine is remote, or the agent is not root
+            try:
                 is_led = await asyncio.to_thread(within, pid, identity, lead)
-        self._containers[identity] = _Container(replica.owner, pid, network, not is_led)
+            except OSError:  # the firewall is busy, the engine is remote, or the agent is not root
+                failures = 1 + (last.failures if last and last.network == network else 0)
+        self._containers[identity] = replace(done, is_cut_off=not is_led, failures=failures)
 
     def _remember_change(self) -> None:
         """Tell later agents too: the change may be undone while none runs."""
