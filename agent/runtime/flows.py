@@ -35,7 +35,10 @@ def forget_flows(is_stale: Callable[[Flow], bool]) -> None:
     """Let the next packets of stale IPv4 flows follow the present rules. Raises OSError."""
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETFILTER) as kernel:
         kernel.settimeout(ANSWER_SECONDS)
-        stale = [each[_ORIGINAL] for each in _listed(kernel) if is_stale(_flow_of(each))]
+        try:
+            stale = [each[_ORIGINAL] for each in _listed(kernel) if is_stale(_flow_of(each))]
+        except (LookupError, struct.error) as error:
+            raise OSError("the kernel's list of flows cannot be read") from error
         for original in stale:
             head = _ATTRIBUTE.pack(_ATTRIBUTE.size + len(original), _NESTED | _ORIGINAL)
             _send(kernel, _DELETE, _ANSWERED, head + original)
