@@ -109,7 +109,7 @@ class Agent:
             parts.meter,
             parts.clock,
             parts.network,
-            lambda: parts.runtime.trouble or parts.remark(),
+            lambda: "; also, ".join(filter(None, (parts.remark(), parts.runtime.trouble))),
             parts.blocks,
         )
         self._metrics = Newest(reporter.wake.set)

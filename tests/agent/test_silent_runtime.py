@@ -86,7 +86,7 @@ class Bench:
         self.kept = [Kept(an_assignment(task), running(task)) for task in (1, 2)]
         for kept in self.kept:
             self.store.keep(kept)
-        facts = Facts(self.engine)
+        facts, self.remark = Facts(self.engine), ""
         self.agent = Agent(
             AgentParts(
                 addresses=["a:1"],
@@ -94,6 +94,7 @@ class Bench:
                 clock=LoopClock(),
                 chance=Random(1),
                 runtime=self.engine,
+                remark=lambda: self.remark,
                 store=self.store,
                 files=MemoryFiles(),
                 facts=facts,
@@ -246,3 +247,16 @@ def test_the_last_facts_are_known_until_the_machine_boots_again(tmp_path: Path) 
         assert await MachineFacts(offer, engine, tmp_path).last() is None
 
     asyncio.run(story())
+
+
+def test_a_problem_of_the_runtime_does_not_hide_one_of_the_machine() -> None:
+    async def story(bench: Bench) -> None:
+        bench.engine.answers.set()
+        bench.engine.trouble, bench.remark = "a volume is gone", "`nft` is missing"
+        await asyncio.sleep(0.1)
+        bench.assign(an_assignment(1), an_assignment(2))
+        await asyncio.sleep(5)
+        beats = [each.heartbeat for each in bench.sent if each.HasField("heartbeat")]
+        assert beats[-1].usage.trouble == "`nft` is missing; also, a volume is gone"
+
+    told(story)
