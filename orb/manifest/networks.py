@@ -151,7 +151,7 @@ def read_networks(
         networks=tuple(
             spec for spec in plain if spec is not None and spec != NetworkSpec(name=spec.name)
         ),
-        dns=_texts(entries, "dns", context),
+        dns=_servers(entries, context, mode),
         dns_search=_texts(entries, "dns_search", context),
         dns_opt=_texts(entries, "dns_opt", context),
         extra_hosts=_extra_hosts(entries, context),
@@ -163,6 +163,23 @@ def read_networks(
 def _texts(entries: Entries, key: str, context: Context) -> tuple[str, ...]:
     found = context.values.texts(entries[key].node, f"`{key}`") if key in entries else []
     return tuple(text for text, _ in found)
+
+
+def _servers(entries: Entries, context: Context, mode: str) -> tuple[str, ...]:
+    """The `dns` servers. The node asks none after one that may be in the container, and the
+    engine's DNS asks the node and two IPv4 servers."""
+    servers = _texts(entries, "dns", context)
+    named = [one for one in servers if one != "127.0.0.11"]  # the engine's DNS itself
+    local = next((at for at, one in enumerate(named, 1) if one.startswith("127.")), len(named))
+    ipv4 = [one for one in named if ":" not in one]
+    skipped = [one for one in named[local:] if one not in {*ipv4[:2], "::1"}]
+    if skipped and not mode and not all(one.startswith("127.") for one in ipv4):
+        context.problems.warn(
+            entries["dns"].key_place,
+            f"`dns` has a loopback address, so {skipped[0]} is never asked",
+            "Remove the loopback address, or name only two IPv4 servers.",
+        )
+    return servers
 
 
 def _has_settings(endpoint: Endpoint) -> bool:

@@ -227,6 +227,24 @@ def test_a_network_without_ipv4_is_said_to_have_it(tmp_path: Path) -> None:
     assert warnings_of(tmp_path, text.replace("false", "true")) == []
 
 
+@pytest.mark.parametrize(
+    ("servers", "skipped"),
+    [
+        ("127.0.0.1, 192.0.2.1, 192.0.2.2", ["192.0.2.2"]),
+        ("192.0.2.1, 127.0.0.53, 192.0.2.2", ["192.0.2.2"]),
+        ("127.0.0.1, '2001:db8::1', 192.0.2.1", ["2001:db8::1"]),
+        ("'2001:db8::1', 127.0.0.1, 192.0.2.1", []),
+        ("127.0.0.1, '2001:db8::1'", []),
+        ("127.0.0.11, 192.0.2.1, 192.0.2.2, 192.0.2.3", []),
+    ],
+)
+def test_a_dns_server_that_is_never_asked_is_named(
+    tmp_path: Path, servers: str, skipped: list[str]
+) -> None:
+    said = warnings_of(tmp_path, f"services: {{web: {{image: i, dns: [{servers}]}}}}")
+    assert [one.partition(", so ")[2].partition(" is never asked")[0] for one in said] == skipped
+
+
 def test_a_volume_is_what_the_file_says_of_it(tmp_path: Path) -> None:
     text = """services: {web: {image: i, volumes: ['a:/a', 'b:/b']}}
 volumes:

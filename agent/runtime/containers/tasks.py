@@ -292,9 +292,10 @@ def _fallbacks(networking: Networking) -> tuple[str, ...]:
     the node, and hear that services do not exist. So they are left to the node, unless the
     container would have no fallback.
     """
-    if all(":" in one or one.startswith("127.") for one in networking.dns):
-        return networking.dns
-    return tuple(one for one in networking.dns if ":" not in one or one == "::1")
+    named = tuple(one for one in networking.dns if one != ENGINE_DNS)
+    if all(":" in one or one.startswith("127.") for one in named):
+        return named
+    return tuple(one for one in named if ":" not in one or one == "::1")
 
 
 def _with_ndots(networking: Networking, machine: MachineDns) -> Networking:
