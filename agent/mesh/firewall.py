@@ -71,10 +71,6 @@ class Firewall:
         if not is_watched or before is None:
             await self._pass_on(plan)
 
-    async def has(self, name: str) -> bool:
-        """Whether the machine has the table of that name. Raises MeshFailure."""
-        return bool(await self._shown(name))
-
     async def _change_to(self, table: Table, before: Table) -> bool:
         """Return whether the kernel accepted the changes."""
         if text := changes(before, table):

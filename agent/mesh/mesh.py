@@ -42,6 +42,10 @@ from orb.logs import Logger
 PROCESSES: Final = Path("/proc")
 LOOK_SECONDS: Final = 30.0
 """The interval between checks if no change was noticed: a check costs 50 ms of CPU."""
+OUTDATED: Final = (
+    "`nft` is missing, so its firewall keeps outdated rules, and containers may not reach "
+    "services: install the package nftables"
+)
 
 log = Logger("mesh")
 
@@ -100,14 +104,19 @@ class Mesh:
     async def left_way(self) -> str:
         """The way of the network that an earlier agent has left in force; empty: there is none."""
         traces = recall(self._folder)
-        with contextlib.suppress(MeshFailure):
-            if traces and traces.way in set(Way):
-                return traces.way if await self._firewall.has(table_name(traces.cluster)) else ""
+        if traces and traces.way in set(Way) and has_table(table_name(traces.cluster)):
+            return traces.way
         return ""
 
     def has_rules(self) -> bool:
         """Whether the firewall has rules of this cluster, of whichever agent."""
         return has_table(self._table)
+
+    @property
+    def trouble(self) -> str:
+        """A problem if the firewall has rules that cannot be changed any more. They stay: without
+        them, containers of all networks would reach each other, and nothing outside."""
+        return OUTDATED if not self._commands.has("nft") and self.has_rules() else ""
 
     async def put(self, plan: Plan) -> MeshState:
         """Apply *plan*. Failures are recorded in the state, and `run` retries them.

@@ -8,6 +8,11 @@ from orb.v1 import agent_pb2 as pb
 class Meshing(Protocol):
     """The container network, as the session and the DNS use it."""
 
+    @property
+    def trouble(self) -> str:
+        """A problem that harms containers, whatever other nodes can do; empty if there is none."""
+        ...
+
     def recall(self) -> None:
         """Continue with the saved state until the servers send a new one."""
         ...
@@ -36,6 +41,8 @@ class Meshing(Protocol):
 
 class NoMeshing:
     """A node without containers."""
+
+    trouble = ""
 
     def recall(self) -> None:
         """Do nothing."""

@@ -106,6 +106,11 @@ class NodeMeshing:
         parts.mesh.peers_changed = self._peers_changed
         parts.kernel.in_force = self._in_force
 
+    @property
+    def trouble(self) -> str:
+        """A problem that harms containers, whatever other nodes can do; empty if there is none."""
+        return self._parts.mesh.trouble
+
     def change(self) -> None:
         """Note that an input of the plan has changed."""
         self._wanted += 1

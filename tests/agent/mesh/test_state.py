@@ -1,13 +1,19 @@
 """What people are told when the container network is not as it should be."""
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from agent.mesh.commands import MeshFailure
+from agent.mesh.mesh import OUTDATED, Mesh
+from agent.mesh.ownership import remember
 from agent.mesh.plan import Way
 from agent.mesh.requirements import have_trust, obstacle
 from agent.mesh.state import MeshState, PeerState
+from agent.runtime.firewall import Firewall
+from orb.clock import SystemClock
+from tests.agent.mesh.builders import a_plan
 
 ALL = frozenset({"nft", "ip", "bridge", "wg", "wireguard-go"})
 
@@ -98,3 +104,25 @@ def test_peers_that_do_not_answer_are_named() -> None:
         f"no answer from n5 (192.0.2.5:51820), {forwarded}: "
         "the engine or a firewall there drops packets to containers"
     )
+
+
+@pytest.mark.parametrize(
+    ("lacks", "has_rules", "trouble"),
+    [("nft", True, OUTDATED), ("nft", False, ""), ("wg", True, "")],
+)
+def test_rules_that_cannot_be_changed_any_more_are_a_trouble(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, lacks: str, *, has_rules: bool, trouble: str
+) -> None:
+    monkeypatch.setattr("agent.mesh.mesh.has_table", lambda _: has_rules)
+    mesh = Mesh(tmp_path, "c", SystemClock(), Firewall(), Programs(ALL - {lacks}))
+    assert mesh.trouble == trouble
+
+
+async def test_the_rules_of_an_earlier_agent_are_found_without_nft(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("agent.mesh.mesh.has_table", lambda _: True)
+    plan = a_plan(1)
+    remember(tmp_path, plan)
+    mesh = Mesh(tmp_path, plan.cluster, SystemClock(), Firewall(), Programs(ALL - {"nft"}))
+    assert await mesh.left_way() == plan.way
