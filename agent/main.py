@@ -311,7 +311,7 @@ def _process(config: AgentConfig, address: str, made: Made) -> Runtime:
     from agent.runtime.processes.runtime import ProcessRuntime  # noqa: PLC0415 - loaded only if it is used
 
     data, places = config.data / "processes", _places(config, ProcessRuntime.name)
-    return ProcessRuntime(data, address, _owner(config), _chance(), places, made.variables)
+    return ProcessRuntime(data, address, _owner(config), _chance(), places, made.addresses)
 
 
 def _places(config: AgentConfig, runtime: str) -> Places:

@@ -5,7 +5,7 @@ them. `leave` removes them when the agent is gone for good.
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -33,9 +33,9 @@ from agent.network.store import DiskRoutes, MeshStore
 from agent.reporter import Reporter
 from agent.runtime.blocks import Blocks
 from agent.runtime.firewall import Firewall
-from agent.runtime.names import NoCallers, Resolver
+from agent.runtime.names import Addresses, NoCallers, Resolver
 from orb.clock import Clock
-from orb.ids import AppKey, ServiceKey
+from orb.ids import ServiceKey
 from orb.routes import Route
 
 PROXY_FOLDER: Final = "proxy"
@@ -64,13 +64,13 @@ class Made:
     """An earlier agent has applied routes here."""
 
     def trouble(self, ip: str) -> str:
-        """A problem if containers of the node at *ip* need a proxy that it lacks.
+        """A problem if containers of the node at *ip* need a proxy or a program that it lacks.
 
         At a loopback address, as in `orbctl dev`, all containers are on one engine, whose DNS finds
         them; but not those that were created for the node's DNS.
         """
         if self.network.proxy or self.services is None or not self.services.has_containers:
-            return ""
+            return self.meshing.trouble
         return NO_PROXY if self.had_proxy or not is_loopback(ip) else ""
 
     def resolver(self) -> Resolver | None:
@@ -82,9 +82,11 @@ class Made:
         table = self.services.table if self.services else None
         return table.routes.get(service) if table else None
 
-    def variables(self, app: AppKey) -> Mapping[str, str]:
-        """Environment variables with the addresses of an app's services, for tasks without DNS."""
-        return self.network.variables(app)
+    @property
+    def addresses(self) -> Addresses:
+        """Where tasks without DNS find services."""
+        services = self.services
+        return Addresses(self.network.variables, lambda: services.reach if services else "")
 
 
 def make(

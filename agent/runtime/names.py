@@ -1,10 +1,10 @@
 """The DNS settings of containers: their resolvers and search domains."""
 
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import Final, Protocol
 
 from orb.ids import AppKey, ServiceKey
 
@@ -105,6 +105,12 @@ def search_domains(app: AppKey) -> tuple[str, str]:
     return f"{app.app}.{app.environment}.orb", f"{app.environment}.orb"
 
 
+def some_of(services: Collection[ServiceKey]) -> str:
+    """Services in a message: `shop.web and 2 more`."""
+    first, others = min(services), len(services) - 1
+    return f"{first.app}.{first.service}" + (f" and {others} more" if others else "")
+
+
 def no_resolver() -> Resolver | None:
     """This node has no DNS server of its own."""
     return None
@@ -113,3 +119,16 @@ def no_resolver() -> Resolver | None:
 def no_variables(app: AppKey) -> Mapping[str, str]:  # noqa: ARG001 - part of the interface
     """No variables."""
     return {}
+
+
+@dataclass(frozen=True, slots=True)
+class Addresses:
+    """Where tasks without DNS find services."""
+
+    variables: Callable[[AppKey], Mapping[str, str]] = no_variables
+    """Returns the environment variables with the addresses of an app's services."""
+    network: Callable[[], str] = str
+    """Returns the network of these addresses; empty: it is not known yet."""
+
+
+NO_ADDRESSES: Final = Addresses()

@@ -45,7 +45,8 @@ class Places:
     volumes: Path | None = None
     """The file that lists the volumes this node has had."""
     former_networks: Path | None = None
-    """The file that exists once containers here have had another network of services."""
+    """The file that exists once containers here have had another network of services. It lists
+    those whose rules lead to another one."""
 
     def root(self, kind: FileKind) -> Path | None:
         """The folder of one kind."""

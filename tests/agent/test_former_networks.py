@@ -1,11 +1,13 @@
 """Containers that have started before a change of the network of services."""
 
 from ipaddress import IPv4Network
+from pathlib import Path
 
 import pytest
 
-from agent.runtime.containers.body import Owner, container_body
-from agent.runtime.containers.former_networks import FormerNetworks, translations
+from agent.runtime.containers.body import LABEL_REPLICA, Owner, container_body
+from agent.runtime.containers.engine_dns import ASKED_BESIDE, HIDDEN
+from agent.runtime.containers.former_networks import CUT_OFF, FormerNetworks, translations
 from agent.runtime.containers.tasks import asking
 from agent.runtime.names import Resolver
 from tests.agent.builders import an_assignment
@@ -47,3 +49,47 @@ async def test_containers_that_cannot_be_led_to_the_new_network_are_a_trouble() 
         "`service-network` was changed; run `orbctl restart` for their apps"
     )
     assert await trouble(new, None) == ""
+
+
+@pytest.mark.parametrize(
+    ("server", "search", "is_cut_off"),
+    [
+        ("10.210.0.1", ["shop.default.orb", "default.orb", "corp"], True),
+        ("10.99.0.1", ["shop.default.orb", "default.orb"], False),
+        ("192.0.2.1", None, False),
+    ],
+)
+async def test_containers_of_the_first_release_are_a_trouble_if_their_dns_server_is_gone(
+    server: str, search: list[str] | None, *, is_cut_off: bool
+) -> None:
+    former = FormerNetworks(lambda: Resolver("10.99.0.1", (), "10.99.0.0/16"))
+    config = {"Labels": {LABEL_REPLICA: "default/shop/web/1"}}
+    host = {"Dns": [server], "DnsSearch": search}
+    await former.follow({"Id": "c", "Config": config, "HostConfig": host, "State": {"Pid": 9}})
+    assert former.trouble == (f"containers of shop.web {CUT_OFF}" if is_cut_off else "")
+
+
+@pytest.mark.parametrize(
+    ("text", "address", "fault"),
+    [
+        ("search corp\nnameserver 127.0.0.11\noptions edns0 ndots:2\n", "", HIDDEN),
+        ("search shop.default.orb default.orb\noptions ndots:2\n", "", ""),
+        ("nameserver 127.0.0.11\noptions ndots:0\n# Option ndots from: internal\n", "", ""),
+        ("nameserver 127.0.0.11\nnameserver 2001:db8::1\n", "fd00::2", ASKED_BESIDE),
+        ("nameserver 127.0.0.11\nnameserver 2001:db8::1\n", "", ""),
+        ("nameserver 127.0.0.11\n# ExtServers: [2001:db8::1]\n", "fd00::2", ""),
+    ],
+)
+async def test_containers_whose_resolv_conf_hides_services_are_a_trouble(
+    tmp_path: Path, text: str, address: str, fault: str
+) -> None:
+    resolver = Resolver("10.99.0.1", (), "10.99.0.0/16")
+    former, task = FormerNetworks(lambda: resolver), asking(an_assignment(), resolver)
+    body = container_body("1.41", Owner("cluster", "n1"), task, "127.0.0.1", ())
+    (tmp_path / "resolv.conf").write_text(text)
+    more = {
+        "ResolvConfPath": str(tmp_path / "resolv.conf"),
+        "NetworkSettings": {"Networks": {"a": {"GlobalIPv6Address": address}}},
+    }
+    await former.follow({**body, **more, "Id": "c", "Config": body, "State": {"Pid": 9}})
+    assert former.trouble == (fault and f"containers of shop.web {fault}")

@@ -7,9 +7,10 @@ import pytest
 
 from agent.runtime.containers.body import LABEL_DNS, Owner, container_body
 from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.engine_dns import inherited_dns
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.tasks import Callers, asking
-from agent.runtime.names import Caller, Resolver, machine_dns
+from agent.runtime.names import Caller, MachineDns, Resolver, machine_dns
 from orb.container import Networking
 from tests.agent.builders import an_assignment
 
@@ -100,6 +101,7 @@ def test_the_node_asks_no_dns_server_after_one_that_may_be_in_the_container(
         (("192.0.2.1", "::1"), ("192.0.2.1", "::1")),
         (("2001:db8::1",), ("2001:db8::1",)),
         (("127.0.0.1", "2001:db8::1"), ("127.0.0.1", "2001:db8::1")),
+        (("127.0.0.11", "192.0.2.1", "192.0.2.2"), ("192.0.2.1", "192.0.2.2")),
     ],
 )
 def test_ipv6_servers_are_left_to_the_node_if_the_container_has_another_fallback(
@@ -113,3 +115,39 @@ def test_ipv6_servers_are_left_to_the_node_if_the_container_has_another_fallback
         ("10.9.0.1", *fallbacks),
         ",".join(dns),
     )
+
+
+MACHINE = MachineDns(("edns0",), ("home",))
+NDOTS = '{"dns-opts": ["ndots:2"]}'
+
+
+@pytest.mark.parametrize(
+    ("config", "command", "inherited"),
+    [
+        (NDOTS, "", MachineDns(("ndots:2",), ("home",))),
+        ('{"dns-opts": ["use-vc"], "dns-search": ["corp"]}', "", MachineDns(("edns0",), ("corp",))),
+        ('{"dns-search": ["."]}', "", MachineDns(("edns0",), ())),
+        ("", "--dns-opt ndots:3 --dns-opt=rotate", MachineDns(("ndots:3", "rotate"), ("home",))),
+        (NDOTS, "--config-file=/etc/other.json", MACHINE),
+        ('{"dns-opts": "ndots:2", "dns-search": [1]}', "", MACHINE),
+        ("[", "", MACHINE),
+    ],
+)
+def test_the_settings_of_the_engine_come_before_those_of_the_machine(
+    tmp_path: Path, config: str, command: str, inherited: MachineDns
+) -> None:
+    files = {
+        "etc/resolv.conf": "search home\noptions edns0",
+        "etc/docker/daemon.json": config,
+        "proc/5/comm": "dockerd\n",  # an engine in a container
+        "proc/5/cmdline": "dockerd\0--dns-opt=ndots:9",
+        "proc/5/ns/net": "",
+        "proc/7/comm": "dockerd\n",
+        "proc/7/cmdline": "\0".join(["dockerd", *command.split(), ""]),
+        "proc/7/ns/net": "",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    (tmp_path / "proc/self").symlink_to("7")
+    assert inherited_dns(tmp_path) == inherited

@@ -12,7 +12,7 @@ import docker
 import pytest
 
 from agent.runtime.containers.body import LABEL_CLUSTER, LABEL_REPLICA, LABEL_SERVICES
-from agent.runtime.containers.former_networks import CHAIN, FormerNetworks
+from agent.runtime.containers.former_networks import CHAIN, CUT_OFF, TRIES_MAX, FormerNetworks
 from agent.runtime.names import Resolver
 from agent.runtime.task_files import Places
 from tests.cluster.harness import patiently
@@ -70,12 +70,14 @@ async def test_the_next_agent_undoes_the_rules(
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-async def test_the_rules_are_undone_later_if_the_firewall_fails_once(
+@pytest.mark.parametrize("failures", [1, TRIES_MAX + 1])
+async def test_rules_that_cannot_be_undone_are_a_trouble_until_the_firewall_works(
     tmp_path: Path,
     engine: docker.DockerClient,
     cluster: str,
     monkeypatch: pytest.MonkeyPatch,
     *,
+    failures: int,
     restarts: bool,
 ) -> None:
     container, networks = a_container(engine, cluster), [NEW]
@@ -87,11 +89,27 @@ async def test_the_rules_are_undone_later_if_the_firewall_fails_once(
     former = new_agent() if restarts else former
     with monkeypatch.context() as patch:
         patch.setenv("PATH", str(tmp_path))
-        await former.follow(container)
+        for _ in range(failures):
+            await former.follow(container)
+    told = former.trouble
 
     await former.follow(container)
 
+    assert (told, former.trouble) == (f"containers of shop.web {CUT_OFF}", "")
     assert rules_of(container["State"]["Pid"]) == [f"-A {CHAIN} -d {NEW} -j NETMAP --to {OLD}"]
+
+
+async def test_a_failing_firewall_is_no_trouble_for_a_container_that_never_had_rules(
+    tmp_path: Path, engine: docker.DockerClient, cluster: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await start_agent(tmp_path, NEW, a_container(engine, cluster))
+    places = Places(tmp_path, None, former_networks=tmp_path / "former-networks")
+    former = FormerNetworks(lambda: Resolver("", (), OLD), places)
+    monkeypatch.setenv("PATH", str(tmp_path))
+
+    await former.follow(a_container(engine, cluster))
+
+    assert former.trouble == ""
 
 
 async def test_a_container_that_has_entered_the_network_of_its_node_brings_no_rules_there(

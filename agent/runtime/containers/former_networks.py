@@ -17,18 +17,23 @@ from pathlib import Path
 from typing import Any, Final
 
 from agent.runtime.containers.body import LABEL_REPLICA, LABEL_SERVICES
+from agent.runtime.containers.engine_dns import fault_of
 from agent.runtime.containers.network_namespaces import within
 from agent.runtime.containers.tasks import read_replica
 from agent.runtime.firewall import PATIENCE, SECONDS
 from agent.runtime.flows import forget_flows
-from agent.runtime.names import Resolving
+from agent.runtime.names import Resolving, search_domains, some_of
 from agent.runtime.task_files import Places
 from orb.ids import ServiceKey
 from orb.logs import Logger
 
 CHAIN: Final = "ORB-SERVICES"
 TRIES_MAX: Final = 20
-"""Failed attempts to read or undo the rules of a container that is in its first network."""
+"""Failed attempts to read the rules of a container that is not known to have any."""
+CUT_OFF: Final = (
+    "find no service by name: they have started before `service-network` was changed; run "
+    "`orbctl restart` for their apps"
+)
 _RULE: Final = re.compile(rf"^-A {CHAIN} -d (\S+) -j NETMAP --to (\S+)$", re.MULTILINE)
 _JUMP: Final = f"OUTPUT -j {CHAIN}"
 _OWN_KERNEL: Final = re.compile("runsc|gvisor|kata")
@@ -44,7 +49,9 @@ class _Container:
     service: ServiceKey
     pid: int
     network: str
-    is_cut_off: bool
+    fault: str
+    """Why its `resolv.conf` hides services; empty: it does not."""
+    is_cut_off: bool = False
     failures: int = 0
     """Failed attempts in a row: rules of a change that was undone may be left."""
 
@@ -58,6 +65,8 @@ class FormerNetworks:
         self._may_have_rules = self._mark is not None and self._mark.exists()
         """Until the first change, no firewall is read: that costs a process for each container,
         which may have to wait for the lock of `iptables-legacy`."""
+        self._led_away = _named_in(self._mark)
+        """The containers whose rules lead away from their first network."""
         self._containers: dict[str, _Container] = {}
         self._listed_in = ""
         """The network of services at the last listing of containers."""
@@ -74,53 +83,83 @@ class FormerNetworks:
 
     @property
     def trouble(self) -> str:
-        """The services whose containers could not be led to the present network."""
-        cut_off = {one.service for one in self._containers.values() if one.is_cut_off}
-        if not cut_off:
-            return ""
-        first, others = min(cut_off), len(cut_off) - 1
-        which = f"{first.app}.{first.service}" + (f" and {others} more" if others else "")
-        return (
-            f"containers of {which} find no service by name: they have started before "
-            "`service-network` was changed; run `orbctl restart` for their apps"
-        )
+        """The services whose containers miss others, and why."""
+        found = self._containers.values()
+        why = next((one.fault for one in found if one.fault), "")
+        if cut_off := {one.service for one in found if one.is_cut_off}:
+            return f"containers of {some_of(cut_off)} {CUT_OFF}"
+        faulty = {one.service for one in found if one.fault == why}
+        return why and f"containers of {some_of(faulty)} {why}"
 
     def keep(self, containers: Collection[str]) -> None:
         """Drop all other containers. `follow` comes next, for each of these."""
         self._listed_in = self._network
         self._containers = {key: one for key, one in self._containers.items() if key in containers}
+        self._remember(self._led_away.intersection(containers))
 
     async def follow(self, inspected: Mapping[str, Any]) -> None:
         """Lead an inspected container to the present network, if that is not done yet."""
         identity, pid, network = inspected["Id"], inspected["State"]["Pid"], self._network
         labels = inspected["Config"].get("Labels") or {}
-        first, replica = labels.get(LABEL_SERVICES), read_replica(labels.get(LABEL_REPLICA, ""))
-        if not (first and replica and pid and network):
+        first = labels.get(LABEL_SERVICES, "")
+        replica = read_replica(labels.get(LABEL_REPLICA, ""))
+        if not (replica and pid and network and (first or _has_lost_its_dns(inspected, network))):
             self._containers.pop(identity, None)
             return
-        done = _Container(replica.owner, pid, network, is_cut_off=False)
         last = self._containers.get(identity)
-        if last in {done, replace(done, failures=TRIES_MAX)}:
+        if last is None or (last.pid, last.network) != (pid, network):
+            last = _Container(replica.owner, pid, network, fault_of(inspected))
+        elif not last.is_cut_off and last.failures in {0, TRIES_MAX}:
             return
-        failures = 0
-        is_led = first == network  # rules may be left even so: the change was undone
-        if not is_led:
-            self._remember_change()
-        runtime = inspected["HostConfig"].get("Runtime") or ""
-        if self._may_have_rules and not _OWN_KERNEL.search(runtime):
-            lead = partial(_lead, IPv4Network(first), IPv4Network(network))
-            try:
-                is_led = await asyncio.to_thread(within, pid, identity, lead)
-            except OSError:  # the firewall is busy, the engine is remote, or the agent is not root
-                failures = 1 + (last.failures if last and last.network == network else 0)
-        self._containers[identity] = replace(done, is_cut_off=not is_led, failures=failures)
+        try:
+            is_led, failures = bool(first) and await self._lead(inspected, first, network), 0
+        except OSError:  # the firewall is busy, the engine is remote, or the agent is not root
+            is_led = first == network and identity not in self._led_away
+            failures = last.failures + 1
+        self._containers[identity] = replace(last, is_cut_off=not is_led, failures=failures)
 
-    def _remember_change(self) -> None:
+    async def _lead(self, inspected: Mapping[str, Any], first: str, network: str) -> bool:
+        """Return whether the container reaches its DNS server. Raises OSError."""
+        if first != network:
+            self._may_have_rules = True
+            self._save()
+        runtime = inspected["HostConfig"].get("Runtime") or ""
+        if not self._may_have_rules or _OWN_KERNEL.search(runtime):
+            return first == network
+        # Rules may be left even in its first network: the change was undone.
+        identity, lead = inspected["Id"], partial(_lead, IPv4Network(first), IPv4Network(network))
+        is_led = await asyncio.to_thread(within, inspected["State"]["Pid"], identity, lead)
+        others = self._led_away - {identity}
+        self._remember(others if first == network else others | {identity})
+        return is_led
+
+    def _remember(self, led_away: frozenset[str]) -> None:
+        if led_away != self._led_away:
+            self._led_away = led_away
+            self._save()
+
+    def _save(self) -> None:
         """Tell later agents too: the change may be undone while none runs."""
-        self._may_have_rules = True
         if self._mark is not None:
             with contextlib.suppress(OSError):  # a full disk must not keep services from containers
-                self._mark.touch()
+                self._mark.write_text("\n".join(sorted(self._led_away)))
+
+
+def _named_in(mark: Path | None) -> frozenset[str]:
+    with contextlib.suppress(OSError):
+        return frozenset(mark.read_text(errors="replace").split() if mark else ())
+    return frozenset()
+
+
+def _has_lost_its_dns(inspected: Mapping[str, Any], network: str) -> bool:
+    """Whether an agent before 0.2 has given the container a DNS server in another network. The size
+    of that network is not known, so its addresses cannot be translated."""
+    labels, config = inspected["Config"]["Labels"], inspected["HostConfig"]
+    replica = read_replica(labels[LABEL_REPLICA])
+    if replica is None or LABEL_SERVICES in labels or not config.get("Dns"):
+        return False
+    asks_node = tuple(config.get("DnsSearch") or ())[:2] == search_domains(replica.owner.owner)
+    return asks_node and config["Dns"][0] != str(IPv4Network(network).network_address + 1)
 
 
 def translations(

@@ -16,6 +16,7 @@ from agent.runtime.containers.announcements import announce
 from agent.runtime.containers.attachments import Attachment
 from agent.runtime.containers.body import LABEL_OWNER, Owner, as_made, container_body
 from agent.runtime.containers.engine import Engine, closing
+from agent.runtime.containers.engine_dns import inherited_dns
 from agent.runtime.containers.firewall_rules import Rules
 from agent.runtime.containers.former_networks import FormerNetworks
 from agent.runtime.containers.health import ask, check_runs, of_engine
@@ -47,7 +48,7 @@ from agent.runtime.containers.streams import Command, tcp_answers
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
 from agent.runtime.containers.volumes import Volumes
 from agent.runtime.docker_inspections import Inspections
-from agent.runtime.names import Resolving, machine_dns, no_resolver
+from agent.runtime.names import Resolving, no_resolver
 from agent.runtime.surroundings import Surroundings
 from agent.runtime.task_files import Places
 from orb.container import Hook
@@ -301,13 +302,12 @@ class DockerRuntime:
         await self._engine.close()
 
     async def _connected(self, assignment: Assignment) -> tuple[Assignment, bool]:
-        """The task with all its ports and DNS settings; and whether the node's DNS resolves the
-        name of its service."""
+        """The task with its ports and DNS settings, and whether the node's DNS knows its name."""
         exposed = await self._images.exposed(assignment.spec.container)
         ports = known_ports(assignment.spec.ports, exposed)
         resolver = self._resolving()
         if resolver is not None and self._networks.lead_to_node(assignment.spec.container):
-            assignment = asking(assignment, resolver, machine_dns())
+            assignment = asking(assignment, resolver, await asyncio.to_thread(inherited_dns))
         by_node = resolver is not None and bool(ports)
         return replace(assignment, spec=replace(assignment.spec, ports=ports)), by_node
 

@@ -6,7 +6,7 @@ import pwd
 import re
 import signal
 import socket
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
@@ -17,10 +17,10 @@ import msgspec
 
 from agent.runtime.base import STOP_GRACE_MS, RuntimeFailure, missing_path
 from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
-from agent.runtime.names import no_variables
+from agent.runtime.names import NO_ADDRESSES, Addresses
 from agent.runtime.processes.unsupported import remark
 from agent.runtime.task_files import Places, is_a_file, is_needless
-from orb.ids import AppKey
+from orb.ids import ServiceKey
 from orb.spec import ContainerSpec, Mount, MountKind, Port, Protocol, PublishMode
 from orb.volumes import keeps_data, nameless
 from orb.work import Assignment, BoundPort
@@ -75,6 +75,10 @@ class Plan(msgspec.Struct):
     stop_signal: str = "SIGTERM"
     folders: list[str] = []
     """Folders of the agent that belong to the task, and that its user must reach."""
+    service: ServiceKey | None = None
+    """None: an older agent has planned the task."""
+    network: str = ""
+    """The network of the services in its variables; empty: it has none of these."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,8 +91,7 @@ class Place:
     chance: Random
     files: Places | None = None
     """The folders of configs and secrets; None: tasks that have any are rejected."""
-    services: Callable[[AppKey], Mapping[str, str]] = no_variables
-    """Returns the environment variables with the addresses of an app's services."""
+    services: Addresses = NO_ADDRESSES
     can_mount: bool = False
     """Whether the agent is known to be able to mount the folders of a task for its user."""
 
@@ -171,13 +174,14 @@ def plan(
         FILES_REMARK if container.files else "",
         remark(container),
     )
+    services = place.services.variables(assignment.replica.owner.owner)
     return Plan(
         command=_command(container),
         environment={
             "PATH": PATH,
             "HOME": str(work),
             "LANG": "C.UTF-8",
-            **place.services(assignment.replica.owner.owner),
+            **services,
             **dict(_mount_variables(assignment, place, user)),
             **_file_variables(assignment, place, user),
             **container.environment,
@@ -194,6 +198,8 @@ def plan(
         stop_grace_ms=container.stop_grace_period_ms,
         stop_signal=container.stop_signal,
         folders=sorted({str(path) for path in (work, *_own_folders(assignment, place))}),
+        service=assignment.replica.owner,
+        network=place.services.network() if services else "",
     )
 
 

@@ -11,7 +11,7 @@ import json
 import os
 import signal as signals
 import sys
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from random import Random
@@ -20,17 +20,18 @@ from typing import Final
 from agent.runtime.base import LogFile, OutputLine, Running, RuntimeFailure, Terminal, not_written
 from agent.runtime.cgroups import Cgroups
 from agent.runtime.connections import has_connections
-from agent.runtime.names import no_variables
+from agent.runtime.names import NO_ADDRESSES, Addresses
 from agent.runtime.placeholders import with_placeholders
 from agent.runtime.probe_answers import cause_in
 from agent.runtime.processes import entering, supervisor
 from agent.runtime.processes import plan as process_plan
 from agent.runtime.processes.folder import OUTPUT, Folder, folders, read_lines
+from agent.runtime.processes.former_addresses import trouble_of
 from agent.runtime.processes.plan import Place
 from agent.runtime.processes.terminal import run_in_terminal, run_piped
 from agent.runtime.task_files import Places
 from orb.container import Hook
-from orb.ids import AppKey, Millis, TaskId
+from orb.ids import Millis, TaskId
 from orb.work import Assignment
 
 START_SECONDS: Final = 20.0
@@ -47,7 +48,6 @@ class ProcessRuntime:
     """Runs processes whose folders are below *data*; their ports answer on *address*."""
 
     name = "process"
-    trouble = ""
     images = None
 
     def __init__(
@@ -57,12 +57,11 @@ class ProcessRuntime:
         owner: str,
         chance: Random,
         places: Places | None = None,
-        services: Callable[[AppKey], Mapping[str, str]] = no_variables,
+        services: Addresses = NO_ADDRESSES,
     ) -> None:
         """Without *places* it rejects tasks that have configs or secrets.
 
-        *owner* is `CLUSTER-NODE`; *services* returns the variables with the addresses of an app's
-        services.
+        *owner* is `CLUSTER-NODE`; *services* tells tasks where others are.
         """
         self._place = Place(data.resolve(), address, chance, places, services)
         self._node = owner.partition("-")[2]
@@ -72,12 +71,18 @@ class ProcessRuntime:
         self._watched: dict[TaskId, int] = {}
         self._ended: dict[TaskId, Running] = {}
         """Ended tasks, which never change and are read once."""
-        self._ports = {
-            folder.task: plan.ports
+        self._plans = {
+            folder.task: plan
             for folder in folders(self._place.data / "tasks")
             if (plan := folder.plan()) is not None
         }
-        """The ports of each task, until it is removed."""
+        """The plan of each task, until it is removed."""
+
+    @property
+    def trouble(self) -> str:
+        """The running tasks whose variables lead to no service."""
+        running = (plan for task, plan in self._plans.items() if task in self._watched)
+        return trouble_of(running, self._place.services.network())
 
     async def facts(self) -> tuple[str, Sequence[str]]:
         """No version; the named volumes on this machine."""
@@ -97,14 +102,14 @@ class ProcessRuntime:
         if not folder.has_record and folder.plan() is None:
             assignment = with_placeholders(assignment, self._node)
             cgroups = self._cgroups.make(str(assignment.task), assignment.spec)
-            given = (port.host for ports in self._ports.values() for port in ports)
+            given = (port.host for each in self._plans.values() for port in each.ports)
             try:
                 folder.path.mkdir(parents=True, exist_ok=True)
                 plan = process_plan.plan(assignment, self._place, cgroups, given)
                 folder.write_plan(plan)
             except OSError as error:
                 raise not_written("the folder of the task", error) from error
-            self._ports[folder.task] = plan.ports
+            self._plans[folder.task] = plan
         if not folder.has_record:
             await self._launch(folder)
         return self._require(folder)
@@ -148,7 +153,7 @@ class ProcessRuntime:
             await self._cgroups.remove(plan.cgroups)
         await asyncio.to_thread(folder.remove)
         self._ended.pop(task, None)
-        self._ports.pop(task, None)
+        self._plans.pop(task, None)
 
     async def list(self) -> Sequence[Running]:
         """All tasks that have a folder here."""

@@ -1,0 +1,36 @@
+"""Finds processes whose variables have addresses of a former `service-network`."""
+
+import contextlib
+import re
+from collections.abc import Iterable
+from ipaddress import IPv4Address, IPv4Network
+from typing import Final
+
+from agent.runtime.names import some_of
+from agent.runtime.processes.plan import Plan
+
+_HOST: Final = re.compile("ORB_SERVICE_.+_HOST")
+
+
+def trouble_of(running: Iterable[Plan], network: str) -> str:
+    """The problem of those tasks that reach no service in *network*; empty if there is none."""
+    cut_off = [plan.service for plan in running if network and _is_cut_off(plan, network)]
+    if not cut_off:
+        return ""
+    known = set(filter(None, cut_off))
+    which = f"of {some_of(known)}" if known else "that Orb 0.1 has started"
+    return (
+        f"processes {which} reach no service: their variables have addresses of a former "
+        "`service-network`; run `orbctl restart` for their apps"
+    )
+
+
+def _is_cut_off(plan: Plan, network: str) -> bool:
+    """Services keep their addresses if only the size of the network changes."""
+    now = IPv4Network(network)
+    if plan.service is not None:
+        return IPv4Network(plan.network or network).network_address != now.network_address
+    hosts = (value for name, value in plan.environment.items() if _HOST.fullmatch(name))
+    with contextlib.suppress(ValueError):  # the manifest has set the variable
+        return any(IPv4Address(host) not in now for host in hosts)
+    return False

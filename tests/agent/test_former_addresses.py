@@ -1,0 +1,51 @@
+"""Processes that have started before a change of the network of services."""
+
+from pathlib import Path
+from random import Random
+
+import msgspec
+import pytest
+
+from agent.runtime.names import Addresses
+from agent.runtime.processes.folder import LOST_PLAN
+from agent.runtime.processes.former_addresses import trouble_of
+from agent.runtime.processes.runtime import ProcessRuntime
+from orb.ids import Millis
+from tests.agent.test_process_runtime import OWNER, TASK, running
+
+OLD, NEW = "10.210.0.0/16", "10.99.0.0/16"
+VARIABLES = {"ORB_SERVICE_DB_HOST": "10.210.0.2"}
+TROUBLE = (
+    "processes {} reach no service: their variables have addresses of a former "
+    "`service-network`; run `orbctl restart` for their apps"
+)
+
+
+@pytest.mark.slow
+async def test_a_process_with_former_addresses_is_a_trouble_while_it_runs(tmp_path: Path) -> None:
+    def an_agent(network: str) -> ProcessRuntime:
+        services = Addresses(lambda _: VARIABLES, lambda: network)
+        return ProcessRuntime(tmp_path, "127.0.0.1", OWNER, Random(1), None, services)
+
+    async def trouble(network: str) -> str:
+        runtime = an_agent(network)
+        await runtime.list()
+        told = runtime.trouble
+        await runtime.close()
+        return told
+
+    first = an_agent(OLD)
+    try:
+        await first.start(running("sleep", "300"))
+        told = [await trouble(network) for network in (OLD, "10.210.0.0/15", "", NEW)]
+        await first.stop(TASK, "SIGKILL", Millis(0))
+        assert (told, await trouble(NEW)) == (["", "", "", TROUBLE.format("of shop.web")], "")
+    finally:
+        await first.remove(TASK)
+        await first.close()
+
+
+def test_processes_of_the_first_release_are_judged_by_their_variables() -> None:
+    plan = msgspec.structs.replace(LOST_PLAN, environment=VARIABLES)
+    told = [trouble_of([plan], network) for network in (OLD, NEW)]
+    assert told == ["", TROUBLE.format("that Orb 0.1 has started")]
