@@ -3,7 +3,8 @@
 import json
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -24,6 +25,8 @@ from orb.errors import InvalidInput
 
 if TYPE_CHECKING:
     from orb.manifest import Loaded
+    from orb.manifest.diagnostics import Diagnostic
+    from orb.manifest.proxy_suggestions import Suggestion
     from orb.spec import AppSpec
 
 
@@ -70,6 +73,7 @@ def new(
         path = target or FRESH
         _may_write(path, yes=yes)
         _write(path, _ask_for_manifest(path, name, image, port), None)
+        click.echo(f"{path} is written.")
         note("Next: `orbctl config` shows what it means, `orbctl apply` runs it.")
         return
     if not (name is None and image is None and port is None):
@@ -137,16 +141,23 @@ def _write(path: Path, text: str, meant: "AppSpec | None") -> None:
             f"{path} would have another meaning than the imported file",
             remedy="write it to the same folder: paths and the app's name depend on it",
         )
-    click.echo(f"{path} is written.")
 
 
-def _is_written(path: Path, text: str, meant: "AppSpec") -> bool:
-    """Write the manifest if it has that meaning; not if a service is on one line, for example."""
-    try:
-        _write(path, text, meant)
-    except InvalidInput:
-        return False
-    return True
+def _write_most(
+    write: "Callable[[Mapping[str, Suggestion]], None]", known: "Mapping[str, Suggestion]"
+) -> "Mapping[str, Suggestion]":
+    """Write the manifest with the suggestions that change nothing else, and return these. That of
+    a service which another one extends would apply to both. Raises InvalidInput."""
+    with suppress(InvalidInput):
+        write(known)
+        return known
+    chosen: dict[str, Suggestion] = {}
+    write(chosen)
+    for name, one in known.items():
+        with suppress(InvalidInput):
+            write({**chosen, name: one})
+            chosen[name] = one
+    return chosen
 
 
 def _load(path: Path) -> "Loaded":
@@ -168,14 +179,18 @@ def _import(source: Path, path: Path, loaded: "Loaded") -> None:
         each for each in (*loaded.warnings, *loaded.notes) if Path(each.place.file) == source
     ]
     known = {name: one for name, one in loaded.suggested.items() if Path(one.place.file) == source}
-    places = {one.said for one in known.values()}
-    rest = [each for each in remarks if each.place not in places or each.severity.name == "NOTE"]
     named = os.path.relpath(source, path.parent)
-    more = commented(text, named, rest, known.values())
-    if known and _is_written(path, more, with_suggested(loaded.app, known)):
-        remarks = rest
-    else:
-        _write(path, commented(text, named, remarks), loaded.app)
+
+    def rest(chosen: "Mapping[str, Suggestion]") -> "list[Diagnostic]":
+        places = {one.said for one in chosen.values()}
+        return [one for one in remarks if one.place not in places or one.severity.name == "NOTE"]
+
+    def write(chosen: "Mapping[str, Suggestion]") -> None:
+        written = commented(text, named, rest(chosen), chosen.values())
+        _write(path, written, with_suggested(loaded.app, chosen))
+
+    remarks = rest(_write_most(write, known))
+    click.echo(f"{path} is written.")
     services = count(len(loaded.app.services), "service")
     note(f"{services}, {count(len(remarks), 'remark')}: see the lines with `# orb:` in {path}.")
     for other in overrides(source, "default", found=True):

@@ -2,13 +2,17 @@
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+import yaml
+
 from orb.manifest.app import name_of_folder
-from orb.manifest.diagnostics import Diagnostic, Severity
+from orb.manifest.diagnostics import Diagnostic, Place, Severity
 from orb.manifest.emit import quoted
-from orb.manifest.proxy_suggestions import Suggestion
+from orb.manifest.proxy_suggestions import AS_NEW_DOES, Suggestion
+from orb.manifest.yaml12 import QUICK_LOADER
 
 NAME: Final = "app"
 """The name of an app whose folder's name has no letter or digit."""
@@ -129,32 +133,62 @@ _END: Final = """\
 def commented(
     text: str, source: str, remarks: Iterable[Diagnostic], more: Iterable[Suggestion] = ()
 ) -> str:
-    """The text of a Compose file, with the loader's remarks and the suggestions in *more* as
-    comments above the lines that they concern. Everything else is unchanged."""
+    """The text of a Compose file, with the loader's remarks as comments above the lines that they
+    concern, and with the suggestions in *more*. Everything else is unchanged."""
+    text = text.removeprefix("\ufeff")
     ending = "\r\n" if "\r\n" in text else "\n"
+    lines = text.splitlines(keepends=True)  # U+2028 ends a line in YAML as in Python
+    begins, in_braces = _layout(text)
     above: dict[int, list[str]] = {}
+
+    def add(place: Place, *added: str) -> None:
+        above.setdefault(begins.get(place.line, place.line), []).extend(added)
+
     for each in remarks:
         if each.severity is not Severity.ERROR:
-            above.setdefault(each.place.line, []).extend(_remark(each))
+            add(each.place, _remark(each))
+    for one in sorted(more, key=lambda one: one.place, reverse=True):  # columns must stay valid
+        row, column = one.place.line - 1, one.place.column - 1
+        if (row, column) in in_braces:
+            add(one.place, _FROM_LABELS, *one.lacking)
+            lines[row] = f"{lines[row][:column]}{one.in_one_line}, {lines[row][column:]}"
+        else:
+            add(one.place, _FROM_LABELS, *one.lines)
     found = [
         f"# Imported from {' '.join(source.split())} by `orbctl new`. It is still a Compose file.",
         "# Lines that start with `# orb:` explain what differs on a cluster.",
         *above.pop(0, []),
     ]
-    for one in more:
-        above.setdefault(one.place.line, []).extend((_FROM_LABELS, *one.lines))
     begun = "".join(line + ending for line in found)
-    return begun + "".join(_with_remarks(text.removeprefix("\ufeff"), above, ending))
+    return begun + "".join(_with_remarks(lines, above, ending))
 
 
-def _with_remarks(text: str, above: Mapping[int, list[str]], ending: str) -> Iterator[str]:
-    """Preserve line ends: U+2028 inside a text also counts as one in Python."""
-    for number, line in enumerate(text.splitlines(keepends=True), 1):
+def _layout(text: str) -> tuple[dict[int, int], set[tuple[int, int]]]:
+    """For each line that continues a value, the nearest line above that does not: a comment would
+    become part of the value. And the rows and columns, from 0, of what is in braces."""
+    begins: dict[int, int] = {}
+    in_braces: set[tuple[int, int]] = set()
+    depth = 0
+    with suppress(yaml.YAMLError):  # only the slow parser reads it; the result is checked anyway
+        for token in yaml.scan(text, Loader=QUICK_LOADER):
+            start, end = token.start_mark, token.end_mark
+            depth += isinstance(token, yaml.FlowMappingStartToken)
+            depth -= isinstance(token, yaml.FlowMappingEndToken)
+            if depth:
+                in_braces.add((start.line, start.column))
+            if isinstance(token, yaml.ScalarToken) and token.style not in {"|", ">"}:
+                first = begins.get(start.line + 1, start.line + 1)
+                begins.update(dict.fromkeys(range(start.line + 2, end.line + 2), first))
+    return begins, in_braces
+
+
+def _with_remarks(lines: list[str], above: Mapping[int, list[str]], ending: str) -> Iterator[str]:
+    for number, line in enumerate(lines, 1):
         indent = line[: len(line) - len(line.lstrip(" "))]
         yield from (indent + remark + ending for remark in above.get(number, ()))
         yield line
 
 
-def _remark(each: Diagnostic) -> Iterator[str]:
-    said = " ".join(f"{each.message}. {each.remedy}".strip().split())
-    yield f"# orb: {said[:_REMARK_CHARACTERS_MAX]}"
+def _remark(each: Diagnostic) -> str:
+    said = " ".join(f"{each.message}. {each.remedy}".replace(AS_NEW_DOES, "").split())
+    return f"# orb: {said[:_REMARK_CHARACTERS_MAX]}"

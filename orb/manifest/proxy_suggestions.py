@@ -14,6 +14,7 @@ from orb.manifest.x_orb import ascii_host
 from orb.spec import AppSpec, ServiceSpec
 from orb.traffic import Ingress
 
+AS_NEW_DOES: Final = ", as `orbctl new --from` does"
 _PROXIES: Final = ("traefik", "caddy-docker-proxy", "nginx-proxy")
 """Parts of the names of images that read such labels."""
 _GUARD_REMEDY: Final = (
@@ -34,11 +35,20 @@ class Suggestion:
     """The rules that *ingress* does not replace."""
 
     @property
+    def lacking(self) -> tuple[str, ...]:
+        """Comments about the rules that it does not replace."""
+        return tuple(f"# orb: Orb cannot convert {excerpt(rule)}." for rule in self.unclear)
+
+    @property
+    def in_one_line(self) -> str:
+        """The suggestion for a service in braces."""
+        return f"x-orb: {{ingress: [{', '.join(map(written, self.ingress))}]}}"
+
+    @property
     def lines(self) -> tuple[str, ...]:
         """The suggestion as lines of the manifest, inside the service."""
-        lacking = (f"# orb: Orb cannot convert {excerpt(rule)}." for rule in self.unclear)
         rules = (f"    - {written(one)}" for one in self.ingress)
-        return (*lacking, "x-orb:", "  ingress:", *rules)
+        return (*self.lacking, "x-orb:", "  ingress:", *rules)
 
 
 def note_proxied(app: AppSpec, context: Context) -> Mapping[str, Suggestion]:
@@ -102,7 +112,7 @@ def _message(
     )
     what = f"Orb does not read labels for {said.proxy}: {led}"
     items = ", ".join(map(written, ingress)) or "{host: shop.example.com, port: 8080}"
-    as_new = "" if leader or not ingress else ", as `orbctl new --from` does"
+    as_new = "" if leader or not ingress else AS_NEW_DOES
     remedy = f"Write `x-orb: {{ingress: [{items}]}}`{as_new}."
     if said.guards:
         remedy = f"If anyone may reach the service, write `x-orb: {{ingress: [{items}]}}`."
@@ -152,5 +162,5 @@ def _first_key(service: ServiceSpec, context: Context) -> Place | None:
 def _below(name: str, start: Place, context: Context) -> Iterator[Place]:
     for path, place in context.marks.items():
         is_key = len(path) == 3 and path[:2] == ("services", name)
-        if is_key and place.file == start.file and place.line > start.line:
+        if is_key and place.file == start.file and place > start:
             yield place

@@ -29,7 +29,7 @@ SLOW_CHARACTERS_MAX: Final = 1024 * 1024
 NUMBER_CHARACTERS_MAX: Final = 100
 """Longer numbers are read as text, because no setting accepts them."""
 
-_QUICK: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+QUICK_LOADER: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 _INT: Final = re.compile(r"[-+]?(0b[01_]+|0o?[0-7_]+|0x[0-9a-fA-F_]+|[1-9][0-9_]*|0)")
 _FLOAT: Final = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
@@ -61,7 +61,7 @@ def parse(text: str, file: str, problems: Problems) -> list[Node]:
     """
     said = Problems()
     try:
-        documents = list(_Composer(_events(text, file, _QUICK), file, said).documents())
+        documents = list(_Composer(_events(text, file, QUICK_LOADER), file, said).documents())
     except _Refused as refused:
         if len(text) <= SLOW_CHARACTERS_MAX:
             return _parsed_slowly(text, file, problems)

@@ -185,13 +185,47 @@ def test_labels_for_other_proxies_become_an_ingress(folder: Path) -> None:
     assert "does not read" not in (folder / "orb.yaml").read_text()
 
 
-def test_a_service_in_one_line_gets_a_remark_instead(folder: Path) -> None:
-    text = "services: {web: {image: 'web:1', labels: {caddy: a.example}, expose: [80]}}\n"
+def hosts_after_import(folder: Path, text: str) -> dict[str, list[str]]:
     (folder / "old.yaml").write_text(text)
-    assert orbctl("--from", "old.yaml").exit_code == 0
-    written = (folder / "orb.yaml").read_text()
-    assert written.endswith(text)
-    assert "Orb does not read labels for Caddy" in written
+    assert orbctl("--from", "old.yaml").stdout == "orb.yaml is written.\n"
+    services = load([folder / "orb.yaml"], environment={}).app.services
+    return {one.name: [rule.host for rule in one.ingress] for one in services}
+
+
+def proxied(name: str) -> str:
+    return f"labels: {{caddy: {name}.example, caddy.reverse_proxy: '{{{{upstreams 80}}}}'}}"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"services: {{a: {{image: i, user: ü, {proxied('a')}}}, b: {{image: i, {proxied('b')}}}}}",
+        f"services:\n  a:\n    image: i\n    {proxied('a')}\n  b: {{image: i, {proxied('b')}}}",
+        (
+            f"services:\n  a: {{\n    image: i,\n    {proxied('a')}}}\n"
+            f"  b: {{image: i,\n    {proxied('b')}}}"
+        ),
+    ],
+)
+def test_a_service_in_braces_gets_an_ingress_too(folder: Path, text: str) -> None:
+    assert hosts_after_import(folder, text) == {"a": ["a.example"], "b": ["b.example"]}
+
+
+def test_a_service_that_another_one_extends_gets_a_remark_instead(folder: Path) -> None:
+    text = (
+        f"services:\n  a: &a\n    image: i\n    {proxied('a')}\n"
+        "  worker:\n    <<: *a\n    labels: {}\n"
+        f"  b:\n    image: i\n    {proxied('b')}\n"
+    )
+    assert hosts_after_import(folder, text) == {"a": [], "b": ["b.example"], "worker": []}
+    remedy = "Write `x-orb: {ingress: [{host: a.example, port: 80}]}`.\n"
+    assert remedy in (folder / "orb.yaml").read_text()
+
+
+def test_a_remark_is_not_put_into_a_value_of_several_lines(folder: Path) -> None:
+    line = '  a: {image: i, command: "sleep\n    5", entrypoint: "a\n    b", cpu_percent: 5}\n'
+    assert hosts_after_import(folder, f"services:\n{line}") == {"a": []}
+    assert (folder / "orb.yaml").read_text().endswith(f"Use `cpus`.\n{line}")
 
 
 def test_an_import_keeps_all_ends_of_lines(folder: Path) -> None:
