@@ -18,7 +18,7 @@ from typing import IO, Final
 from cli.contexts import in_toml
 from cli.deleted_cluster import Traces, traces_of
 from cli.devplan import DevNode, DevServer, Plan, claim, load, part_of, python_path
-from cli.processes import Process, end, process
+from cli.processes import SUPERVISOR, Process, end, process
 from orb.address_blocks import NETWORKS
 from orb.routes import SERVICE_NETWORK
 
@@ -134,9 +134,9 @@ class Supervisor:
         *with_parent* when the parent has ended."""
         while True:
             await asyncio.sleep(LOOK_EVERY_S)
-            for child in self._children:
+            for name in (SUPERVISOR, *(child.name for child in self._children)):
                 with contextlib.suppress(OSError):  # the disk is full
-                    limit_log_size(child.log)
+                    limit_log_size(self._plan.logs / f"{name}.log")
             if self._traces.folder_was_deleted:
                 say("the folder of this cluster was deleted")
                 self._stop.set()

@@ -6,9 +6,11 @@ import signal
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from cli import devplan
+from cli.dev_supervisor import LOG_BYTES_MAX
 from cli.devplan import Plan, new_nodes, new_servers
 from tests.cluster.harness import PATIENCE_SECONDS
 
@@ -61,3 +63,16 @@ def test_a_full_disk_does_not_end_the_cluster(tmp_path: Path) -> None:
             assert time.monotonic() < deadline
         running.terminate()
     assert not known.exists()
+
+
+def test_the_supervisor_limits_its_own_log_too(tmp_path: Path) -> None:
+    command, log = _command(tmp_path), tmp_path / "logs/supervisor.log"
+    log.parent.mkdir(exist_ok=True)
+    log.write_bytes(b"x" * LOG_BYTES_MAX)
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    with log.open("ab") as file, subprocess.Popen(command, stdout=file) as running:
+        while log.stat().st_size >= LOG_BYTES_MAX and time.monotonic() < deadline:
+            with suppress(subprocess.TimeoutExpired):
+                running.wait(0.1)
+        running.terminate()
+    assert log.stat().st_size < LOG_BYTES_MAX < log.with_name("supervisor.log.1").stat().st_size
