@@ -59,11 +59,15 @@ async def is_of_other_project(client: "Client", environment: str, here: "Declare
 def origin_of(folder: Path, machine: str) -> str:
     """The origin, such as `deploy in github.com/acme/shop`, which is the same in every clone;
     without a remote repository `laptop:/home/ann/shop/deploy`."""
+    from orb.manifest.app import is_cut
+
     folder = folder.resolve()
     for root in (folder, *folder.parents):
         if (git := _git_folder(root / ".git")) is not None:
             remote = _remote(git)
             place = folder.relative_to(root).as_posix()
+            if remote and place == "." and is_cut(root.name):  # other checkouts may get its app
+                return f"{root.name} from {remote}"
             if remote:
                 return remote if place == "." else f"{place} in {remote}"
             break

@@ -332,9 +332,14 @@ def _whole_name(text: str) -> str:
     return _NOT_IN_A_NAME.sub("", text.lower()).lstrip("-_")
 
 
+def is_cut(text: str) -> bool:
+    """Whether `as_name` drops the end of the text."""
+    return _whole_name(text) != as_name(text)
+
+
 def warn_if_cut(text: str, place: Place, problems: Problems) -> None:
     """Warn if `as_name` cuts the text. It is no error: apps run under such names."""
-    if _whole_name(text) != as_name(text):
+    if is_cut(text):
         message = (
             f"the name of the app is cut to {NAME_LENGTH_MAX} characters: all names that begin "
             "with these are one app"

@@ -40,6 +40,20 @@ def test_all_clones_of_a_repository_are_one_project(tmp_path: Path, url: str) ->
     assert origin_of(folder.parent, "ci-7") == "github.com/acme/shop"
 
 
+def test_checkouts_whose_names_are_cut_to_that_of_one_app_are_different_projects(
+    tmp_path: Path,
+) -> None:
+    def origin(name: str) -> str:
+        return origin_of(a_checkout(tmp_path / name, "git@acme.org:shop").parent, "ci")
+
+    start = "a" * 63
+    assert [origin(start + end) for end in ("", "-12", "-13")] == [
+        "acme.org/shop",
+        f"{start}-12 from acme.org/shop",
+        f"{start}-13 from acme.org/shop",
+    ]
+
+
 def test_a_further_worktree_and_a_submodule_know_their_repository(tmp_path: Path) -> None:
     main = a_checkout(tmp_path / "main", "https://git.acme.org/shop", remote="upstream").parent
     (main / ".git/worktrees/more").mkdir(parents=True)
