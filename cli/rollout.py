@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
     from cli.client import Client
+    from orb.cluster import RolloutView
 
 app_argument = click.argument("name", metavar="[APP]", default="", shell_complete=complete_name)
 
@@ -121,7 +122,9 @@ def promote(scope: Scope, *, name: str, whole: bool) -> None:
 
 def _change_rollout(scope: Scope, name: str, wish: str, done: str, already: str) -> AppliedRelease:
     async def work(client: "Client") -> AppliedRelease:
-        app = (await find_app(client, scope.environment, name, changes=True)).app
+        app, service = await find_app(client, scope.environment, name, changes=True)
+        if service and wish in {"promote", "finish"}:
+            await _refuse_other_steps(client, scope.environment, app, service)
         return await client.steer(scope.environment, app, wish)
 
     applied = scope.run(work)
@@ -129,6 +132,17 @@ def _change_rollout(scope: Scope, name: str, wish: str, done: str, already: str)
     how = done if applied.changed else already
     click.echo(f"release {applied.release} of {applied.app} {how}{which}")
     return applied
+
+
+async def _refuse_other_steps(client: "Client", environment: str, app: str, service: str) -> None:
+    """Raises InvalidInput if promoting the service would approve the steps of others too."""
+    found = await client.get(Query(kind="rollouts", environment=environment, app=app))
+    views = cast("tuple[RolloutView, ...]", found)
+    if others := [view.service for view in views if view.step and view.service != service]:
+        raise InvalidInput(
+            f"{service} cannot be promoted alone: this would promote {', '.join(others)}",
+            remedy=f"to promote all services of the release, name the app {app} instead",
+        )
 
 
 @rollout.command()

@@ -154,6 +154,10 @@ async def _find_app_and_services(
             )
         return first.app, ()
     services = [name.removeprefix(f"{first.app}.") for name in names[1:]]
+    query = Query(kind="services", environment=environment, app=first.app)
+    known = [view.name for view in await client.services(query)]
+    if lacking := [name for name in services if name not in known]:  # an undo may bring it back
+        note(f"{first.app} has no service {', '.join(lacking)} now, only {', '.join(known)}")
     return first.app, tuple(dict.fromkeys(filter(None, (first.service, *services))))
 
 

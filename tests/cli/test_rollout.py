@@ -7,6 +7,7 @@ import grpc
 import pytest
 
 from cli.formatting import now
+from orb.cluster import RolloutView
 from orb.ids import Millis
 from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
@@ -172,6 +173,28 @@ def test_a_rollout_is_steered(orbctl: Orbctl, cluster: FakeCluster) -> None:
     assert orbctl("rollout", "promote", "shop").stdout == "release 2 of shop is promoted: web\n"
     wishes = [one.wish for one in cluster.asked("Steer") if isinstance(one, pb.SteerRequest)]
     assert wishes == [pb.STEERING_PAUSE, pb.STEERING_RESUME, pb.STEERING_PROMOTE]
+
+
+@pytest.mark.parametrize("options", [(), ("--all",)])
+def test_promoting_a_service_approves_no_step_of_another(
+    orbctl: Orbctl, cluster: FakeCluster, options: tuple[str, ...]
+) -> None:
+    web = RolloutView(
+        environment="default", app="shop", service="web", release=2, status="rolling", phase="",
+        desired=2, updated=1, old=2, step=1,
+    )  # fmt: skip
+    cluster.rollouts = [web, replace(web, service="pay")]
+    result = orbctl("rollout", "promote", "shop.web", *options)
+    assert (result.exit_code, cluster.asked("Steer")) == (2, [])
+    assert result.stderr.startswith("error: web cannot be promoted alone: this would promote pay\n")
+    assert orbctl("rollout", "promote", "shop", *options).exit_code == 0
+    cluster.rollouts = [web, replace(web, service="pay", step=0)]
+    assert orbctl("rollout", "promote", "shop.web", *options).exit_code == 0
+
+
+def test_an_undo_names_a_service_that_the_app_lacks(orbctl: Orbctl) -> None:
+    said = "shop has no service wbe now, only web\n"
+    assert orbctl("undo", "shop", "wbe", "-d").stderr.startswith(said)
 
 
 def test_services_as_declared_earlier_have_counts_and_nothing_that_runs(
