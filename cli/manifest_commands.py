@@ -2,15 +2,18 @@
 
 import json
 import os
+import stat
 import sys
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
 
 from cli.apply import (
+    ALL_PROFILES,
     env_files_option,
     file_option,
     load_manifest,
@@ -27,7 +30,6 @@ if TYPE_CHECKING:
     from orb.manifest import Loaded
     from orb.manifest.diagnostics import Diagnostic
     from orb.manifest.proxy_suggestions import Suggestion
-    from orb.spec import AppSpec
 
 
 FRESH: Final = Path("compose.yaml")
@@ -82,7 +84,7 @@ def new(
             remedy="change the imported manifest later",
         )
     path = target or source.with_name(IMPORTED)
-    if path.absolute() == source.absolute():
+    if path.exists() and path.samefile(source):
         raise InvalidInput(f"{source} would overwrite itself", remedy="name another with -f")
     loaded = _load(source)
     _may_write(path, yes=yes)
@@ -120,7 +122,7 @@ def _may_write(path: Path, *, yes: bool) -> None:
         confirm(f"{path} exists and would be replaced.", yes=yes)
 
 
-def _write(path: Path, text: str, meant: "AppSpec | None") -> None:
+def _write(path: Path, text: str, meant: "Loaded | None") -> None:
     """Write a manifest if it is valid and has the intended meaning; else restore the file.
 
     Raises InvalidInput.
@@ -130,7 +132,7 @@ def _write(path: Path, text: str, meant: "AppSpec | None") -> None:
     try:
         path.write_bytes(text.encode())
         loaded = _load(path)
-        is_well = meant is None or loaded.app == meant
+        is_well = meant is None or _meaning(loaded) == _meaning(meant)
     finally:
         if not is_well and before is None:
             path.unlink(missing_ok=True)
@@ -141,6 +143,11 @@ def _write(path: Path, text: str, meant: "AppSpec | None") -> None:
             f"{path} would have another meaning than the imported file",
             remedy="write it to the same folder: paths and the app's name depend on it",
         )
+
+
+def _meaning(loaded: "Loaded") -> object:
+    """The app, and the folders from which its images are built."""
+    return loaded.app, {name: one.context for name, one in loaded.builds.items()}
 
 
 def _write_most(
@@ -161,9 +168,11 @@ def _write_most(
 
 
 def _load(path: Path) -> "Loaded":
-    """Read the manifest. Raises InvalidInput with all of its errors."""
+    """Read the manifest, if possible with all profiles. Raises InvalidInput."""
     from orb.manifest import load
 
+    with suppress(InvalidInput):  # some profiles exclude each other
+        return load([path], environment=os.environ, profiles=ALL_PROFILES)
     return load([path], environment=os.environ)
 
 
@@ -187,9 +196,11 @@ def _import(source: Path, path: Path, loaded: "Loaded") -> None:
 
     def write(chosen: "Mapping[str, Suggestion]") -> None:
         written = commented(text, named, rest(chosen), chosen.values())
-        _write(path, written, with_suggested(loaded.app, chosen))
+        _write(path, written, replace(loaded, app=with_suggested(loaded.app, chosen)))
 
     remarks = rest(_write_most(write, known))
+    if not source.stat().st_mode & stat.S_IROTH:  # it may contain passwords
+        path.chmod(stat.S_IRUSR | stat.S_IWUSR)
     click.echo(f"{path} is written.")
     services = count(len(loaded.app.services), "service")
     note(f"{services}, {count(len(remarks), 'remark')}: see the lines with `# orb:` in {path}.")

@@ -252,3 +252,33 @@ def test_a_manifest_stays_when_the_disk_is_full(
     monkeypatch.setattr(Path, "write_bytes", full)
     assert orbctl("--name", "a", "--image", "i", "--port", "80", "-y").exit_code != 0
     assert path.read_text() == "before"
+
+
+def test_services_with_profiles_are_imported_like_others(folder: Path) -> None:
+    text = f"services:\n  a:\n    image: i\n    profiles: [x]\n    {proxied('a')}\n"
+    (folder / "old.yaml").write_text(text)
+    assert orbctl("--from", "old.yaml").exit_code == 0
+    [service] = load([folder / "orb.yaml"], environment={}, profiles=["x"]).app.services
+    assert service.ingress == (Ingress(host="a.example", port=80),)
+
+
+def test_an_import_needs_no_files_of_profiles(folder: Path) -> None:
+    text = "services: {a: {image: i}, b: {image: i, profiles: [x], env_file: none}}"
+    assert hosts_after_import(folder, text) == {"a": []}
+
+
+@pytest.mark.parametrize(("target", "code"), [("orb.yaml", 0), ("sub/orb.yaml", 2), ("link", 2)])
+def test_an_import_keeps_its_source_and_what_is_built(folder: Path, target: str, code: int) -> None:
+    text = "name: a\nservices: {a: {build: .}}\n"
+    (folder / "old.yaml").write_text(text)
+    (folder / "link").symlink_to("old.yaml")
+    (folder / "sub").mkdir()
+    assert orbctl("--from", "old.yaml", "-f", target, "-y").exit_code == code
+    assert (folder / "old.yaml").read_text() == text
+
+
+def test_the_import_of_a_private_file_is_private(folder: Path) -> None:
+    (folder / "old.yaml").write_text(COMPOSE)
+    (folder / "old.yaml").chmod(0o400)
+    assert orbctl("--from", "old.yaml").exit_code == 0
+    assert (folder / "orb.yaml").stat().st_mode & 0o777 == 0o600
