@@ -132,7 +132,7 @@ def plan(
             view, planned = _planned(scope, loaded, wishes)
         if written is not None:
             write(written, scope, planned, view)
-    show(view, output if written is None else "table")
+        show(view, output if written is None else "table")
     if written is not None:
         note(f"saved as {written}; run it with `orbctl apply {written}`")
     if by_exit_code and view.changed:

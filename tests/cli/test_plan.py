@@ -1,12 +1,16 @@
 """`orbctl plan`, and `apply` of what was planned."""
 
 import json
+import os
 import stat
+import subprocess
+import sys
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from cli.devplan import python_path
 from orb.cluster import Amounts, PlannedReplica, PlanView
 from orb.manifest import Loaded, load
 from orb.spec import AppSpec
@@ -109,6 +113,16 @@ def test_the_exit_code_tells_changes_from_errors(orbctl: Orbctl, cluster: FakeCl
     assert orbctl("plan", "--exit-code").exit_code == 1
     cluster.refusals.append(Refusal(error="Conflict", details="no", method="Plan"))
     assert orbctl("plan", "--exit-code").exit_code == 2
+
+
+@pytest.mark.usefixtures("orbctl")
+def test_a_plan_that_cannot_be_printed_is_not_taken_for_a_change() -> None:
+    command = [sys.executable, "-m", "cli.main", "plan", "--exit-code"]
+    with Path("/dev/full").open("w") as full:
+        ended = subprocess.run(
+            command, stdout=full, env={**os.environ, **python_path()}, check=False
+        )
+    assert ended.returncode == 2
 
 
 def test_a_plan_that_cannot_be_saved_is_not_taken_for_a_change(orbctl: Orbctl) -> None:
