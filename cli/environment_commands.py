@@ -1,5 +1,6 @@
 """`orbctl env` and `orbctl secret`: permissions and secrets of environments."""
 
+import codecs
 import os
 import sys
 from contextlib import suppress
@@ -117,6 +118,11 @@ def set_(scope: Scope, *, name: str, file: Path | None, from_env: str | None) ->
             f"{name} ends with a line break, which programs may read as a part of it: "
             "`printf %s` writes none, `echo` does"
         )
+    if content.startswith((codecs.BOM_UTF8, codecs.BOM_UTF16_LE)):
+        note(
+            f"{name} starts with a byte order mark, which programs may read as a part of it: "
+            "save it as UTF-8 without one"
+        )
     environment = scope.environment
 
     async def work(client: "Client") -> tuple[bool, tuple[str, ...]]:
@@ -129,6 +135,8 @@ def set_(scope: Scope, *, name: str, file: Path | None, from_env: str | None) ->
     click.echo(f"{name} {'is' if changed else 'was already'} stored in {environment}")
     for line in lines:
         click.echo(f"  {in_scope(line)}")
+    if not lines:
+        note(f"no app has changed: only those in {environment} with {name} as `external` get it")
 
 
 @secret.command("ls")

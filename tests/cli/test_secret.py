@@ -53,6 +53,25 @@ def test_a_secret_that_is_so_already_is_nothing_to_change(
     assert result.stdout == "db_pass: nothing to change\n"
 
 
+def test_a_secret_that_no_app_gets_says_so(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.changes = ()
+    result = orbctl("secret", "set", "shop.pw", given="x")
+    assert (result.stdout, result.stderr) == (
+        "shop.pw is stored in default\n",
+        "no app has changed: only those in default with shop.pw as `external` get it\n",
+    )
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_byte_order_mark_is_stored_and_named(
+    orbctl: Orbctl, cluster: FakeCluster, encoding: str
+) -> None:
+    Path("pw").write_text("x", encoding=encoding)
+    result = orbctl("secret", "set", "pw", "-f", "pw")
+    assert result.stderr.startswith("pw starts with a byte order mark")
+    assert [one.content for one in cluster.asked("SetSecret")] == ["x".encode(encoding)]
+
+
 def test_apps_with_a_former_content_are_named(orbctl: Orbctl, cluster: FakeCluster) -> None:
     cluster.changed, cluster.changes = False, ("shop still has a former content",)
     assert orbctl("secret", "set", "db_pass", given="x").stdout == (
