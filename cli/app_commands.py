@@ -61,8 +61,9 @@ def scale(
                 await _note_own_data(client, environment, app, counts_of)
                 made.append(await client.scale(environment, app, counts_of, reason))
         except OrbError:  # the apps before this one are still scaled
-            for applied in made:
-                announce(applied, environment)
+            with messages_to_stderr(output):
+                for applied in made:
+                    announce(applied, environment)
             raise
         failure = None
         try:

@@ -67,6 +67,8 @@ class Refusal:
     leader: str = ""
     method: str = ""
     """The call that is refused; empty: the next one."""
+    after: int = 0
+    """How many such calls succeed first."""
 
 
 @dataclass(slots=True)
@@ -367,7 +369,8 @@ class FakeControl(ControlServicer):
             given_up.wait(timeout=10)
         if not self.cluster.refusals or self.cluster.refusals[0].method not in {"", method}:
             return
-        _refuse(self.cluster.refusals.popleft(), context)
+        if len(self.cluster.asked(method)) > self.cluster.refusals[0].after:
+            _refuse(self.cluster.refusals.popleft(), context)
 
 
 class Loopback:

@@ -192,6 +192,15 @@ def test_promoting_a_service_approves_no_step_of_another(
     assert orbctl("rollout", "promote", "shop.web", *options).exit_code == 0
 
 
+def test_a_scale_that_is_refused_halfway_prints_no_text_in_place_of_json(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.refusals.append(Refusal(error="Conflict", details="no", method="Scale", after=1))
+    result = orbctl("scale", "shop.web=1", "blog.web=1", "-o", "json")
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert result.stderr.startswith("shop: release ")
+
+
 def test_an_undo_names_a_service_that_the_app_lacks(orbctl: Orbctl) -> None:
     said = "shop has no service wbe now, only web\n"
     assert orbctl("undo", "shop", "wbe", "-d").stderr.startswith(said)
