@@ -2,17 +2,14 @@
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
-
-import yaml
 
 from orb.manifest.app import name_of_folder
 from orb.manifest.diagnostics import Diagnostic, Place, Severity
 from orb.manifest.emit import quoted
 from orb.manifest.proxy_suggestions import AS_NEW_DOES, Suggestion
-from orb.manifest.yaml12 import QUICK_LOADER
+from orb.manifest.yaml12 import layout
 
 NAME: Final = "app"
 """The name of an app whose folder's name has no letter or digit."""
@@ -138,7 +135,7 @@ def commented(
     text = text.removeprefix("\ufeff")
     ending = "\r\n" if "\r\n" in text else "\n"
     lines = text.splitlines(keepends=True)  # U+2028 ends a line in YAML as in Python
-    begins, in_braces = _layout(text)
+    begins, in_braces = layout(text)
     above: dict[int, list[str]] = {}
 
     def add(place: Place, *added: str) -> None:
@@ -161,25 +158,6 @@ def commented(
     ]
     begun = "".join(line + ending for line in found)
     return begun + "".join(_with_remarks(lines, above, ending))
-
-
-def _layout(text: str) -> tuple[dict[int, int], set[tuple[int, int]]]:
-    """For each line that continues a value, the nearest line above that does not: a comment would
-    become part of the value. And the rows and columns, from 0, of what is in braces."""
-    begins: dict[int, int] = {}
-    in_braces: set[tuple[int, int]] = set()
-    depth = 0
-    with suppress(yaml.YAMLError):  # only the slow parser reads it; the result is checked anyway
-        for token in yaml.scan(text, Loader=QUICK_LOADER):
-            start, end = token.start_mark, token.end_mark
-            depth += isinstance(token, yaml.FlowMappingStartToken)
-            depth -= isinstance(token, yaml.FlowMappingEndToken)
-            if depth:
-                in_braces.add((start.line, start.column))
-            if isinstance(token, yaml.ScalarToken) and token.style not in {"|", ">"}:
-                first = begins.get(start.line + 1, start.line + 1)
-                begins.update(dict.fromkeys(range(start.line + 2, end.line + 2), first))
-    return begins, in_braces
 
 
 def _with_remarks(lines: list[str], above: Mapping[int, list[str]], ending: str) -> Iterator[str]:

@@ -10,6 +10,7 @@ Anchors may be redefined, `<<` merges, keys must be unique.
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from math import isinf
 from typing import Final
@@ -29,7 +30,7 @@ SLOW_CHARACTERS_MAX: Final = 1024 * 1024
 NUMBER_CHARACTERS_MAX: Final = 100
 """Longer numbers are read as text, because no setting accepts them."""
 
-QUICK_LOADER: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+_QUICK: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 _INT: Final = re.compile(r"[-+]?(0b[01_]+|0o?[0-7_]+|0x[0-9a-fA-F_]+|[1-9][0-9_]*|0)")
 _FLOAT: Final = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
@@ -61,7 +62,7 @@ def parse(text: str, file: str, problems: Problems) -> list[Node]:
     """
     said = Problems()
     try:
-        documents = list(_Composer(_events(text, file, QUICK_LOADER), file, said).documents())
+        documents = list(_Composer(_events(text, file, _QUICK), file, said).documents())
     except _Refused as refused:
         if len(text) <= SLOW_CHARACTERS_MAX:
             return _parsed_slowly(text, file, problems)
@@ -77,6 +78,25 @@ def _parsed_slowly(text: str, file: str, problems: Problems) -> list[Node]:
     except _Refused as refused:
         problems.error(refused.place, refused.message, refused.remedy)
         return []
+
+
+def layout(text: str) -> tuple[dict[int, int], set[tuple[int, int]]]:
+    """For each line that continues a value, the nearest line above that does not: a comment would
+    become part of the value. And the rows and columns, from 0, of what is in braces."""
+    begins: dict[int, int] = {}
+    in_braces: set[tuple[int, int]] = set()
+    depth = 0
+    with suppress(yaml.YAMLError):  # only the slow parser reads it; the result is checked anyway
+        for token in yaml.scan(text, Loader=_QUICK):
+            start, end = token.start_mark, token.end_mark
+            depth += isinstance(token, yaml.FlowMappingStartToken)
+            depth -= isinstance(token, yaml.FlowMappingEndToken)
+            if depth:
+                in_braces.add((start.line, start.column))
+            if isinstance(token, yaml.ScalarToken) and token.style not in {"|", ">"}:
+                first = begins.get(start.line + 1, start.line + 1)
+                begins.update(dict.fromkeys(range(start.line + 2, end.line + 2), first))
+    return begins, in_braces
 
 
 def read_plain(text: str) -> ScalarValue:
