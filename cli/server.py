@@ -79,8 +79,7 @@ def add(scope: Scope, *, new: str, timeout: float) -> None:
     chosen = read_new(new)
 
     async def work(client: "Client") -> None:
-        what = f"server {chosen.name} catching up"
-        await finish(_join(client, chosen), timeout, what, accepted=False)
+        await _join_in_time(client, chosen, "", timeout)
         _update_context(client.context, "", str(chosen.place.client))
 
     scope.run(work)
@@ -141,8 +140,7 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
             await client.remove_server(old)
             click.echo(f"server {old} is removed")
         leaves = old if gone is not None and old != chosen.name else ""
-        what = f"server {chosen.name} catching up"
-        await finish(_join(client, chosen, leaves), timeout, what, accepted=False)
+        await _join_in_time(client, chosen, leaves, timeout)
         _update_context(client.context, gone.address if gone else "", str(chosen.place.client))
 
     scope.run(work)
@@ -178,7 +176,21 @@ def read_new(text: str) -> New:
         ) from None
 
 
-async def _join(client: "Client", new: New, leaves: str = "") -> None:
+async def _join_in_time(client: "Client", new: New, leaves: str, seconds: float) -> None:
+    """Like `_join`. Raises StillGoing after so many *seconds*."""
+    from cli.queries import StillGoing
+
+    what = f"server {new.name} " + (f"replacing {leaves}" if leaves else "catching up")
+    try:
+        await finish(_join(client, new, leaves), seconds, what, accepted=False)
+    except StillGoing as late:
+        late.remedy = (
+            "run the same command again: the servers do not finish this change by themselves"
+        )
+        raise
+
+
+async def _join(client: "Client", new: New, leaves: str) -> None:
     """Add *new*, wait until it has caught up, remove *leaves*, and make *new* a voter."""
     import asyncio
 
@@ -212,9 +224,8 @@ async def _take_next_step(client: "Client", new: New, leaves: str) -> tuple[str,
     if found is None:
         raise NotFound(f"server {new.name} was removed meanwhile", remedy="add it again")
     if found.role != "learner":
-        if leaves:  # the last step of an interrupted replacement
-            await client.remove_server(leaves)
-            return f"already has a vote; {leaves} is removed", True
+        if leaves:
+            return await _remove_last(client, leaves)
         return f"has a vote; {_may_fail(view, 0)}", True
     _check_version(found)
     if not found.healthy or found.behind is None:
@@ -237,6 +248,15 @@ async def _give_vote(client: "Client", view: StatusView, new: New, leaves: str) 
     except Conflict as error:
         return f"has all data, but cannot vote yet: {error.message}", False
     return f"has a vote; {_may_fail(view, +1)}", not goes_later
+
+
+async def _remove_last(client: "Client", leaves: str) -> tuple[str, bool]:
+    """The last step if the new server has got its vote first."""
+    try:
+        await client.remove_server(leaves)
+    except Conflict as error:
+        return f"has a vote, but {leaves} cannot be removed yet: {error.message}", False
+    return f"already has a vote; {leaves} is removed", True
 
 
 def _is_needed(view: StatusView, name: str) -> bool:

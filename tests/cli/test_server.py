@@ -148,6 +148,42 @@ def test_the_only_server_goes_after_its_replacement_has_a_vote(
     assert (result.exit_code, result.stdout) == (0, "s4  already has a vote; s1 is removed\n")
 
 
+def test_a_refused_removal_is_repeated_once_the_replacement_has_a_vote(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    """Otherwise both would keep their votes, and the cluster would stop with either."""
+    cluster.status = a_status(servers=(a_server("s1", "leader"), a_server("s4")))
+    refusal = Refusal(
+        code=grpc.StatusCode.FAILED_PRECONDITION,
+        error="Conflict",
+        details="s4 did not take over in time",
+        method="RemoveServer",
+    )
+    cluster.refusals = deque([refusal])
+    result = orbctl("server", "replace", "s1", S4, "-y")
+    assert (result.exit_code, result.stdout.splitlines()) == (
+        0,
+        [
+            "s4  has a vote, but s1 cannot be removed yet: s4 did not take over in time",
+            "s4  already has a vote; s1 is removed",
+        ],
+    )
+
+
+@pytest.mark.parametrize("words", [("add", S4), ("replace", "s1", S4, "-y")])
+def test_after_a_timeout_the_command_must_be_repeated(
+    orbctl: Orbctl, cluster: FakeCluster, words: tuple[str, ...]
+) -> None:
+    cluster.status = a_status(
+        servers=(a_server("s1", "leader"), replace(a_server("s4", "learner"), behind=5_000))
+    )
+    result = orbctl("server", *words, "--timeout", "1s")
+    assert (result.exit_code, result.stderr.splitlines()[-1]) == (
+        3,
+        "  → run the same command again: the servers do not finish this change by themselves",
+    )
+
+
 @pytest.mark.parametrize("role", ["follower", "learner"])
 def test_a_server_that_lost_its_folder_is_replaced_at_its_own_address(
     orbctl: Orbctl, cluster: FakeCluster, role: str
