@@ -8,15 +8,20 @@ from enum import StrEnum
 class Support(StrEnum):
     """How a key is treated."""
 
-    HONOURED = "supported"
+    HONOURED = "honoured"
     PARTLY = "partly"
     """Some of its values have an effect; the others are reported at their place."""
-    HARMLESS = "not needed"
+    HARMLESS = "harmless"
     """It has no meaning in a cluster, so it is ignored silently."""
     IGNORED = "ignored"
     """It has no effect, and a warning explains the consequence."""
     REFUSED = "refused"
     """The app would behave differently without it, so the manifest is refused."""
+
+    @property
+    def label(self) -> str:
+        """The word for people. The values stay as they were released."""
+        return {Support.HONOURED: "supported", Support.HARMLESS: "not needed"}.get(self, self.value)
 
 
 @dataclass(frozen=True, slots=True)

@@ -125,7 +125,7 @@ def _key(key: Key, path: tuple[str, ...]) -> Schema:
 
 
 def _description(key: Key) -> str:
-    word = "" if key.support is Support.HONOURED else f" ({key.support})"
+    word = "" if key.support is Support.HONOURED else f" ({key.support.label})"
     return f"{key.says[:1].upper()}{key.says[1:]}{word}. {key.remedy}".strip()
 
 

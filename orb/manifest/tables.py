@@ -323,7 +323,8 @@ def _lines() -> Iterator[str]:
     yield ""
     yield from _INTRODUCTION
     yield ""
-    yield from _table(("Support", "Meaning"), _MEANINGS.items())
+    meanings = ((support.label, meaning) for support, meaning in _MEANINGS.items())
+    yield from _table(("Support", "Meaning"), meanings)
     yield from _chapter("Files", "`orbctl config` prints the result of all files.", "")
     yield from _table(("What", "Source"), _FILES.items())
     yield ""
@@ -375,7 +376,7 @@ def _table(titles: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> Iterator
 
 
 def _keys(table: Table) -> Iterator[str]:
-    rows = ((f"`{key.name}`", key.support, _effect(key)) for key in table.values())
+    rows = ((f"`{key.name}`", key.support.label, _effect(key)) for key in table.values())
     yield from _table(("Key", "Support", "Effect"), rows)
 
 

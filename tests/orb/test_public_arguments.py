@@ -9,6 +9,7 @@ from orb.concurrency import until_heard
 from orb.manifest.contents import Given
 from orb.manifest.context import Context
 from orb.manifest.deploy import read_update
+from orb.manifest.keys import Support
 from orb.manifest.resources import limits_of, read_resources
 
 OF_CONTEXT = (
@@ -31,3 +32,7 @@ OF_CONTEXT = (
 def test_new_arguments_follow_the_former_ones(called: Callable[..., object], former: str) -> None:
     names = former.split()
     assert list(inspect.signature(called).parameters)[: len(names)] == names
+
+
+def test_the_kinds_of_support_keep_their_released_values() -> None:
+    assert list(Support) == ["honoured", "partly", "harmless", "ignored", "refused"]
