@@ -65,7 +65,7 @@ def init(
     Run it again with more --server and --node options to add machines; existing certificates stay.
     With servers it also creates a context with the name of the cluster. Certificates are valid for
     825 days, and `orbctl status` warns 30 days before they expire: then run `orbctl init --renew`
-    and copy the new files to their machines. No restart is needed.
+    and copy the new files to their machines. Before that date, no restart is needed.
     """
     places = [_server(word) for word in servers]
     if places:  # the context gets this name

@@ -86,6 +86,12 @@ def certified_at(context: Context) -> Millis | None:
     return created_at(pem) if pem else None
 
 
+def certified_until(context: Context) -> Millis | None:
+    """When the caller's certificate expires; None if it shows none."""
+    pem = _certificate(context)
+    return end_of(pem) if pem else None
+
+
 def _certificate(context: Context) -> bytes:
     return next(iter(context.auth_context().get("x509_pem_cert", ())), b"")
 
@@ -258,8 +264,15 @@ class CertificateExpiries:
         return {who: ends_at for who, (ends_at, _) in self._of.items()}
 
     def accepted(self, state: State) -> dict[str, Millis]:
-        """Like `known`, without withdrawn certificates of people: nobody must renew these."""
+        """Like `known`, without withdrawn certificates of people: nobody must renew these.
+
+        The ends of nodes come from the state: with an expired certificate, a node never connects to
+        a new leader.
+        """
         found = self.known()
+        for node in state.nodes.values():
+            if node.certificate_ends is not None:
+                found[f"node {node.name}"] = node.certificate_ends
         for who, (_end, created) in self._of.items():
             kind, _, name = who.partition(" ")
             if kind == "user" and is_forgotten(state, key_of(name), created):

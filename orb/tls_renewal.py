@@ -17,7 +17,12 @@ LOOK_EVERY_S: Final = 10.0
 """The interval in which the files are checked for changes, in seconds."""
 TELL_EVERY_S: Final = 86_400.0
 """The interval of repeated warnings in the log, in seconds."""
-REMEDY: Final = "renew them with `orbctl init --renew`; no restart is needed"
+RENEW: Final = "run `orbctl init --renew` and copy the new files to their machines"
+REMEDY: Final = f"{RENEW} before that; then no restart is needed"
+LATE_REMEDY: Final = (
+    f"{RENEW}; if the certificates of all servers have expired, stop the servers before you copy "
+    "and start them afterwards, or nodes lose their tasks"
+)
 
 Period = tuple[Millis, Millis]
 """The first and the last moment of a certificate."""
@@ -145,5 +150,6 @@ async def warn_in_time(credentials: Credentials, clock: Clock) -> None:
             if ends_soon(at, now):
                 what = "a certificate has expired" if at <= now else "a certificate expires soon"
                 path = credentials.certificate.with_name(name)
-                log.warning(what, certificate=path, end=day(at), remedy=REMEDY)
+                remedy = LATE_REMEDY if at <= now else REMEDY
+                log.warning(what, certificate=path, end=day(at), remedy=remedy)
         await clock.sleep(TELL_EVERY_S)

@@ -12,6 +12,7 @@ from controlplane.api.nodes import listed, natural, obstacles
 from controlplane.api.rollouts import under_way
 from controlplane.api.services import is_in_trouble, services
 from controlplane.api.traffic import problems, refusal, unanswered
+from controlplane.raft.log import FIRST_RELEASE
 from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
 from controlplane.state.forgotten import how_to_return
 from controlplane.state.former_revisions import is_outgoing
@@ -19,8 +20,7 @@ from orb.cluster import ServerView, ServiceView, StatusView
 from orb.ids import Millis, NodeName, ServiceKey
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
 from orb.resources import Resources
-from orb.tls_renewal import REMEDY as RENEW
-from orb.tls_renewal import day, ends_soon
+from orb.tls_renewal import LATE_REMEDY, REMEDY, RENEW, day, ends_soon
 
 PROBLEMS_MAX: Final = 50
 """Problems in one answer; the rest are counted."""
@@ -103,6 +103,7 @@ def _problems(look: Look, views: tuple[ServiceView, ...]) -> Iterator[str]:
         lambda: _of_decisions(look),
         lambda: _of_refused_agents(look),
         lambda: _of_nodes(look),
+        lambda: _of_expired(look),
         lambda: problems(look.proxies),
         lambda: unanswered(look.state),
         lambda: mesh.problems(look),
@@ -121,19 +122,40 @@ def _problems(look: Look, views: tuple[ServiceView, ...]) -> Iterator[str]:
             yield f"a part of this status: {reported(error, 'status')}"
 
 
+def _of_expired(look: Look) -> Iterator[str]:
+    """Certificates of nodes, people and servers with which no new connection is accepted."""
+    late = {who: at for who, at in _ends(look).items() if at <= look.now}
+    if late:
+        kinds = {who.partition(" ")[0] for who in late}
+        remedy = RENEW if kinds <= {"node", "user"} else LATE_REMEDY
+        yield f"{_dated(late, 'expired', 'expired')}, so new connections are refused: {remedy}"
+
+
 def _of_identities(look: Look) -> Iterator[str]:
     """Certificates of nodes, people and servers that expire soon and would prevent connections."""
+    late = {who: at for who, at in _ends(look).items() if at > look.now and ends_soon(at, look.now)}
+    if late:
+        old = [str(one.name) for one in look.agreement.members if one.software == FIRST_RELEASE]
+        old = [name for name in old if f"server {name}" in late]
+        remedy = f"{RENEW}, then restart {listed(old)} (Orb {FIRST_RELEASE.version})"
+        yield f"{_dated(late, 'ends', 'end')}: {remedy if old else REMEDY}"
+
+
+def _ends(look: Look) -> dict[str, Millis]:
     found = {who: at for who, at in look.ends.items() if not _is_forgotten(look, who)}
     for member in look.agreement.members:
         if member.certificate_ends is not None:
             found[f"server {member.name}"] = member.certificate_ends
-    late = {who: at for who, at in found.items() if ends_soon(at, look.now)}
-    if late:
-        names = listed(sorted(late, key=lambda who: (late[who], natural(who))))
-        what, first = (
-            ("certificate", "ends") if len(late) == 1 else ("certificates", "end, the first")
-        )
-        yield f"the {what} of {names} {first} on {day(min(late.values()))}: {RENEW}"
+    return found
+
+
+def _dated(ends: dict[str, Millis], singular: str, plural: str) -> str:
+    """`the certificate of node n1 ends on 2024-05-01`, with one of the two verbs."""
+    names = listed(sorted(ends, key=lambda who: (ends[who], natural(who))))
+    what, verb = (
+        ("certificate", singular) if len(ends) == 1 else ("certificates", f"{plural}, the first")
+    )
+    return f"the {what} of {names} {verb} on {day(min(ends.values()))}"
 
 
 def _of_clocks(look: Look) -> Iterator[str]:

@@ -12,7 +12,7 @@ from controlplane.reconcilers.suitability import Suitability
 from controlplane.state import borrowed_folders, bound_paths, colocation, environments, homes
 from controlplane.state.bound_paths import NODES_TRIED_MAX
 from controlplane.state.tables import State, Task
-from orb.ids import NodeName, ServiceKey, TaskId
+from orb.ids import Millis, NodeName, ServiceKey, TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.spec import MountKind
 from orb.work import Assignment, NodeFacts, Report
@@ -136,10 +136,11 @@ def _beside(state: State, task: Task) -> dict[str, TaskId]:
     return {other.replica.service: other.id for other in known if other is not None}
 
 
-def must_register(state: State, facts: NodeFacts) -> bool:
-    """Whether the facts about the agent's machine differ from those in the state."""
+def must_register(state: State, facts: NodeFacts, ends: Millis | None = None) -> bool:
+    """Whether the facts about the agent's machine, or the time at which its certificate *ends*,
+    differ from those in the state."""
     node = state.nodes.get(facts.name)
-    return node is None or node.facts != facts
+    return node is None or node.facts != facts or node.certificate_ends != ends
 
 
 def is_news(state: State, node: NodeName, report: Report) -> bool:

@@ -97,9 +97,14 @@ class Collector:
         """Whether a report of the task is on its way into the state."""
         return task in self._reports.get(node, ()) or (node, task) in self._proposing
 
-    def register(self, facts: NodeFacts, certified_at: Millis | None = None) -> None:
-        """Queue the facts about a machine; they replace older ones in the queue."""
-        self._facts[facts.name] = RegisterNode(facts=facts, certified_at=certified_at)
+    def register(
+        self, facts: NodeFacts, certified_at: Millis | None = None, ends: Millis | None = None
+    ) -> None:
+        """Queue the facts about a machine and the dates of its certificate; they replace older ones
+        in the queue."""
+        self._facts[facts.name] = RegisterNode(
+            facts=facts, certified_at=certified_at, certificate_ends=ends
+        )
         self._has_news.set()
 
     def leave_blocks(self, node: NodeName, blocks: Sequence[str]) -> None:

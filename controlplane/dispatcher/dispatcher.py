@@ -18,7 +18,7 @@ from controlplane.dispatcher.mesh import Mesh
 from controlplane.dispatcher.messages import Encoder
 from controlplane.dispatcher.relays import Relays
 from controlplane.dispatcher.replaced_machines import ended_tasks, lost_volumes
-from controlplane.dispatcher.sessions import Claim, Session, Sessions
+from controlplane.dispatcher.sessions import UNDATED, Certified, Claim, Session, Sessions
 from controlplane.dispatcher.traffic import Traffic
 from controlplane.dispatcher.unhealthy import Unhealthy
 from controlplane.dispatcher.unknown_tasks import UnknownTasks
@@ -137,19 +137,18 @@ class Dispatcher:
         reports: Sequence[Report],
         cluster: str | None = None,
         address: str = "",
-        certified_at: Millis | None = None,
+        certified: Certified = UNDATED,
         *,
         blocks: Sequence[str] = (),
     ) -> Session:
         """Open a session for an agent that connects from *address* and belongs to *cluster*; None
-        if the agent is too old to know its cluster. Its certificate was created at *certified_at*,
-        and its containers use addresses of these *blocks*.
+        if the agent is too old to know its cluster. Its containers use addresses of these *blocks*.
 
         Raises NotLeader, Conflict if it belongs to another cluster, Forgotten if its node was
         removed, Denied if another machine has the name of the node, or what `Log.barrier` raises.
         """
         await self._be_sure()
-        self.belonging.check(facts.name, cluster or "", certified_at, facts.volumes)
+        self.belonging.check(facts.name, cluster or "", certified.at, facts.volumes)
         claim = Claim(facts.machine, address or facts.address)
         session = Session(facts.name, [report.task for report in reports], claim)
         self.names.take(session, is_connected=facts.name in self.sessions)
@@ -158,7 +157,7 @@ class Dispatcher:
             self.unknown.must_wait, reports_gone=cluster is not None
         )
         session.lost_volumes = lost_volumes(self.state, facts, claim)
-        session.certified_at = certified_at
+        session.certified = certified
         self.sessions.servers = _addresses(self._agreement.status())
         self.sessions.enter(session)
         self.traffic.connected(session.node)
@@ -189,8 +188,9 @@ class Dispatcher:
         if session.takes_routes is not bool(facts.proxy):
             session.takes_routes = bool(facts.proxy)
             session.wake.set()
-        if must_register(self.state, facts) or self._collector.has_facts(facts.name):
-            self._collector.register(facts, session.certified_at)
+        created, ends = session.certified
+        if must_register(self.state, facts, ends) or self._collector.has_facts(facts.name):
+            self._collector.register(facts, created, ends)
 
     async def report(self, session: Session, reports: Sequence[Report]) -> None:
         """Process reports of the agent's tasks. Waits while the queue is full."""

@@ -19,8 +19,16 @@ from controlplane.dispatcher.checks import (
 from controlplane.dispatcher.dispatcher import Dispatcher
 from controlplane.dispatcher.foreign_agents import Forgotten
 from controlplane.dispatcher.relays import AnyRelay, lost
-from controlplane.dispatcher.sessions import Session
-from controlplane.edge import CertificateExpiries, Context, Edge, caller, certified_at, host_of
+from controlplane.dispatcher.sessions import Certified, Session
+from controlplane.edge import (
+    CertificateExpiries,
+    Context,
+    Edge,
+    caller,
+    certified_at,
+    certified_until,
+    host_of,
+)
 from orb.concurrency import run_until_first_ends
 from orb.errors import Conflict, Denied, InvalidInput, OrbError, Unavailable
 from orb.ids import NodeName, ServiceKey
@@ -94,7 +102,7 @@ class Agents(AgentsServicer):
                 reports,
                 cluster,
                 host_of(context),
-                certified_at(context),
+                Certified(certified_at(context), certified_until(context)),
                 blocks=hello.blocks,
             )
         except Conflict:

@@ -4,7 +4,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from controlplane.dispatcher.assignments import (
     Difference,
@@ -62,6 +62,16 @@ class Claim:
 NOBODY: Final = Claim("", "")
 
 
+class Certified(NamedTuple):
+    """When the certificate of an agent was created, and when it expires; None if unknown."""
+
+    at: Millis | None = None
+    ends: Millis | None = None
+
+
+UNDATED: Final = Certified()
+
+
 class Session:
     """The session of a connected agent."""
 
@@ -78,8 +88,7 @@ class Session:
         """The last facts about the machine."""
         self.early: dict[TaskId, Report] = {}
         """The last reports of its tasks, while older servers cannot store all of their fields."""
-        self.certified_at: Millis | None = None
-        """When the agent's certificate was created."""
+        self.certified = UNDATED
         self.registered = False
         """Whether the state has contained its node."""
         self.ended: OrbError | None = None
@@ -340,7 +349,7 @@ class Sessions:
             is_removed = session.registered and not is_known
             if now_s - session.heard_s > SILENT_S_MAX:
                 session.end(Unavailable(f"nothing heard for {SILENT_S_MAX:.0f} s"))
-            elif is_removed or is_forgotten(state, session.node, session.certified_at):
+            elif is_removed or is_forgotten(state, session.node, session.certified.at):
                 session.end(Unavailable(f"{session.node} was removed from the cluster"))
             elif session.must_clear(state):
                 session.look_again()

@@ -192,6 +192,8 @@ class RegisterNode:
     facts: NodeFacts
     certified_at: Millis | None = None
     """When the certificate of its agent was created; None if unknown. Since rules 3."""
+    certificate_ends: Millis | None = None
+    """When that certificate expires; None if unknown. Since rules 3."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

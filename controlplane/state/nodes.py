@@ -51,6 +51,7 @@ def register(state: State, stamp: Stamp, command: RegisterNode) -> Answer:
         status=NodeStatus.READY,
         status_since=stamp.now if back else old.status_since,
         squeezed=not state.reserved[old.name].fits(facts.capacity),
+        certificate_ends=command.certificate_ends,
     )
     if node == old:
         return Applied(changed=False)
@@ -80,6 +81,7 @@ def _join(state: State, stamp: Stamp, command: RegisterNode) -> Answer:
         status=NodeStatus.READY,
         status_since=stamp.now,
         joined_at=stamp.now,
+        certificate_ends=command.certificate_ends,
     )
     indexes.put_node(state, node)
     _record(state, stamp, "node.joined", node.name, f"has joined from {facts.address}")

@@ -214,6 +214,8 @@ class Node:
     """Data that replicas last used here (controlplane.state.last_uses). Since rules 3."""
     blocks: tuple[str, ...] = ()
     """The address blocks of its containers: `10.216.0.0/26`."""
+    certificate_ends: Millis | None = None
+    """When the last certificate of its agent expires; None if unknown. Since rules 3."""
 
     @property
     def all_labels(self) -> dict[str, str]:

@@ -14,7 +14,7 @@ from controlplane.api.services import services
 from controlplane.api.status import PROBLEMS_MAX, status
 from controlplane.dispatcher.cloned_machines import Twins
 from controlplane.dispatcher.sessions import Claim
-from controlplane.raft.log import Role
+from controlplane.raft.log import Role, Software
 from controlplane.state.tables import Event, State, Task
 from orb.autoscale import Autoscale
 from orb.cluster import Amounts, NodeView, ReplicaView, ServiceView
@@ -636,7 +636,37 @@ def test_the_certificate_of_a_node_that_was_removed_is_nobodys_problem() -> None
     look = a_look(a_state_with(a_node("n1")))
     look = replace(look, ends={"node n1": look.now, "node n2": look.now})
     (problem,) = [one for one in status(look, Filter()).problems if "certificate" in one]
-    assert problem.startswith("the certificate of node n1 ends on")
+    assert problem.startswith("the certificate of node n1 expired on")
+
+
+RENEW = "run `orbctl init --renew` and copy the new files to their machines"
+
+
+@pytest.mark.parametrize(
+    ("who", "days", "told"),
+    [
+        ("node n1", 1, f"ends on 2023-11-15: {RENEW} before that; then no restart is needed"),
+        ("node n1", -1, f"expired on 2023-11-13, so new connections are refused: {RENEW}"),
+        ("server s2", 1, f"ends on 2023-11-15: {RENEW}, then restart s2 (Orb 0.1.0)"),
+        (
+            "server s1",
+            -1,
+            (
+                f"expired on 2023-11-13, so new connections are refused: {RENEW}; if the "
+                "certificates of all servers have expired, stop the servers before you copy and "
+                "start them afterwards, or nodes lose their tasks"
+            ),
+        ),
+    ],
+)
+def test_the_remedy_for_a_certificate_says_when_a_restart_is_needed(
+    who: str, days: int, told: str
+) -> None:
+    look = a_look(a_state_with(a_node("n1")))
+    agreement = an_agreement([replace(a_member("s2"), software=Software())])
+    look = replace(look, ends={who: Millis(look.now + days * 86_400_000)}, agreement=agreement)
+    problems = [one for one in status(look, Filter()).problems if "certificate" in one]
+    assert problems == [f"the certificate of {who} {told}"]
 
 
 def test_two_machines_with_one_certificate_are_both_named() -> None:

@@ -14,7 +14,7 @@ from controlplane.dispatcher.assignments import (
 from controlplane.dispatcher.messages import encoded
 from controlplane.state.apply import apply
 from controlplane.state.commands import Entry, ReportTasks
-from orb.ids import NodeName, ReplicaKey, TaskId
+from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.v1 import types_pb2
 from orb.wire import to_message
@@ -96,6 +96,7 @@ def test_only_facts_that_the_state_does_not_know_are_registered() -> None:
     assert not must_register(state, some_facts("n1", zone="a"))
     assert must_register(state, some_facts("n1", zone="b"))
     assert must_register(state, some_facts("n2", zone="a"))
+    assert must_register(state, some_facts("n1", zone="a"), Millis(1)), "a renewed certificate"
 
 
 def test_a_report_is_news_only_if_it_would_change_the_state() -> None:

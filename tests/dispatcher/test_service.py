@@ -8,6 +8,7 @@ from typing import Any
 import grpc
 import pytest
 
+from controlplane.edge import CertificateExpiries
 from orb.clock import SystemClock
 from orb.contents import digest_of
 from orb.ids import Millis, NodeName, TaskId
@@ -89,6 +90,19 @@ def test_the_agent_of_a_removed_node_ends_its_tasks_and_is_refused(tmp_path: Pat
     serve(tmp_path, story)
 
 
+def test_every_server_knows_when_the_certificate_of_a_node_ends(tmp_path: Path) -> None:
+    """With an expired one, the node never connects to the next leader."""
+
+    async def story(served: Serving) -> None:
+        await Agent(served).connect()
+        await until(lambda: "n1" in served.state.nodes)
+        ends = CertificateExpiries().accepted(served.state)
+        assert list(ends) == ["node n1"]
+        assert round((ends["node n1"] - SystemClock().now()) / 86_400_000) == 825
+
+    serve(tmp_path, story)
+
+
 def test_an_agent_that_returns_with_nothing_new_writes_nothing_to_the_log(tmp_path: Path) -> None:
     async def story(served: Serving) -> None:
         agent = Agent(served)
@@ -105,6 +119,7 @@ def test_an_agent_that_returns_with_nothing_new_writes_nothing_to_the_log(tmp_pa
         index = served.state.index  # nobody counts as silent for the next seconds
         agent.call.cancel()
         again = Agent(served)
+        again.stub = agent.stub  # with the same certificate
         whole = await again.connect(a_report(task))
         assert [(one.task, one.desired) for one in whole.set] == [(task, types_pb2.DESIRED_RUN)]
         await again.unheard()
