@@ -8,7 +8,7 @@
 
 from collections.abc import Collection, Iterator
 from dataclasses import replace
-from typing import Final
+from typing import Final, TypeVar, cast
 
 from controlplane.api.environments import check_trust
 from controlplane.api.kept_writers import check_kept_writers
@@ -18,15 +18,17 @@ from controlplane.api.successors import check_successors
 from controlplane.certificates.web import off_the_loop
 from controlplane.proposer import not_yet
 from controlplane.state import diffs, externals, releases, restored, written_volumes
+from controlplane.state.codec import decode_entry, encode_entry
 from controlplane.state.commands import (
     ApplyApp,
     Command,
+    Entry,
     RestartServices,
     ScaleService,
     UndoRelease,
 )
 from controlplane.state.tables import Release, State
-from controlplane.state.vocabulary import agreed, lacking
+from controlplane.state.vocabulary import Speaker, agreed, lacking
 from orb import pem
 from orb.contents import SecretSpec, digest_of
 from orb.errors import Conflict, InvalidInput
@@ -36,6 +38,8 @@ from orb.spec import AppSpec
 from orb.traffic import TLS_AUTO, TLS_OFF
 from orb.trust import needs
 from orb.v1 import control_pb2 as pb
+
+C = TypeVar("C", bound=Command)
 
 ORIGIN_CHARACTERS_MAX: Final = 1_000
 """The longest origin; a longer one is refused."""
@@ -118,11 +122,16 @@ def check_scale(state: State, command: ScaleService) -> None:
         check_volumes(state, command.service.owner, spec)
 
 
-def check_understood(look: Look, command: Command) -> None:
-    """Raises Unavailable while some server cannot read the command, as the proposer does."""
+def as_understood(look: Look, command: C) -> C:
+    """The command as the proposer would write it, without the hints that some server cannot read.
+    Raises Unavailable if that server lacks more than hints."""
     words = agreed(look.state)
-    if words is not None and (missing := lacking(command, words)):
+    if words is None:
+        return command
+    if missing := lacking(command, words):
         raise not_yet(missing, look.agreement)
+    entry = Entry(command=command, now=look.now, author="")
+    return cast("C", decode_entry(encode_entry(entry, Speaker(words))).command)
 
 
 def check_origin(state: State, app: AppKey, spec: AppSpec, request: pb.ApplyRequest) -> None:

@@ -7,8 +7,8 @@ from typing import Final
 from controlplane.api.capacity import idle_though_full
 from controlplane.api.changes import Looks
 from controlplane.api.checks import (
+    as_understood,
     check_declared,
-    check_understood,
     check_undo,
     notes_on_data_elsewhere,
     notes_on_same_project,
@@ -52,7 +52,7 @@ class Plans:
                 notes += notes_on_data_elsewhere(look.state, app, command.spec)
             else:
                 await check_undo(look.state, command)
-            check_understood(look, command)
+            command = as_understood(look, command)
             copy = fork(look.state)  # before any await: the thread must not see later changes
             # A thread cannot be cancelled, so the turn lasts until it has ended.
             view = await run_to_its_end(asyncio.to_thread(_rehearse, copy, command, app, look.now))

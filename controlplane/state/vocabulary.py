@@ -81,6 +81,8 @@ HINTS: Final[Words] = frozenset(
         "RollBack.service",
         "ServiceSpec.may_finish",
         "RestartPolicy.ends_if_lost",
+        "ContainerSpec.sigterm_set",
+        "TaskSpec.healthcheck_times",
     }
 )
 """Fields that can be left out until all servers know them: older releases worked without them. So

@@ -1,18 +1,23 @@
-"""Plans whose caller has gone away."""
+"""Plans whose caller has gone away, and plans during an upgrade."""
 
 import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import replace
 from typing import Any
 
+from controlplane.api.checks import as_understood
 from controlplane.api.look import Look
 from controlplane.api.plan import PLANS_AT_ONCE, Plans
+from controlplane.state.commands import ApplyApp
+from controlplane.state.tables import State
+from orb.spec import Healthcheck
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
 from tests.api.looks import a_look
-from tests.factories import a_node, a_state_with, an_app_spec
+from tests.factories import a_node, a_service_spec, a_state_with, an_app_spec
 
 REQUEST = pb.PlanRequest(apply=pb.ApplyRequest(spec=to_message(an_app_spec(), types_pb2.AppSpec)))
 
@@ -60,3 +65,19 @@ async def test_a_cancelled_plan_keeps_its_turn_until_its_simulation_has_ended() 
     await waiting
     await asyncio.wait(cancelled)
     assert (begun, cluster.looks) == (PLANS_AT_ONCE, PLANS_AT_ONCE + 1)
+
+
+def test_manifests_of_the_first_release_are_understood_beside_its_servers() -> None:
+    """`stop_signal: SIGTERM`, and a `healthcheck` without `test`."""
+    plain = a_service_spec()
+    task = replace(
+        plain.task,
+        container=replace(plain.task.container, sigterm_set=True),
+        healthcheck_times=Healthcheck(test=()),
+    )
+    asked, stored = (
+        ApplyApp(environment="default", spec=an_app_spec(one))
+        for one in (replace(plain, task=task), plain)
+    )
+    assert as_understood(a_look(State(rules=1, words=frozenset())), asked) == stored
+    assert as_understood(a_look(State()), asked) == asked
