@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from controlplane.state import events, first_release, indexes
+from controlplane.state import events, first_release, indexes, rules
 from controlplane.state.codec import FORMAT, Format, check_read
 from controlplane.state.records import StoredSecret
 from controlplane.state.tables import (
@@ -43,6 +43,9 @@ FRAME_BYTES_MAX: Final = 256 * 1024 * 1024
 
 _HEADER_BYTES: Final = 8
 """The header of each frame: length and CRC-32, four bytes each, big-endian."""
+_BARS_FIRST_RELEASE: Final = Format(version=2).pack("rules", None)
+"""The frame after the head once the cluster follows newer rules. The first release skips fields
+that it does not know, and would lose them; at this version it stops and asks for a newer Orb."""
 
 
 class _Head(msgspec.Struct, array_like=True):
@@ -124,6 +127,9 @@ def _encoded(
 ) -> Iterator[bytes]:
     yield frame(form.pack("snapshot", speaker.plain(head) if speaker else head))
     frames = 1
+    if head.rules > rules.FIRST_RELEASE:
+        yield frame(_BARS_FIRST_RELEASE)
+        frames += 1
     for name, records in copies.items():
         for part in _parts(records, _TABLES[name].per_frame):
             yield frame(form.pack(name, speaker.plain(part) if speaker else part))
@@ -151,6 +157,8 @@ def restored(data: Iterable[bytes], form: Format = FORMAT) -> State:
     """Decode a state from chunks of any size. Raises StorageDamaged."""
     state = State()
     for frames, payload in enumerate(_payloads(data)):
+        if frames == 1 and payload == _BARS_FIRST_RELEASE:
+            continue
         kind, body = form.unpack(payload)
         if kind == "end":
             _check_end(body, frames)

@@ -9,7 +9,9 @@ import pytest
 
 from cli.client import Client
 from cli.queries import Query, Unsupported
-from controlplane.state.tables import RULES
+from controlplane.state.snapshots import chunks
+from controlplane.state.tables import RULES, State
+from controlplane.state.vocabulary import SINCE
 from orb.lifecycle import Availability
 from tests.cluster.harness import ROOT, SERVERS, Cluster, an_app, patiently
 
@@ -74,6 +76,25 @@ async def test_servers_and_agents_are_upgraded_one_by_one(released: Path, tmp_pa
         await cluster.digests_agree()
     finally:
         cluster.close()
+
+
+@pytest.mark.parametrize("rules", [1, RULES])
+def test_the_released_version_opens_only_snapshots_of_its_own_rules(
+    released: Path, rules: int
+) -> None:
+    """It would drop what it does not know, and a majority of such servers could lead."""
+    state = State(rules=rules, words=frozenset() if rules == 1 else SINCE)
+    code = "import sys, controlplane.state.snapshots as s; s.restored([sys.stdin.buffer.read()])"
+    read = subprocess.run(
+        [sys.executable, "-c", code],
+        input=b"".join(chunks(state)),
+        cwd=released,
+        env={"PYTHONPATH": str(released)},
+        capture_output=True,
+        check=False,
+    )
+    told = (read.returncode, b"Run a newer Orb on this server" in read.stderr)
+    assert told == ((0, False) if rules == 1 else (1, True))
 
 
 async def restart(cluster: Cluster, server: str, *, today: bool = False) -> None:

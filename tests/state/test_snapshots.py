@@ -70,7 +70,7 @@ def test_a_snapshot_is_of_the_moment_it_was_asked_for() -> None:
 
 def test_a_large_table_comes_in_several_parts() -> None:
     parts = list(snapshots.chunks(big_state()))
-    assert len(parts) == 1 + 1 + 1 + 1 + 1 + 1 + 12 + 12 + 1 + 1
+    assert len(parts) == 2 + 1 + 1 + 1 + 1 + 1 + 12 + 12 + 1 + 1
     assert max(map(len, parts)) < 100_000
 
 
