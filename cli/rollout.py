@@ -62,7 +62,8 @@ def status(scope: Scope, *, name: str, once: bool, output: str, timeout: float) 
             for line in view_table("rollouts", views, now()):
                 click.echo(in_scope(line))
         release = await _current(client, environment, app)
-        warn_of_rollback(release)
+        if release.automatic:
+            warn_of_rollback(await _releases(client, environment, app, limit=2) or [release])
         applied = AppliedRelease(app=app, release=release.number, changed=False)
         if once or output != "table":
             from cli.following import check_current_state, current_state

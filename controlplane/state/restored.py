@@ -90,10 +90,13 @@ def _is_same(state: State, old: _Version, new: _Version) -> bool:
 def _before(state: State, command: UndoRelease, now: Release, part: _Part) -> Release | None:
     """The release before *now* whose *part* an undo restores."""
     kept = state.releases[command.app]
+    # Those after the target of a rollback have the version that failed, even if they were done.
+    goes_further = now.automatic and state.rules >= GOES_FURTHER_RULES
+    newest = now.restores if goes_further else now.number - 1
     others = {
         number: each.status
         for number, each in kept.items()
-        if number < now.number
+        if number <= newest
         and each.status is not ReleaseStatus.FAILED
         and (before := part(_spec(state, command, each))) is not None
         and not _is_same(state, before, part(now.spec))
@@ -195,7 +198,7 @@ def _changed_together(
     kept = state.releases[now.app]
     numbers = [number for number in sorted(kept) if good.number <= number <= now.number]
     specs = [with_current_secrets(state, kept[number]) for number in numbers]
-    groups = [_changed(state, old, new) for old, new in pairwise(specs)]
+    groups = [changed_services(state, old, new) for old, new in pairwise(specs)]
     disks = state.rules >= DISKS_RULES
     for spec in (good.spec, now.spec):
         if (ties := ties_of(spec.services, disks=disks)) is not None:
@@ -206,7 +209,7 @@ def _changed_together(
     return found
 
 
-def _changed(state: State, old: AppSpec, new: AppSpec) -> frozenset[str]:
+def changed_services(state: State, old: AppSpec, new: AppSpec) -> frozenset[str]:
     """The services that a release changed, apart from the number of replicas."""
     before, after = diffs.by_name(old), diffs.by_name(new)
     return frozenset(
