@@ -4,6 +4,7 @@ from controlplane.reconcilers.replica_tasks import Place, stops_first
 from controlplane.reconcilers.silent_nodes import should_brake
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.colocation import all_leaders
+from controlplane.state.nodes import BRAKED_RULES
 from controlplane.state.tables import Release, Task
 from orb.ids import Millis
 from orb.lifecycle import NodeStatus
@@ -37,17 +38,21 @@ def joins_braked(survey: Survey, task: Task) -> bool:
 
 def without_brake(survey: Survey, release: Release, last: Millis) -> Millis:
     """The time of the *last* progress, moved on by as long as the brake has held, at most to its
-    end. So nodes that come and go prevent the deadline only if the brake never ends."""
+    end. Until then, only the silence of nodes that have returned counts, at most to the last
+    return. So a node that comes and goes delays the deadline, but does not prevent it."""
     total, until, since = release.braked_ms, release.braked_at, survey.state.brake_since
     if since is not None:
-        total += survey.now - max(since, release.status_since)
-        until = max(until, _eased_at(survey))
+        held = survey.now - max(since, release.status_since)
+        if should_brake(survey):
+            is_noted = survey.state.rules >= BRAKED_RULES
+            held = min(held, release.silent_ms) if is_noted else held
+            until = max(until, _last_return(survey))
+        else:  # it ends in this pass
+            until = max(until, survey.now)
+        total += held
     return Millis(max(last, min(last + total, until)))
 
 
-def _eased_at(survey: Survey) -> Millis:
-    """While the brake holds: when a node last returned, or now if the brake ends in this pass."""
-    if not should_brake(survey):
-        return survey.now
+def _last_return(survey: Survey) -> Millis:
     ready = (node for node in survey.state.nodes.values() if node.status is NodeStatus.READY)
     return max((node.status_since for node in ready), default=Millis(0))

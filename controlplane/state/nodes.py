@@ -17,7 +17,7 @@ from controlplane.state.commands import (
 from controlplane.state.events import About
 from controlplane.state.own_commands import SetBrake
 from controlplane.state.stamp import Stamp
-from controlplane.state.tables import Node, State
+from controlplane.state.tables import Node, Release, State
 from orb.ids import Millis, NodeName
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus
 from orb.resources import Resources
@@ -57,6 +57,7 @@ def register(state: State, stamp: Stamp, command: RegisterNode) -> Answer:
         return Applied(changed=False)
     indexes.put_node(state, node)
     if back:
+        _note_return(state, old, stamp.now)
         _record(state, stamp, "node.ready", node.name, "is back")
     _record_trouble(state, stamp, old, node)
     if node.squeezed and not old.squeezed:
@@ -98,6 +99,8 @@ def set_status(state: State, stamp: Stamp, command: SetNodeStatus) -> Answer:
     if node.status is command.new:
         return Applied(changed=False)
     indexes.put_node(state, replace(node, status=command.new, status_since=stamp.now))
+    if command.new is NodeStatus.READY:
+        _note_return(state, node, stamp.now)
     word = command.new.name.lower()
     why = f": {command.reason}" if command.reason else ""
     _record(state, stamp, f"node.{word}", node.name, f"is {word}{why}")
@@ -181,11 +184,25 @@ def set_brake(state: State, stamp: Stamp, command: SetBrake) -> Answer:
 
 def _note_brake(state: State, since: Millis, now: Millis) -> None:
     """Add the time of the brake to the rolling releases, whose deadlines do not count it."""
-    for app in state.apps.values():
-        release = state.releases.get(app.key, {}).get(app.release)
-        if release is not None and release.status is ReleaseStatus.ROLLING:
-            total = release.braked_ms + max(0, now - max(since, release.status_since))
-            state.releases[app.key][app.release] = replace(release, braked_ms=total, braked_at=now)
+    for release in _rolling(state):
+        total = release.braked_ms + max(0, now - max(since, release.status_since))
+        noted = replace(release, braked_ms=total, braked_at=now, silent_ms=0)
+        state.releases[release.app][release.number] = noted
+
+
+def _note_return(state: State, node: Node, now: Millis) -> None:
+    """Add the silence of a node under the brake to the rolling releases: they may have waited."""
+    if state.brake_since is None or state.rules < BRAKED_RULES:
+        return
+    for release in _rolling(state):
+        since = max(state.brake_since, node.status_since, release.status_since)
+        total = release.silent_ms + max(0, now - since)
+        state.releases[release.app][release.number] = replace(release, silent_ms=total)
+
+
+def _rolling(state: State) -> list[Release]:
+    found = (state.releases.get(app.key, {}).get(app.release) for app in state.apps.values())
+    return [one for one in found if one is not None and one.status is ReleaseStatus.ROLLING]
 
 
 def is_amount(resources: Resources) -> bool:

@@ -111,6 +111,8 @@ class Release:
     """For how long the brake has held while it was rolling. Since rules 3."""
     braked_at: Millis = Millis(0)
     """When that last ended."""
+    silent_ms: int = 0
+    """For how long the nodes that have returned under the present brake were silent meanwhile."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

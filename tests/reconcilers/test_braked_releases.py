@@ -220,3 +220,32 @@ def test_a_renamed_service_waits_for_its_data_on_silent_nodes(replicas: int) -> 
     cluster.run(90, 2_000)
 
     assert cluster.release() == (number, ReleaseStatus.DONE, "")
+
+
+@pytest.mark.parametrize("away", ["n1", "n2"], ids=["its own", "another"])
+@pytest.mark.parametrize("registers", [False, True])
+def test_a_node_that_comes_and_goes_under_a_lasting_brake_keeps_no_bad_release(
+    away: str, *, registers: bool
+) -> None:
+    cluster, lost = Toy(nodes=5), ["n3", "n4", "n5"]
+    hanging(cluster, replace(WITH_DATA, replicas=1))
+
+    for _ in range(6):
+        cluster.silent = [away, *lost]
+        cluster.run(5, 1_000)
+        cluster.silent = lost
+        if registers:
+            cluster.do(RegisterNode(facts=cluster.state.nodes[NodeName(away)].facts))
+        cluster.run(120, 10_000)
+
+    assert (cluster.is_braked(), cluster.living()) == (True, ["web/1@n1 r3 RUNNING"])
+
+
+def test_the_update_goes_on_if_its_own_node_returns_with_a_new_agent() -> None:
+    cluster = waiting_for_long(5, replace(WITH_DATA, replicas=1))
+
+    cluster.silent.remove("n1")
+    cluster.do(RegisterNode(facts=cluster.state.nodes[NodeName("n1")].facts))
+    cluster.run(90, 2_000)
+
+    assert cluster.release() == (2, ReleaseStatus.DONE, "")
