@@ -279,8 +279,7 @@ def _is_updating(survey: Survey, place: Place) -> bool:
         return not is_over(place, survey.now)
     new = [task for task in place.wanted if task.revision == place.service.revision]
     if not new:
-        is_done = survey.has_both(place.service) and has_completed(place, survey.now)
-        return _has_begun(survey, place) and not is_done
+        return _has_begun(survey, place) and not has_completed(place, survey.now)
     if not any(may_replace(survey, task) for task in new):
         return True
     if survey.has_both(place.service):
