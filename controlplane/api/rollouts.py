@@ -11,7 +11,7 @@ from controlplane.api.paused_services import why_down_in_pause
 from controlplane.api.replicas import NO_REASON, StateReason, state_reason
 from controlplane.api.services import Count, count_of, has_done_its_work
 from controlplane.api.shares import remarks, routed_share
-from controlplane.reconcilers.deadlines import why_it_stays
+from controlplane.reconcilers.deadlines import way_out, why_it_stays
 from controlplane.reconcilers.dependencies import why_it_cannot_complete
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.health import health_of
@@ -55,6 +55,9 @@ def rollouts(look: Look, wanted: Filter) -> Iterator[RolloutView]:
             stays = "" if view.message else held or _why_it_stays(survey, service, release)
             if stays:
                 view = replace(view, message=stays, cause=stays)
+            if not held and (way := _way_out(survey, service, release)):
+                message = "; ".join(filter(None, (view.message, way)))
+                view = replace(view, message=message, cause=view.cause or way)
             yield replace(view, health=health.value, failure=why)
 
 
@@ -79,6 +82,11 @@ def _held_by_brake(survey: Survey, service: Service, release: Release) -> str:
         f"the release waits for {listed(sorted(nodes, key=natural))} to answer, because evictions "
         "are paused; `orbctl forget` gives up a node that is lost for good"
     )
+
+
+def _way_out(survey: Survey, service: Service, release: Release) -> str:
+    """How a person can keep the service from missing the deadline of a rolling release."""
+    return way_out(survey, service) if release.status is ReleaseStatus.ROLLING else ""
 
 
 def _why_it_stays(survey: Survey, service: Service, release: Release) -> str:
@@ -154,7 +162,8 @@ def _listed(look: Look, survey: Survey, release: Release) -> str:
         elif phase:
             is_problem = count.ready < count.desired  # `status` tells why below
             obstacle = "" if is_problem else _obstacle(look, service, release).message
-            phases.append(f"{name} {phase}{f' ({obstacle})' if obstacle else ''}")
+            said = "; ".join(filter(None, (obstacle, _way_out(survey, service, release))))
+            phases.append(f"{name} {phase}{f' ({said})' if said else ''}")
     more = f" and {len(phases) - PHASES_MAX} more" if len(phases) > PHASES_MAX else ""
     return "; ".join(phases[:PHASES_MAX]) + more or AS_IT_SHOULD_BE
 

@@ -214,6 +214,38 @@ def _why_its_turn_is_late(survey: Survey, place: Place, places: Sequence[Place])
     return f"{place.replica.key.name} is not updated while no node takes {late[0].replica.key.name}"
 
 
+def way_out(survey: Survey, service: Service) -> str:
+    """What a person can do for a service that is about to miss its deadline although its version
+    may be good; empty if nothing is known."""
+    places, turns = survey.kept.get(service.key, ()), service.spec.update.parallelism
+    ahead = sum(_has_got_newest(one) and survey.lacks_node(one) for one in places)
+    is_held_up = service.is_stateful and 0 < turns <= ahead
+    for place in places if is_held_up else ():
+        if not survey.lacks_node(place) and (why := _why_its_turn_is_late(survey, place, places)):
+            return (
+                f"{why}, because the others may hold a majority; if they may stop, apply it with "
+                f"`parallelism: {ahead + 1}` in `update_config`"
+            )
+    slow = (task for place in places for task in place.wanted if _is_slow(survey, service, task))
+    for task in slow:
+        return (
+            f"{task.replica.name} is not ready after half of its deadline; if it only needs more "
+            "time, as for a migration, apply it with a longer `x-orb.rollout.deadline`, which does "
+            "not restart it"
+        )
+    return ""
+
+
+def _is_slow(survey: Survey, service: Service, task: Task) -> bool:
+    """Whether a new task has run for half of its deadline, and its whole start period, without
+    being ready."""
+    if service.spec.is_job or task.revision != service.revision or task.node in survey.silent:
+        return False
+    if task.state is not TaskState.RUNNING or task.served_since is not None:
+        return False
+    return survey.now - task.since > max(allowed_ms(service) // 2, starts_within_ms(service))
+
+
 def _has_got_newest(place: Place) -> bool:
     tasks = (*place.wanted, *place.stopping, *place.ended)
     return any(task.revision == place.service.revision for task in tasks)

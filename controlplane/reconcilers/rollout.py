@@ -114,14 +114,17 @@ def _due(survey: Survey, stuck: list[Place]) -> Iterator[Place]:
 def _in_turn(survey: Survey, service: Service, places: Sequence[Place]) -> list[Place]:
     """The replicas in the order of their updates. If a step replaces old tasks because of their
     sidecars, the highest numbers come first: scaling down then leaves the old version. Those of a
-    withdrawn canary come before others that serve as well."""
+    withdrawn canary come before others that serve as well. If none serves, one without a node
+    comes last: it would use up the turn, and so prevent the repair."""
     singles = (single_sidecar(survey.state, one.replica.key, survey.now) for one in places)
     if is_in_steps(service) and not service.stops_first and any(singles):
         places = places[::-1]
+    is_down = service.stops_first and not any(any(_serves(survey, one)) for one in places)
 
     def turn(place: Place) -> tuple[bool, ...]:
         is_good = not all(is_withdrawn(survey.state, service, task) for task in place.wanted)
-        return *_serves(survey, place), is_good
+        waits = is_down and all(task.node is None for task in place.wanted)
+        return *_serves(survey, place), waits, is_good
 
     return sorted(places, key=turn)
 
