@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from controlplane.api.look import option_for
 from controlplane.reconcilers.suitability import Suitability
 from controlplane.state.cordons import keeps_data_users
-from controlplane.state.former_revisions import outgoing, successors, volumes_of
+from controlplane.state.former_revisions import is_off, outgoing, successors, volumes_of
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.tables import Node, Service, State, Task
 from orb.errors import Conflict
@@ -34,7 +34,7 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
         is_braked = state.brake_since is not None
         silent = next(_serving(state, old, NodeStatus.SUSPECT), None) if is_braked else None
         for new in successors(state, old.spec, beside, spec) if tasks or silent else ():
-            awaited = silent or (_silent_holder(state, old, new) if is_braked else None)
+            awaited = silent or (_silent_holder(state, app, spec, new) if is_braked else None)
             if awaited and (new.replicas or new.is_global):
                 why = f"{awaited.node} and most other nodes do not answer"
                 raise _refusal(state, old, new, why, "wait until they do; ")
@@ -61,15 +61,16 @@ def _serving(state: State, service: Service, status: NodeStatus) -> Iterator[Tas
                 yield task
 
 
-def _silent_holder(state: State, old: Service, new: ServiceSpec) -> Task | None:
-    """A task on a silent node with a volume of *new*, which waits for its end even if it does not
-    serve."""
+def _silent_holder(state: State, app: AppKey, spec: AppSpec, new: ServiceSpec) -> Task | None:
+    """A task on a silent node that gives up a volume of *new*, which waits for its end even if it
+    does not serve or belongs to a third service."""
     wanted = set(volumes_of(new.task))
-    for replica in state.replicas_in(old.key):
-        for task in state.tasks_in(replica.key):
-            node = None if task.node is None or task.ended else state.nodes.get(task.node)
-            is_silent = node is not None and node.status is NodeStatus.SUSPECT
-            if is_silent and not wanted.isdisjoint(volumes_of(state.spec_of(task))):
+    keeps = {one.name: volumes_of(one.task) for one in spec.services if not is_off(one)}
+    silent = (node for node in state.nodes.values() if node.status is NodeStatus.SUSPECT)
+    for task in (task for node in silent for task in state.tasks_at(node.name)):
+        if task.replica.owner.owner == app:
+            held = wanted.intersection(volumes_of(state.spec_of(task)))
+            if held.difference(keeps.get(task.replica.service, ())):
                 return task
     return None
 

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping
+from contextlib import nullcontext
 from dataclasses import replace
 from typing import Any
 
@@ -185,3 +186,29 @@ def test_a_silent_replica_that_does_not_serve_still_has_the_data(second: dict[st
         "db would stop, and pg, which takes over from it, could not start: "
         "n2 and most other nodes do not answer"
     )
+
+
+@pytest.mark.parametrize(
+    ("backup", "is_refused"),
+    [
+        ((), True),
+        ((replace(database("backup"), replicas=0),), True),
+        ((a_service_spec(name="backup"),), True),
+        ((database("backup"),), False),
+    ],
+    ids=["removed", "scaled to 0", "without the volume", "as before"],
+)
+def test_a_third_service_may_have_the_data_on_a_silent_node(
+    backup: tuple[ServiceSpec, ...], *, is_refused: bool
+) -> None:
+    state = a_state_with(
+        a_node("n1"),
+        a_node("n2", status=NodeStatus.SUSPECT),
+        a_service("db", spec=database()),
+        a_service("backup", spec=database("backup")),
+        a_task(1, "db/1", node="n1"),
+        a_task(2, "backup/1", node="n2", ready=False),
+    )
+    state.brake_since = Millis(1)
+    with pytest.raises(Conflict, match="n2 and most other nodes") if is_refused else nullcontext():
+        check_successors(state, SHOP, an_app_spec(database("pg"), *backup))
