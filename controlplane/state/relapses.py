@@ -38,18 +38,20 @@ def earlier_release(state: State, now: Release, name: str) -> Release | None:
 
 def without_release(state: State, first: Release, now: Release, name: str) -> AppSpec | None:
     """The app of *now* with the service as it was before the release *first*. None if that is not
-    known, or if it would take back a change of a later release."""
+    known, or if it would take back a change of a later release or remove a service, which these may
+    use without saying so."""
     good = last_done(state, now.app, first.number)
     kept = state.releases[now.app]
     if good is None or any(number not in kept for number in range(good.number, first.number)):
         return None
-    spec = without_failed(state, good, now, counts.kept(state, good, now), name)
+    then = counts.with_changes(counts.kept(state, good, now), first.spec, now.spec)
+    spec = without_failed(state, good, now, then, name)
     spec = externals.as_stored(state, now.app.environment, spec)
     spec = externals.with_unchanged(spec, good.spec, now.spec)
     returning = changed_services(state, now.spec, spec)
     later = changed_services(state, first.spec, now.spec)
     is_alone = name in returning and returning.isdisjoint(later)
-    return spec if is_alone else None
+    return spec if is_alone and returning <= {one.name for one in spec.services} else None
 
 
 def failed_before(state: State, rollback: Release) -> int:

@@ -114,6 +114,19 @@ def test_no_change_of_a_later_release_is_taken_back(later: list[ServiceSpec]) ->
     assert (statuses(cluster), "RollBack" in cluster.log) == ([DONE, DONE, DONE], False)
 
 
+def test_no_service_is_removed_that_a_later_release_may_use() -> None:
+    cluster = released(shop(api=1), shop(api=1, web=2), shop(api=2, web=2))
+    cluster.run(240, 1_000)
+    assert statuses(cluster) == [DONE, DONE, DONE]
+
+
+def test_replicas_that_a_later_release_has_added_stay() -> None:
+    api, web = shop(api=2, web=2)
+    cluster = released(shop(api=1, web=1), shop(api=1, web=2), [api, replace(web, replicas=4)])
+    cluster.run(240, 1_000)
+    assert (images(cluster), cluster.state.services[WEB].spec.replicas) == (["api:v2", "web:v1"], 4)
+
+
 def test_the_ten_minutes_do_not_start_again() -> None:
     cluster = released(shop(api=1, web=1), shop(api=1, web=2), crashing=())
     dies_again_and_again(cluster, 2, lives_s=240)
