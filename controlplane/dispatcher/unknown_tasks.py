@@ -19,16 +19,16 @@ from controlplane.scheduler.shared_data import writes_shared_data
 from controlplane.state.tables import State, Task
 from orb.clock import Clock
 from orb.ids import NodeName
-from orb.lifecycle import TERMINAL, NodeStatus, TaskState
+from orb.lifecycle import TERMINAL, Availability, NodeStatus, TaskState
 from orb.work import Report, Usage
 
 CONNECT_S: Final = 15.0
 """The time for agents to find the leader, in seconds: the state may lack their nodes."""
 KNOWN_CONNECT_S: Final = 60.0
-"""The same for nodes that it has. An agent that comes later is not waited for."""
+"""The same for cordoned nodes that it has. Others are waited for as long as the mark stays."""
 WAIT_S_MAX: Final = 600.0
 """This many seconds after the first agent has called, nothing waits any more: unknown tasks that
-have not ended by then hang."""
+have not ended by then hang, and nodes that have not connected are lost."""
 
 
 class UnknownTasks:
@@ -43,7 +43,8 @@ class UnknownTasks:
         """Set once an agent has called this server or another leader."""
         self._began_s = clock.monotonic()
         self._awaited: set[NodeName] = set()
-        """The nodes that have not connected in this term, and were not down before it."""
+        """The nodes that have not connected in this term. One that is down may have returned since
+        the copy, or this server has found it down before a restart."""
         self._stopping: set[NodeName] = set()
         """The nodes with unknown tasks."""
 
@@ -61,11 +62,10 @@ class UnknownTasks:
 
     def begin(self) -> None:
         """Start a term as leader, when the first agent calls."""
-        nodes = self._state.nodes.values()
         self._has_begun = True
         self._is_found.set()
         self._began_s = self._clock.monotonic()
-        self._awaited = {node.name for node in nodes if node.status is not NodeStatus.DOWN}
+        self._awaited = set(self._state.nodes)
         self._stopping.clear()
 
     def follow(self) -> None:
@@ -98,10 +98,17 @@ class UnknownTasks:
             node = self._state.nodes.get(name)
             if node is None or node.status is not NodeStatus.DOWN:
                 return f"waits until {name} has stopped unknown tasks, which may have its data"
-        patience = KNOWN_CONNECT_S if self._awaited else CONNECT_S
+        late = [self._state.nodes[name] for name in self._awaited if name in self._state.nodes]
+        patience = KNOWN_CONNECT_S if late else CONNECT_S
         if not self._has_begun or self._clock.monotonic() - self._began_s < patience:
-            return "waits up to a minute for all nodes to connect: one may still use its data"
-        return ""
+            return "waits for all nodes to connect: one may still use its data"
+        active = (node.name for node in late if node.availability is Availability.ACTIVE)
+        if (first := min(active, default=None)) is None:
+            return ""
+        return (
+            f"waits up to ten minutes for {first} to connect, which may still use its data; if "
+            f"that machine is off, `orbctl cordon {first}` ends the wait for it"
+        )
 
     def must_wait(self, task: Task, *, reports_gone: bool) -> bool:
         """Whether a node that lacks its task must not get it yet. The restored state has placed it

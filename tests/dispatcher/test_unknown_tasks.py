@@ -15,9 +15,10 @@ from controlplane.dispatcher.sessions import Session
 from controlplane.dispatcher.unknown_tasks import CONNECT_S, KNOWN_CONNECT_S, WAIT_S_MAX
 from controlplane.raft.founding import RECOVERED
 from controlplane.scheduler import Scheduler
+from controlplane.state import indexes
 from controlplane.state.tables import State
 from orb.errors import Conflict
-from orb.lifecycle import NodeStatus, TaskState
+from orb.lifecycle import Availability, NodeStatus, TaskState
 from orb.spec import Mount, MountKind, VolumeSpec
 from orb.v1 import control_pb2 as pb
 from orb.work import Report, Usage
@@ -38,8 +39,12 @@ from tests.factories import (
 )
 from tests.virtual_time import run
 
-CONNECTS = "waits up to a minute for all nodes to connect: one may still use its data"
+CONNECTS = "waits for all nodes to connect: one may still use its data"
 STOPS = "waits until n2 has stopped unknown tasks, which may have its data"
+LATE = (
+    "waits up to ten minutes for n2 to connect, which may still use its data; if that machine is "
+    "off, `orbctl cordon n2` ends the wait for it"
+)
 STOPPED = replace(a_report(1), state=TaskState.STOPPED, unseen=True)
 NFS = replace(a_volume(), volume=VolumeSpec(name="data", driver_opts={"type": "nfs"}))
 BIND = Mount(kind=MountKind.BIND, source="/mnt/db", target="/db")
@@ -95,10 +100,12 @@ def test_without_a_restore_nothing_waits_after(reports: list[Report], tmp_path: 
     ids=["runs", "has crashed", "an unknown one has ended", "was stopped", "is gone"],
 )
 @pytest.mark.parametrize(
-    ("others", "seconds"), [(["n2"], CONNECT_S), ([], KNOWN_CONNECT_S)], ids=["all", "one is late"]
+    ("others", "seconds", "then"),
+    [(["n2"], CONNECT_S, ""), ([], KNOWN_CONNECT_S, LATE)],
+    ids=["all", "one is late"],
 )
 def test_a_recovered_server_gives_agents_time_from_the_first_call_on(
-    reports: list[Report], others: list[str], seconds: float, tmp_path: Path
+    reports: list[Report], others: list[str], seconds: float, then: str, tmp_path: Path
 ) -> None:
     async def story() -> list[str]:
         async with started(tmp_path) as dispatcher:
@@ -112,7 +119,30 @@ def test_a_recovered_server_gives_agents_time_from_the_first_call_on(
                 found.append(dispatcher.unknown.why_data_waits())
             return found
 
-    assert run(story()) == [CONNECTS, CONNECTS, ""]
+    assert run(story()) == [CONNECTS, CONNECTS, then]
+
+
+@pytest.mark.parametrize("status", [NodeStatus.READY, NodeStatus.DOWN], ids=["ready", "down"])
+@pytest.mark.parametrize("end", ["connects", "is cordoned", "is forgotten", "never comes"])
+def test_a_late_node_is_waited_for_until_it(end: str, status: NodeStatus, tmp_path: Path) -> None:
+    async def story() -> list[str]:
+        late = replace(a_node("n2"), status=status)
+        async with started(tmp_path, a_state_with(a_node("n1"), late)) as dispatcher:
+            await dispatcher.enter(some_facts("n1"), [])
+            await asyncio.sleep(WAIT_S_MAX - 1)
+            before = dispatcher.unknown.why_data_waits()
+            if end == "connects":
+                await dispatcher.enter(some_facts("n2"), [])
+            elif end == "is cordoned":
+                cordoned = replace(late, availability=Availability.CORDONED)
+                indexes.put_node(dispatcher.state, cordoned)
+            elif end == "is forgotten":
+                del dispatcher.state.nodes[late.name]
+            else:
+                await asyncio.sleep(2)
+            return [before, dispatcher.unknown.why_data_waits()]
+
+    assert run(story()) == [LATE, ""]
 
 
 @pytest.mark.parametrize("end", ["stops", "goes down", "hangs"])
@@ -145,6 +175,7 @@ def test_only_a_problem_of_the_engine_puts_the_count_of_tasks_in_doubt(
 ) -> None:
     async def story() -> str:
         async with started(tmp_path) as dispatcher:
+            await dispatcher.enter(some_facts("n1"), [])
             facts = replace(some_facts("n2"), trouble=of_engine)
             session = await dispatcher.enter(facts, [a_report(9)])
             list(session.messages(dispatcher.state, Encoder()))
