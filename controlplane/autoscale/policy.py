@@ -46,6 +46,8 @@ class Situation:
     down_after_s: float
     start_s: float
     """The time from the decision to add a replica until it serves."""
+    absent: tuple[int, ...] = ()
+    """The numbers of the replicas that cannot run, in order. They take no load."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,12 +67,21 @@ class Decision:
 def decide(demands: Sequence[Demand], situation: Situation) -> Decision | None:
     """The new number of replicas; None to keep the current one. The highest demand decides."""
     now = situation.replicas
-    wish = _grown(demands, situation) or _shrunk(demands, situation)
-    wanted = now if wish is None else wish.replicas
+    more = _grown(demands, replace(situation, replicas=now - len(situation.absent)))
+    wish = more or _shrunk(demands, situation)
+    wanted = now if wish is None else _with_absent(wish.replicas, situation.absent)
+    wanted = wanted if more else min(wanted, now)
     bounded = min(situation.most, max(situation.least, wanted))
     if bounded == now:
         return None
     return Decision(replicas=bounded) if wish is None else replace(wish, replicas=bounded)
+
+
+def _with_absent(count: int, absent: Sequence[int]) -> int:
+    """The lowest number of replicas of which *count* can run."""
+    for number in absent:
+        count += number <= count
+    return count
 
 
 def _grown(demands: Sequence[Demand], situation: Situation) -> Decision | None:

@@ -1,3 +1,4 @@
+from dataclasses import replace
 from random import Random
 
 import pytest
@@ -131,3 +132,24 @@ def test_a_load_that_has_not_been_measured_for_long_adds_no_replicas() -> None:
     found = [decided(load, 5, now_s=age_s) for age_s in (60, 61)]
 
     assert [each and each.replicas for each in found] == [10, None]
+
+
+@pytest.mark.parametrize(
+    ("rate", "replicas", "absent", "wanted"),
+    [
+        (140.0, 3, (2,), 4),
+        (140.0, 3, (2, 3), 5),
+        (140.0, 4, (2,), None),
+        (140.0, 9, (2, 8), 4),
+        (140.0, 4, (4,), 3),
+        (105.0, 4, (2, 3), None),
+        (40.0, 4, (2,), 1),
+        (5_000.0, 3, (2,), 20),
+    ],
+)
+def test_replicas_that_cannot_run_take_no_load(
+    rate: float, replicas: int, absent: tuple[int, ...], wanted: int | None
+) -> None:
+    demand = Demand(metric=Metric.REQUESTS, load=load_of([rate] * 200), target=TARGET)
+    decision = decide([demand], replace(situation(replicas), absent=absent))
+    assert (decision and decision.replicas) == wanted

@@ -6,8 +6,12 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.status import status
+from controlplane.autoscale.load import Load, Metric, Workload
+from controlplane.reconcilers.autoscale import autoscale
+from controlplane.reconcilers.survey import look
 from controlplane.state.choices import ChooseReplicas
 from controlplane.state.commands import RemoveNode
+from controlplane.state.view import View
 from orb.autoscale import Autoscale
 from orb.ids import NodeName
 from orb.lifecycle import ReleaseStatus
@@ -107,3 +111,15 @@ def test_status_says_how_it_starts_without_its_data() -> None:
         "`orbctl scale shop.db=1`; autoscaling then adds it with empty volumes"
     )
     assert status(look, Filter()).problems == (expected,)
+
+
+def test_autoscaling_adds_another_in_its_place() -> None:
+    cluster, load = short(), Load()
+    cluster.apply_app(replace(DB, autoscale=Autoscale(least=1, most=6, requests=50)))
+    cluster.run(120, 2_000)
+    for second in range(-60, 1, 2):
+        load.add(cluster.now / 1_000 + second, 140, 70, 120)
+    workloads = {a_service_key("db"): Workload(loads={Metric.REQUESTS: load})}
+    view = View(state=cluster.state, heard=cluster.heard, workloads=workloads)
+
+    assert [(one.old, one.new) for one in autoscale(look(view, cluster.now))] == [(3, 4)]
