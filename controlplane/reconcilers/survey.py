@@ -12,9 +12,9 @@ from controlplane.reconcilers.replica_tasks import Place, is_asked_for_health, n
 from controlplane.reconcilers.returning import has_finished_with, replaces_beside_old, returns_to
 from controlplane.reconcilers.suitability import Suitability
 from controlplane.reconcilers.sweep import PROVE_MS, SweepResult, sweep
-from controlplane.scheduler.data_nodes import closest_members
+from controlplane.scheduler.data_nodes import home_of_group
 from controlplane.scheduler.spread import Crowd, Spread, Where, spread_over, where
-from controlplane.state import colocation, homes
+from controlplane.state import homes
 from controlplane.state.cordons import takes
 from controlplane.state.former_revisions import (
     HELD,
@@ -64,6 +64,7 @@ class Survey:
     _retained_revisions: dict[ServiceKey, int | None] = field(default_factory=dict)
     _serves_newest: dict[ServiceKey, bool] = field(default_factory=dict)
     _statuses: dict[ServiceKey, ReleaseStatus] = field(default_factory=dict)
+    _data_homes: dict[ReplicaKey, NodeName | None] = field(default_factory=dict)
     _spreads: dict[ServiceKey, Spread] = field(default_factory=dict)
 
     @property
@@ -196,11 +197,9 @@ class Survey:
 
     def data_home(self, key: ReplicaKey) -> NodeName | None:
         """The node with the data of a replica, or of one that must be on the same node."""
-        state = self.state
-        if not state.ties or key.owner.owner not in state.ties:
-            return homes.data_home(state, key)
-        members = chain([key], closest_members(state, key), colocation.group(state, key))
-        return next(filter(None, (homes.data_home(state, each) for each in members)), None)
+        if key not in self._data_homes:
+            self._data_homes[key] = home_of_group(self.state, key)
+        return self._data_homes[key]
 
     def data_users(self, app: AppKey, data: Iterable[str]) -> Iterator[Service]:
         """The services of an app with any of these volumes and folders in a stored revision."""

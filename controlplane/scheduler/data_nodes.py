@@ -1,6 +1,7 @@
 """Finds the node where the data of replicas that must be together is, or will be created."""
 
 from collections.abc import Iterator
+from itertools import chain
 
 from controlplane.state import colocation, homes, last_uses
 from controlplane.state.former_folders import covered
@@ -45,6 +46,15 @@ def closest_members(state: State, key: ReplicaKey) -> Iterator[ReplicaKey]:
     """The members of its group whose data counts first, in that order."""
     yield from kept_sidecars(state, key)
     yield from colocation.closest(state, key)
+
+
+def home_of_group(state: State, key: ReplicaKey) -> NodeName | None:
+    """The node with the data of a replica, or of one that must be on the same node."""
+    own = homes.data_home(state, key)
+    if own is not None or key.owner.owner not in state.ties:
+        return own
+    members = chain(closest_members(state, key), colocation.group(state, key))
+    return next(filter(None, (homes.data_home(state, each) for each in members)), None)
 
 
 def closest_data_node(state: State, key: ReplicaKey) -> NodeName | None:
