@@ -1,7 +1,7 @@
 """Explains why a task cannot be placed beside the container that it joins."""
 
-from controlplane.scheduler.data_nodes import data_nodes
-from controlplane.state import last_uses
+from controlplane.scheduler.data_nodes import data_node, data_nodes
+from controlplane.state import colocation, last_uses
 from controlplane.state.tables import State, Task
 from orb.colocation import joined_by
 from orb.ids import NodeName, ReplicaKey, ServiceKey
@@ -37,6 +37,22 @@ def why_global_waits(state: State, task: Task) -> str:
     return ""
 
 
+def _how_to_unite(state: State, home: NodeName, leader: ReplicaKey) -> str:
+    """What keeps *leader* from the data of its sidecar at *home*, and what helps."""
+    first = next(iter(colocation.firsts(state, leader)), leader)
+    service = state.services.get(first.owner)
+    if service is None or service.spec.is_global:
+        return ""
+    empty = "give the sidecar another key for its volume, which is then empty"
+    for one in (first, *colocation.group(state, first)):
+        if (there := data_node(state, one)) not in {None, home}:
+            return f". {one.name} has its data on {there}: remove what ties them, or {empty}"
+    return (
+        f". Once {home} takes tasks and has room for {first.name} with all its sidecars, "
+        f"`orbctl restart {first.service}` moves them there. Or {empty}"
+    )
+
+
 def why_it_waits(state: State, home: NodeName | None, leader: ReplicaKey) -> str:
     """The reason for a task with its data at *home*, if it has any."""
     name, tasks = display_name(leader), state.tasks_in(leader)
@@ -47,8 +63,9 @@ def why_it_waits(state: State, home: NodeName | None, leader: ReplicaKey) -> str
         remedy = f"`orbctl restart {leader.service}` runs it again"
         return f"waits until {name} runs, whose container it joins: its node is gone; {remedy}"
     node = placed[-1] if placed else done
-    if node is not None and home not in {None, node}:
-        return f"its data lies on {home}, and {name}, with which it must be, is on {node}"
+    if node is not None and home is not None and home != node:
+        apart = f"its data lies on {home}, and {name}, with which it must be, is on {node}"
+        return apart + _how_to_unite(state, home, leader)
     if placed:
         return f"{name}, with which it must be, is on {node}, which takes no new tasks"
     if ended:

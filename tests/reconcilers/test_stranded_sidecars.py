@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import ReportTasks, SetReleaseStatus
+from controlplane.scheduler import schedule
+from controlplane.state.commands import DeleteApp, ReportTasks, RestartServices, SetReleaseStatus
 from orb.ids import AppKey
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import Port, PublishMode, ServiceSpec, UpdateConfig, UpdateOrder
@@ -236,3 +237,48 @@ def test_it_is_not_updated_while_its_sidecar_cannot_get_to_another_service() -> 
     assert release.message.partition(";")[0] == (
         "side/1 must run on n1, with its data, but web/1, which it joins, is on n2"
     )
+
+
+def why_pending(history: History) -> str:
+    (why,) = schedule(history.cluster.state, history.cluster.now).pending.values()
+    return why
+
+
+def test_status_says_what_helps_if_its_node_has_no_room_for_all() -> None:
+    history, proxy = stranded(), spec("proxy", 20, Version("", "db"))
+    others = [one.spec(name, 1) for name, one in APP.items() if name != "log"]
+    history.wait(80)
+    for joins in ("db", "web"):
+        log = Version("b", joins).spec("log", 1)
+        history.cluster.apply_app(*others, log, proxy, spec("big", 50, PLAIN))
+        history.wait(80)
+    assert why_pending(history) == (
+        "its data lies on n1, and shop.db/1, with which it must be, is on n2. Once n1 takes tasks "
+        "and has room for db/1 with all its sidecars, `orbctl restart db` moves them there. Or "
+        "give the sidecar another key for its volume, which is then empty"
+    )
+    history.cluster.apply_app(*others, log, proxy)
+    history.wait(1)
+    history.cluster.do(RestartServices(app=AppKey("default", "shop"), services=("db",)))
+    assert (history.end(), history.cluster.where("side/1")) == ([], ["n1"])
+
+
+@pytest.mark.parametrize(
+    ("change", "node"),
+    [({"db": PLAIN}, "n1"), ({"side": Version("c", "db")}, "n2")],
+    ids=["no tie", "another key"],
+)
+def test_and_if_it_is_tied_to_other_data_after_a_deletion(
+    change: dict[str, Version], node: str
+) -> None:
+    history, app = beside_db(), BESIDE_DB | {"db": Version("x")}
+    history.cluster.do(DeleteApp(app=AppKey("default", "shop")))
+    history.wait(80)
+    history.release(80, **app)
+    assert why_pending(history) == (
+        "its data lies on n1, and shop.db/1, with which it must be, is on n2. db/1 has its data on "
+        "n2: remove what ties them, or give the sidecar another key for its volume, which is then "
+        "empty"
+    )
+    history.release(80, **app | change)
+    assert (history.end(), history.cluster.where("side/1")) == ([], [node])
