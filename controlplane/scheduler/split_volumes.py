@@ -2,6 +2,7 @@
 services: it would start with an empty volume."""
 
 from collections.abc import Collection, Iterator
+from itertools import chain
 
 from controlplane.state import colocation, last_uses, own_copies, taken_over
 from controlplane.state.tables import State, Task
@@ -17,9 +18,12 @@ def why_it_waits(state: State, task: Task, home: NodeName | None) -> str:
     service, spec = state.services[task.replica.owner], state.spec_of(task)
     if home is None or service.spec.is_global:
         return ""
-    for data, node in last_uses.missing_at(state, task.replica, spec, home):
-        return _would_be_empty(data.words, home, node)
-    for data, node in taken_over.shared_elsewhere(state, task.replica, spec, home):
+    for data, node in chain(
+        last_uses.missing_at(state, task.replica, spec, home),
+        taken_over.shared_elsewhere(state, task.replica, spec, home),
+        taken_over.of_others(state, task.replica, spec, home),
+        _missing_for_sharers(state, task, home),
+    ):
         return _would_be_empty(data.words, home, node)
     if not state.left_on:
         return ""
@@ -34,6 +38,23 @@ def why_it_waits(state: State, task: Task, home: NodeName | None) -> str:
         if nodes and home not in nodes and not _is_shared_at(state, task, volume, home, nodes):
             return _would_be_empty(f"volume {volume}", home, nodes[0])
     return ""
+
+
+def _missing_for_sharers(
+    state: State, task: Task, home: NodeName
+) -> Iterator[tuple[last_uses.Data, NodeName]]:
+    """The volumes that the task would create at *home*, while a replica that shares them and must
+    run there too has their data on another node. That one would then take the empty volume."""
+    key, ties = task.replica, state.ties.get(task.replica.owner.owner)
+    if ties is None or key.service not in ties.shares:
+        return
+    volumes = last_uses.named(key, state.spec_of(task))
+    new = {data.reported for data in volumes if not last_uses.has_copy(state, key, data, home)}
+    for other in colocation.sharing(state, key) if new else ():
+        if other in state.replicas and state.replicas[other].home == home:
+            spec = state.services[other.owner].spec.task
+            missing = last_uses.missing_at(state, other, spec, home)
+            yield from ((data, node) for data, node in missing if data.reported in new)
 
 
 def _would_be_empty(volume: str, home: NodeName, node: NodeName) -> str:

@@ -73,7 +73,8 @@ def home_of(state: State, task: Task) -> NodeName | None:
 
 def _where_it_was(state: State, service: Service, task: Task) -> NodeName | None:
     """The node where the replica last had all volumes of an older version, if it has not had them
-    at its home: that may be the node of other volumes, which the newest version gets."""
+    at its home: that may be the node of other volumes, which the newest version gets. If it never
+    had all, the node of its own copies."""
     if task.revision == service.revision or service.spec.is_global:
         return None
     volumes = {*_local(state, state.spec_of(task))}
@@ -81,6 +82,8 @@ def _where_it_was(state: State, service: Service, task: Task) -> NodeName | None
         return None
     placed = [one for one in state.tasks_in(task.replica) if one.node in state.nodes]
     nodes = [one.node for one in placed if volumes <= {*_local(state, state.spec_of(one))}]
+    if not nodes and (own := own_copies.node_of(state, task.replica, state.spec_of(task))):
+        nodes = [own]
     return nodes[-1] if nodes and state.replicas[task.replica].home not in nodes else None
 
 

@@ -53,6 +53,34 @@ def shared_elsewhere(
                 yield data, other.home
 
 
+def of_others(
+    state: State, key: ReplicaKey, spec: TaskSpec, home: NodeName
+) -> Iterator[tuple[last_uses.Data, NodeName]]:
+    """The volumes that the service got from another one while this replica was scaled away, and
+    that would be empty at *home*, each with the node of their data."""
+    for data in last_uses.named(key, spec) if home in state.nodes else ():
+        if data.key in state.used_on or last_uses.has_copy(state, key, data, home):
+            continue
+        nodes = last_uses.nodes_of_volume(state, ReplicaKey(*key.owner, 1), spec, data.name)
+        if nodes and home not in nodes and _is_of_another(state, key, data.name):
+            yield data, nodes[0]
+
+
+def _is_of_another(state: State, key: ReplicaKey, volume: str) -> bool:
+    """Whether a service with fewer replicas has the volume, and had it before that of *key*. Ties
+    cannot tell: a rollback ends them before it has stopped the waiting task."""
+    app = key.owner.owner
+    specs = (state.services[ServiceKey(*app, name)].spec for name in state.services_of_app[app])
+    fewer = (one for one in specs if not one.is_global and one.replicas < key.number)
+    others = {one.name for one in fewer if volume in one.task.local_volumes}
+    for release in state.releases[app].values() if others else ():
+        has = {one.name: volume in one.task.local_volumes for one in release.spec.services}
+        is_first = any(has.get(name) for name in others) and not has.get(key.service, True)
+        if is_first and release.status is ReleaseStatus.DONE:
+            return True
+    return False
+
+
 def _may_have_had(state: State, other: ReplicaKey, data: last_uses.Data, key: ReplicaKey) -> bool:
     """Whether *other* may have had the volume before the service of *key* was created. A new one
     starts empty on each node."""

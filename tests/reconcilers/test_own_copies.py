@@ -197,3 +197,74 @@ def test_a_rename_to_a_former_name_keeps_the_newer_data(
     assert shop.users("site") == [["n1"]] * 3
     shop.change("web", own, of_db)
     assert (shop.users("web"), shop.release()[1]) == ([["n1"]] * 3, DONE)
+
+
+def waiting(shop: Shop) -> list[str]:
+    return sorted(why.partition(". ")[0] for why in schedule(shop.state, shop.now).pending.values())
+
+
+@pytest.fixture
+def short(tmp_path: Path) -> Shop:
+    """`web` got the rows of `db` while it had one replica, and has three again."""
+    shop = Shop(tmp_path)
+    shop.release_of(db=service(volumes=[ROWS]), web=service(volumes=[FILES]))
+    shop.release_of(db=service(volumes=[ROWS]), web=service(volumes=[FILES, ROWS]))
+    shop.change("web", [FILES, ROWS], [ROWS])
+    return shop
+
+
+def test_nor_if_their_service_got_that_volume_while_they_were_scaled_away(short: Shop) -> None:
+    assert waiting(short) == [
+        "its volume rows would be empty on n2: that data is on n1",
+        "its volume rows would be empty on n3: that data is on n1",
+    ]
+
+
+def test_nor_in_the_rollback_of_a_release_that_adds_both(tmp_path: Path) -> None:
+    shop = Shop(tmp_path)
+    shop.release_of(db=service(volumes=[ROWS]), web=service(volumes=[FILES]))
+    shop.change("web", [FILES, ROWS], [ROWS])
+    shop.run(800, 100_000)
+    nodes = shop.state.nodes.values()
+    holders = [node.name for node in nodes if "default.shop.rows" in node.facts.volumes]
+    assert (holders, shop.release()) == (["n1"], (4, DONE, ""))
+
+
+@pytest.mark.parametrize("after_deletion", [False, True])
+def test_another_key_for_their_own_volume_lets_them_share_it(
+    short: Shop, *, after_deletion: bool
+) -> None:
+    if after_deletion:
+        short.change("web", [FILES], [ROWS])
+        delete(short)
+        short.change("web", [FILES, ROWS], [ROWS])
+    short.change("web", [NEW, ROWS], [ROWS])
+    assert (short.users("web"), short.release()[1]) == ([["n1"]] * 3, DONE)
+    short.change("web", [FILES], [ROWS])
+    assert (short.users("web"), short.release()[1]) == (APART, DONE)
+
+
+def test_scaling_up_warns_that_they_get_own_copies_of_a_new_shared_volume(tmp_path: Path) -> None:
+    shop, db = Shop(tmp_path), service(volumes=[ROWS, NEW])
+    shop.release_of(db=service(volumes=[ROWS]), web=service(volumes=[FILES]))
+    shop.release_of(db=db, web=service(volumes=[FILES, NEW]))
+    warnings = shop.release_of(db=db, web=service(replicas=3, volumes=[FILES, NEW]))
+    assert shop.users("web") == APART
+    assert (
+        "warning: the replicas of web stay with their data on 3 nodes, so only those beside db "
+        "share new with it: the others have their own. Use a volume that all nodes reach, such as "
+        "NFS"
+    ) in warnings
+
+
+def test_none_creates_a_volume_that_those_beside_it_have_on_another_node(tmp_path: Path) -> None:
+    shop = Shop(tmp_path)
+    shop.release_of(db=service(volumes=[FILES]), web=WEB)
+    shop.set_availability("n1", Availability.CORDONED)
+    shop.change("web", [NEW], [NEW], "crash:1")
+    shop.set_availability("n1", Availability.ACTIVE)
+    shop.change("web", [NEW], [NEW, FILES])
+    shop.run(800, 100_000)
+    nodes = shop.state.nodes.values()
+    holders = [node.name for node in nodes if "default.shop.new" in node.facts.volumes]
+    assert (holders, shop.users("web")) == (["n2"], APART)
