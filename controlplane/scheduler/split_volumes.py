@@ -3,12 +3,17 @@ services: it would start with an empty volume."""
 
 from collections.abc import Collection, Iterator
 from itertools import chain
+from typing import Final
 
 from controlplane.state import colocation, last_uses, own_copies, taken_over
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName
 from orb.lifecycle import NodeStatus
 from orb.spec import TaskSpec
+
+_ANOTHER_KEY: Final = (
+    "Use another key for one of its volumes, which is then empty, and copy the data into it"
+)
 
 
 def why_it_waits(state: State, task: Task, home: NodeName | None) -> str:
@@ -25,6 +30,8 @@ def why_it_waits(state: State, task: Task, home: NodeName | None) -> str:
         _missing_for_sharers(state, task, home),
     ):
         return _would_be_empty(data.words, home, node)
+    for data, node in own_copies.left_behind(state, task.replica, spec, home):
+        return f"its own copy of {data.words} is on {node}, not on {home}. {_ANOTHER_KEY}"
     if not state.left_on:
         return ""
     is_shared = bool(colocation.sharing(state, task.replica))  # its home may be that of others
@@ -58,10 +65,7 @@ def _missing_for_sharers(
 
 
 def _would_be_empty(volume: str, home: NodeName, node: NodeName) -> str:
-    return (
-        f"its {volume} would be empty on {home}: that data is on {node}. Use another key for one"
-        " of its volumes, which is then empty, and copy the data into it"
-    )
+    return f"its {volume} would be empty on {home}: that data is on {node}. {_ANOTHER_KEY}"
 
 
 def _is_shared_at(

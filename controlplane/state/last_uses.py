@@ -152,7 +152,6 @@ def correct_homes(state: State, before: Iterable[Service]) -> None:
                 group = [replica.key, *(k for k in sharing if not is_outgoing(state, k.owner))]
                 seen.update(group)
                 _correct_home(state, group)
-            _join_shared(state, replica.key, service.spec.task)
 
 
 def _correct_home(state: State, group: Sequence[ReplicaKey]) -> None:
@@ -160,28 +159,13 @@ def _correct_home(state: State, group: Sequence[ReplicaKey]) -> None:
     found = _most(node for key, spec in specs.items() for _, node in _found(state, key, spec))
     replicas = [state.replicas[key] for key in group if key in state.replicas]
     homes = dict.fromkeys(one.home for one in replicas if one.home is not None)
-    if found is None or any(_may_have_data(state, key, home) for home in homes for key in group):
+    if found is None or any(may_have_data(state, key, home) for home in homes for key in group):
         return
     for replica in replicas:
         indexes.put_replica(state, replace(replica, home=found, home_since=TaskId(0)))
 
 
-def _join_shared(state: State, key: ReplicaKey, spec: TaskSpec) -> None:
-    """Move a replica that does not run, and has no data left at its home, to the data that it
-    shares with a service that has fewer replicas."""
-    replica, ties = state.replicas[key], state.ties.get(key.owner.owner)
-    if replica.home is None or ties is None:
-        return
-    counts = (ties.counts[name] for name in ties.shares.get(key.service, ()))
-    count = min((one for one in counts if 0 < one < key.number), default=0)
-    if not count or any(task.node and not task.ended for task in state.tasks_in(key)):
-        return
-    found = node_of(state, ReplicaKey(*key.owner, (key.number - 1) % count + 1), spec)
-    if found not in {None, replica.home} and not _may_have_data(state, key, replica.home):
-        indexes.put_replica(state, replace(replica, home=found, home_since=TaskId(0)))
-
-
-def _may_have_data(state: State, key: ReplicaKey, home: NodeName) -> bool:
+def may_have_data(state: State, key: ReplicaKey, home: NodeName) -> bool:
     """Whether *home* has data for the next task of the replica, or may have some that is not
     recorded: in external volumes, those of plugins, or unnamed ones from before these records."""
     service, replica = state.services[key.owner], state.replicas.get(key)

@@ -7,13 +7,14 @@ homes: by a release that gives them other volumes, or by a deletion.
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
-from controlplane.state import last_uses
+from controlplane.state import indexes, last_uses
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.last_uses import OF, Data, own_key
 from controlplane.state.records import Use
 from controlplane.state.tables import Release, Service, State
-from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
+from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.spec import AppSpec, TaskSpec
 
 
@@ -79,6 +80,38 @@ def pass_on(state: State, app: AppKey, before: Sequence[Service]) -> None:
                 if was_shared or own_key(data, name) in state.used_on
             ]
             last_uses.record(state, node, uses)
+
+
+def move_waiting(state: State, before: Sequence[Service]) -> None:
+    """Move replicas that do not run, and that a release leaves no data at their homes: to their own
+    copies, else to what they share with fewer replicas of another service. *before* are the
+    services of the app as they were."""
+    for old in before if state.used_on else ():
+        service = state.services.get(old.key)
+        if service is None or service.spec.is_global or service.revision == old.revision:
+            continue
+        for replica in state.replicas_in(service.key):
+            key, spec, home = replica.key, service.spec.task, replica.home
+            runs = any(task.node and not task.ended for task in state.tasks_in(key))
+            if runs or home is None or home not in state.nodes:  # a removed node has no records
+                continue
+            found = node_of(state, key, spec) or _node_of_shared(state, key, spec)
+            if found not in {None, home} and not last_uses.may_have_data(state, key, home):
+                indexes.put_replica(state, replace(replica, home=found, home_since=TaskId(0)))
+
+
+def _node_of_shared(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
+    counts = (one.spec.replicas for one in _sharers(state, state.services[key.owner]))
+    count = min((one for one in counts if 0 < one < key.number), default=0)
+    first = ReplicaKey(*key.owner, (key.number - 1) % count + 1) if count else None
+    return None if first is None else last_uses.node_of(state, first, spec)
+
+
+def left_behind(
+    state: State, key: ReplicaKey, spec: TaskSpec, home: NodeName
+) -> Iterator[tuple[Data, NodeName]]:
+    """Its own copies on other nodes than *home*, each with its node."""
+    return ((data, node) for data, node in _copies(state, key, spec) if node != home)
 
 
 def volumes_at(state: State, key: ReplicaKey, spec: TaskSpec, node: NodeName) -> Iterator[str]:

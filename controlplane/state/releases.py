@@ -293,6 +293,7 @@ def _take_effect(
     homes.leave(state, before)
     return_to_volumes(state, before)
     last_uses.correct_homes(state, before)
+    own_copies.move_waiting(state, before)
     lent_data.mark_users(state, key)
     tasks.prioritise(state, key)
 

@@ -268,3 +268,13 @@ def test_none_creates_a_volume_that_those_beside_it_have_on_another_node(tmp_pat
     nodes = shop.state.nodes.values()
     holders = [node.name for node in nodes if "default.shop.new" in node.facts.volumes]
     assert (holders, shop.users("web")) == (["n2"], APART)
+
+
+@pytest.mark.parametrize("image", ["plain:1", "crash:1"], ids=["undo", "rollback"])
+def test_they_keep_their_own_copies_if_that_key_is_taken_back(short: Shop, image: str) -> None:
+    short.change("web", [NEW, ROWS], [ROWS], image)
+    if image == "plain:1":
+        short.undo()
+    short.run(800, 100_000)
+    short.change("web", [FILES], [ROWS])
+    assert (short.users("web"), short.release()[1]) == (APART, DONE)
