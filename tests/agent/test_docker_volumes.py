@@ -300,3 +300,19 @@ def test_a_volume_follows_the_data_of_its_engine_to_another_disk(
     follows = situation in {"copied", "moved"}
     assert engine.there == {name: (new if follows else former) / name}
     assert (former / name).exists() is (situation != "moved")  # nothing is deleted
+
+
+class WithoutSizes(Left):
+    """An engine that refuses the option `size`, as Docker does before 20.10."""
+
+    async def change(self, call: Callable[..., Any], *given: Any, **_: Any) -> Any:
+        assert call.__name__ == "create_volume"
+        if given[2]:
+            raise RuntimeFailure('invalid option: "size"', status=400)
+        self.volumes = [{"Name": given[0], "Labels": given[3]}]
+
+
+def test_an_engine_that_cannot_protect_a_volume_still_gets_it(tmp_path: Path) -> None:
+    engine = WithoutSizes(tmp_path / "not-ours")
+    run(Volumes(engine, OWNER, None).have(an_assignment(spec=a_task_spec(mounts=(a_volume(),)))))
+    assert [each["Name"] for each in engine.volumes] == [OWNER.volume("default", "shop", "data")]

@@ -271,3 +271,28 @@ def test_a_task_waits_for_the_disk_of_its_volume(engine: docker.DockerClient, cl
         await runtime.close()
 
     asyncio.run(main())
+
+
+def test_a_prune_deletes_no_volume_that_the_engine_stores_itself(
+    cluster: str, tmp_path: Path
+) -> None:
+    """As for an agent that is not root, or an engine that is remote."""
+    ours = {"label": f"orb.cluster={cluster}"}
+    older = docker.APIClient(HOST, version="1.41")  # later versions spare all volumes with names
+    script = "echo run >>/data/x; cat /data/x"
+
+    async def run(task: int) -> list[str]:
+        places = Places(tmp_path / "configs", None, tmp_path / "volumes.json")
+        runtime = DockerRuntime(HOST, Owner(cluster, "n1"), "127.0.0.1", places)
+        runtime._volumes._is_apart = True
+        await runtime.start(assignment(task, mounts=MOUNTS[:1], command=("sh", "-c", script)))
+        output = runtime.logs(TaskId(task), tail=None, since=None, follow=True)
+        lines = [line.text async for line in output]
+        await runtime.remove(TaskId(task))
+        await runtime.close()
+        return lines
+
+    assert asyncio.run(run(1)) == ["run"]
+    with older:
+        assert not older.prune_volumes(ours)["VolumesDeleted"]
+    assert asyncio.run(run(2)) == ["run", "run"]

@@ -15,7 +15,7 @@ import docker.errors
 from agent.runtime.containers.body import ENDS_KEPT, FILE_NAME_MAX, LABEL_OWNER, Owner
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.mounts import OwnVolumes
-from agent.runtime.containers.volume_places import Volume, is_folder_of_ours
+from agent.runtime.containers.volume_places import Volume, is_folder_of_ours, is_stored_by_engine
 from orb.spec import MountKind, VolumeSpec
 from orb.work import Assignment
 
@@ -83,7 +83,8 @@ def _on_all_nodes(owner: Owner, assignment: Assignment, volume: VolumeSpec, driv
 
 
 def _place(volume: Volume) -> _Place:
-    options = {} if is_folder_of_ours(volume) else volume.get("Options") or {}
+    is_plain = is_folder_of_ours(volume) or is_stored_by_engine(volume)
+    options = {} if is_plain else volume["Options"]
     return str(volume["Driver"]), options
 
 

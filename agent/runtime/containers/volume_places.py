@@ -18,11 +18,33 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_OWNER
 from agent.runtime.containers.engine import Engine
+from orb.logs import Logger
 from orb.volumes import VOLUMES_FOLDER
 
 Volume = Mapping[str, Any]
 """A volume as the engine lists or inspects it."""
+NOT_PRUNED: Final = {"size": "0b"}
+"""Options without an effect: 0 is no limit. The engine prunes only volumes without options."""
 _ENDED: Final = frozenset({"exited", "dead"})
+
+log = Logger("volumes")
+
+
+async def create_in_engine(engine: Engine, name: str, labels: Mapping[str, str]) -> None:
+    """Create a volume whose data the engine stores itself. Raises RuntimeFailure."""
+    api = await engine.connect()
+    try:
+        await engine.change(api.create_volume, name, "local", NOT_PRUNED, dict(labels))
+    except RuntimeFailure as failure:
+        if failure.temporary or failure.no_room:
+            raise
+        log.warning("`docker volume prune` can delete this volume", volume=name, why=failure)
+        await engine.change(api.create_volume, name, "local", None, dict(labels))
+
+
+def is_stored_by_engine(volume: Volume) -> bool:
+    """Whether no option says where or how the data of the volume is stored."""
+    return (volume.get("Options") or NOT_PRUNED) == NOT_PRUNED
 
 
 def check_folder(volume: Volume) -> None:
@@ -41,8 +63,9 @@ def check_folder(volume: Volume) -> None:
 def hides(volume: Volume, folder: Path) -> bool:
     """Whether the engine stores the volume itself, and it is empty, although *folder* has data.
     After a prune, `docker run -v NAME:/data` creates such a volume, as backups do."""
-    is_stored_by_engine = not volume.get("Options")
-    return is_stored_by_engine and _has_files(folder) and _is_empty(Path(volume["Mountpoint"]))
+    return (
+        is_stored_by_engine(volume) and _has_files(folder) and _is_empty(Path(volume["Mountpoint"]))
+    )
 
 
 def is_folder_of_ours(volume: Volume) -> bool:

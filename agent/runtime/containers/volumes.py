@@ -41,6 +41,7 @@ from agent.runtime.containers.volume_options import with_fitting_volumes
 from agent.runtime.containers.volume_places import (
     Volume,
     check_folder,
+    create_in_engine,
     hides,
     left_behind,
     past_users,
@@ -210,8 +211,7 @@ class Volumes:
             if root is None or not (root / name).is_dir():
                 self._check_new(name, labels[LABEL_VOLUME], root)
             if root is None or not await self._bound(name, root, labels):
-                api = await self._engine.connect()
-                await self._engine.change(api.create_volume, name, "local", None, dict(labels))
+                await create_in_engine(self._engine, name, labels)
         self._remember({name: self._book.get(name, labels[LABEL_VOLUME])})
 
     def _check_new(self, name: str, full: str, root: Path | None) -> None:
