@@ -529,6 +529,28 @@ def test_a_health_test_has_a_deadline_and_an_answer(cluster: str) -> None:
     on(cluster, steps)
 
 
+@pytest.mark.usefixtures("engine")
+@pytest.mark.parametrize(
+    "test",
+    [
+        "sleep 77 | sleep 77 || : >/tmp/went-on",
+        "trap '' INT; sh -c 'sleep 77; :'; sleep 77",
+        "sleep 77 & sleep 77 & wait",
+    ],
+)
+def test_a_health_test_that_times_out_ends_with_its_children(cluster: str, test: str) -> None:
+    """They leave no zombies either: the first process never sees them."""
+
+    async def steps(runtime: DockerRuntime) -> None:
+        await runtime.start(assignment(command=("sleep", "600")))
+        slow = await runtime.probe(TaskId(1), ("CMD-SHELL", test), Millis(500))
+        assert slow == (False, "no answer within 0.5 s")
+        left = ("CMD-SHELL", "echo $(ps -o comm | grep sleep; ls /tmp)")
+        assert await runtime.probe(TaskId(1), left, LONG) == (True, "sleep")
+
+    on(cluster, steps)
+
+
 def test_the_healthcheck_of_the_image_is_shown_and_not_run(
     engine: docker.DockerClient, cluster: str, request: pytest.FixtureRequest
 ) -> None:

@@ -11,6 +11,7 @@ from typing import Final
 import docker.errors
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.command_children import end_with_children
 from agent.runtime.containers.engine import Engine, closing, frames
 from orb.container import Hook
 from orb.ids import Millis
@@ -111,7 +112,7 @@ class Command:
         """Whether the command runs, according to the engine. Raises RuntimeFailure."""
         return bool((await self._inspect()).get("Running"))
 
-    async def close(self) -> None:
+    async def close(self, *, with_children: bool = False) -> None:
         """Close the streams, and end the command if it still runs: the engine would let it run
         on."""
         async with closing(self._writer):
@@ -124,7 +125,7 @@ class Command:
                         return
                     pid = int(str(inspected.get("Pid") or 0))
                     if pid:
-                        _end(pid, str(inspected["ContainerID"]))
+                        await _end(pid, str(inspected["ContainerID"]), with_children=with_children)
                         return
                     await asyncio.sleep(START_POLL_SECONDS)
 
@@ -140,12 +141,23 @@ class Command:
         return not self._known.get("Running") and self._known.get("ExitCode") is not None
 
 
-def _end(pid: int, container: str) -> None:
+async def _end(pid: int, container: str, *, with_children: bool) -> None:
     """Kill the process if it is on this machine and belongs to that container."""
-    groups = Path(f"/proc/{pid}/cgroup")
-    with contextlib.suppress(OSError):
-        if pid > 1 and container in groups.read_text():
-            os.kill(pid, signal.SIGKILL)
+    try:
+        if with_children and _may_end(pid, container):
+            await end_with_children(pid)
+    finally:
+        if _may_end(pid, container):
+            with contextlib.suppress(OSError):
+                os.kill(pid, signal.SIGKILL)
+
+
+def _may_end(pid: int, container: str) -> bool:
+    try:
+        os.kill(pid, 0)
+        return pid > 1 and container in Path(f"/proc/{pid}/cgroup").read_text()
+    except OSError:
+        return False
 
 
 async def tcp_answers(addresses: Sequence[str], port: int, timeout_ms: Millis) -> tuple[bool, str]:
