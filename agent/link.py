@@ -21,6 +21,10 @@ KEEPALIVE_EVERY_MS: Final = 2_000
 """The interval of keepalive pings; servers must allow it."""
 KEEPALIVE_ANSWER_MS: Final = 4_000
 """A connection without an answer to a ping for this long counts as broken."""
+STREAMS_ANSWER_MS: Final = 60_000
+"""The same for a connection that has only streams. On a slow link, pings wait behind their data."""
+STREAMS_IDLE_MS: Final = 5_000
+"""That connection is closed when it has had no stream for this long."""
 LEADER_KEY: Final = "orb-leader"
 STREAM_KEY: Final = "orb-stream"
 
@@ -30,13 +34,22 @@ _OPTIONS: Final = (
     ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
     ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
     ("grpc.keepalive_time_ms", KEEPALIVE_EVERY_MS),
+    ("grpc.http2.max_pings_without_data", 0),
+    ("grpc.use_local_subchannel_pool", 1),
+    ("grpc.enable_retries", 0),
+)
+_SESSION_OPTIONS: Final = (
+    *_OPTIONS,
     ("grpc.keepalive_timeout_ms", KEEPALIVE_ANSWER_MS),
     # Without this option it takes a minute to detect a peer that is stopped while its kernel
     # answers.
     ("grpc.http2.ping_timeout_ms", KEEPALIVE_ANSWER_MS),
-    ("grpc.http2.max_pings_without_data", 0),
-    ("grpc.use_local_subchannel_pool", 1),
-    ("grpc.enable_retries", 0),
+)
+_STREAMS_OPTIONS: Final = (
+    *_OPTIONS,
+    ("grpc.keepalive_timeout_ms", STREAMS_ANSWER_MS),
+    ("grpc.http2.ping_timeout_ms", STREAMS_ANSWER_MS),
+    ("grpc.client_idle_timeout_ms", STREAMS_IDLE_MS),
 )
 _REFUSED: Final = "Connection refused"
 """Part of gRPC's error message for a refused connection."""
@@ -93,6 +106,11 @@ class Link(Protocol):
 
     def session(self) -> Exchange[pb.AgentMessage, pb.ServerMessage]:
         """Open the session of a node."""
+        ...
+
+    def separate_streams(self) -> None:
+        """Give further streams a second connection, so that the session does not wait behind their
+        data. Only for an address that always leads to the same server."""
         ...
 
     def logs(self, stream: int) -> Exchange[pb.LogChunk, pb.SendLogsReply]:
@@ -177,15 +195,23 @@ class _OwnCertificate:
 
 
 class GrpcLink:
-    """A gRPC channel."""
+    """A gRPC channel for the session, and perhaps one for streams."""
 
     def __init__(self, address: str, own: _OwnCertificate) -> None:
-        self._own, self._used = own, own.current()
-        self._channel = grpc.aio.secure_channel(address, self._used, options=_OPTIONS)
+        self._address, self._own, self._used = address, own, own.current()
+        self._channel = grpc.aio.secure_channel(address, self._used, options=_SESSION_OPTIONS)
+        self._for_streams = self._channel
 
     def session(self) -> "_Call[pb.AgentMessage, pb.ServerMessage]":
         """Open the session of a node."""
         return self._begin("Session", pb.ServerMessage, None)
+
+    def separate_streams(self) -> None:
+        """Give further streams a second channel, which connects while they need it."""
+        if self._for_streams is self._channel:
+            self._for_streams = grpc.aio.secure_channel(
+                self._address, self._used, options=_STREAMS_OPTIONS
+            )
 
     def logs(self, stream: int) -> "_Call[pb.LogChunk, pb.SendLogsReply]":
         """Open the stream for the log lines that StartLogs *stream* requested."""
@@ -208,15 +234,17 @@ class GrpcLink:
         return self._own.current() is not self._used
 
     async def close(self) -> None:
-        """Close the channel and all its streams."""
-        await self._channel.close(None)
+        """Close the channels and all their streams."""
+        for channel in {self._channel, self._for_streams}:
+            await channel.close(None)
 
     def _begin(
         self, method: str, answer: type[Received], stream: int | None
     ) -> "_Call[Sent, Received]":
         """Open a call as a stream in both directions: on the wire, a unary response is a stream
         with one message."""
-        begin = self._channel.stream_stream(_SERVICE + method, _serialize, answer.FromString)
+        channel = self._channel if stream is None else self._for_streams
+        begin = channel.stream_stream(_SERVICE + method, _serialize, answer.FromString)
         metadata = None if stream is None else ((STREAM_KEY, str(stream)),)
         return _Call(
             cast("grpc.aio.StreamStreamCall[Sent, Received]", begin(None, metadata=metadata))

@@ -223,6 +223,8 @@ class Session:
                 first = await call.receive()
             if first is not None:
                 self._check_cluster(first.welcome)
+                if address in first.welcome.servers or len(first.welcome.servers) == 1:
+                    link.separate_streams()  # another address may be that of a load balancer
             self.server, self._unanswered = address, 0
             await run_until_first_ends(
                 streams.run(),  # first, so that it is ready when the server requests a stream

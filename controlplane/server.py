@@ -73,6 +73,9 @@ HAND_OVER_S: Final = 2.0
 """The timeout for a leadership transfer when the server stops, in seconds."""
 KEEPALIVE_EVERY_MS: Final = 5_000
 KEEPALIVE_ANSWER_MS: Final = 5_000
+"""The time in which the machine of a client must acknowledge data."""
+PING_ANSWER_MS: Final = 30_000
+"""The time in which the client itself must answer. On a slow link, pings wait behind images."""
 CLIENT_PING_EVERY_MS_MIN: Final = 1_000
 """The minimum interval of clients' keepalive pings."""
 
@@ -81,7 +84,7 @@ _OPTIONS: Final = (
     ("grpc.max_send_message_length", REPLY_BYTES_MAX),
     ("grpc.keepalive_time_ms", KEEPALIVE_EVERY_MS),
     ("grpc.keepalive_timeout_ms", KEEPALIVE_ANSWER_MS),
-    ("grpc.http2.ping_timeout_ms", KEEPALIVE_ANSWER_MS),
+    ("grpc.http2.ping_timeout_ms", PING_ANSWER_MS),
     ("grpc.http2.max_pings_without_data", 0),
     ("grpc.http2.min_ping_interval_without_data_ms", CLIENT_PING_EVERY_MS_MIN),
     ("grpc.http2.min_recv_ping_interval_without_data_ms", CLIENT_PING_EVERY_MS_MIN),

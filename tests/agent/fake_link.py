@@ -51,6 +51,10 @@ class FakeLink:
         self.images_in: dict[int, FakeExchange[types_pb2.ImageWord, types_pb2.ImagePart]] = {}
         self.closed = False
         self.outdated = False
+        self.has_separate_streams = False
+
+    def separate_streams(self) -> None:
+        self.has_separate_streams = True
 
     def is_outdated(self) -> bool:
         return self.outdated

@@ -26,6 +26,7 @@ class Servicer(AgentsServicer):
     def __init__(self, session: Handler) -> None:
         self._session = session
         self.streams: list[object] = []
+        self.peers: list[str] = []
 
     async def Session(self, requests: AsyncIterator[pb.AgentMessage], context: Context) -> None:  # noqa: N802 - gRPC's name
         await self._session(requests, context)
@@ -33,6 +34,7 @@ class Servicer(AgentsServicer):
     async def SendLogs(  # noqa: N802 - gRPC's name
         self, requests: AsyncIterator[pb.LogChunk], context: Context
     ) -> pb.SendLogsReply:
+        self.peers.append(context.peer())
         self.streams.append(dict(context.invocation_metadata() or ())["orb-stream"])
         self.streams.extend([chunk.error async for chunk in requests])
         return pb.SendLogsReply()
@@ -179,3 +181,22 @@ def test_a_wrong_clock_is_told_in_words() -> None:
     words = "the certificates are not valid yet: check the clock of this machine"
     assert in_words(said) == words
     assert in_words("Connection refused") == "Connection refused"
+
+
+def test_separate_streams_do_not_share_the_connection_of_the_session(tmp_path: Path) -> None:
+    async def session(_requests: AsyncIterator[pb.AgentMessage], context: Context) -> None:
+        await context.write(pb.ServerMessage(welcome=pb.Welcome(cluster=context.peer())))
+
+    async def story(address: str, certificates: Path, servicer: Servicer) -> None:
+        link = dial_with(certificates)(address)
+        for number in (1, 2):
+            call = link.logs(number)
+            await call.finish()
+            await call.receive()
+            link.separate_streams()
+        first = await link.session().receive()
+        assert first is not None
+        assert [peer == first.welcome.cluster for peer in servicer.peers] == [True, False]
+        await link.close()
+
+    with_server(tmp_path, session, story)

@@ -5,6 +5,8 @@ from itertools import pairwise
 from pathlib import Path
 from random import Random
 
+import pytest
+
 from agent.cluster import MemoryCluster
 from agent.contents import Contents
 from agent.images import Images
@@ -285,6 +287,21 @@ def test_an_agent_follows_the_servers_when_all_are_replaced() -> None:
         assert {*bench.servers.dialled} == {"a:1", "b:1", "c:1", "d:1"}
 
     with_bench(story, "a:1", "b:1")
+
+
+@pytest.mark.parametrize(
+    ("servers", "are_separate"),
+    [(["a:1", "b:1"], True), (["b:1"], True), (["b:1", "c:1"], False), ([], False)],
+)
+def test_streams_get_a_second_connection_if_it_reaches_the_same_server(
+    servers: list[str], *, are_separate: bool
+) -> None:
+    async def story(bench: Bench) -> None:
+        bench.link.say(pb.ServerMessage(welcome=pb.Welcome(cluster="c", servers=servers)))
+        await asyncio.sleep(1)
+        assert bench.link.has_separate_streams == are_separate
+
+    with_bench(story, "a:1")
 
 
 def test_an_agent_remembers_the_volumes_of_the_machine_before_it(tmp_path: Path) -> None:
