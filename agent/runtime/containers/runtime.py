@@ -44,7 +44,7 @@ from agent.runtime.containers.observed import (
 from agent.runtime.containers.open_ports import Openings
 from agent.runtime.containers.other_writers import OtherWriters
 from agent.runtime.containers.past_the_node import DefaultRoutes
-from agent.runtime.containers.streams import Command, tcp_answers
+from agent.runtime.containers.streams import Relayed, tcp_answers
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
 from agent.runtime.containers.volumes import Volumes
 from agent.runtime.docker_inspections import Inspections
@@ -261,7 +261,7 @@ class DockerRuntime:
     ) -> Terminal:
         """Run a command in the container, with the settings of *hook*."""
         identity = await self._running(task)
-        return await Command.start(self._engine, identity, command, tty=tty, stdin=stdin, hook=hook)
+        return await Relayed.start(self._engine, identity, command, tty=tty, stdin=stdin, hook=hook)
 
     async def first_process(self, task: TaskId) -> tuple[int, str]:
         """The first process of the container, and the container ID."""

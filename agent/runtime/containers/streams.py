@@ -13,6 +13,7 @@ import docker.errors
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.command_children import end_with_children
 from agent.runtime.containers.engine import Engine, closing, frames
+from orb.concurrency import run_until_first_ends
 from orb.container import Hook
 from orb.ids import Millis
 
@@ -21,6 +22,11 @@ START_POLLS_MAX: Final = 40
 """The engine answers before the command has started; this many checks wait for the start."""
 BUSY_POLLS_MAX: Final = 40
 """How often we look if the engine may be busy: with growing pauses, for half a minute."""
+AHEAD_BYTES_MAX: Final = 64 * 1024
+"""Output that waits for a slow user; at this limit reading pauses."""
+REST_BYTES_MAX: Final = 8 * 1024 * 1024
+"""The same once the command has ended. The engine holds about 1.5 MB then."""
+END_POLL_SECONDS: Final = 0.25
 
 
 class Command:
@@ -139,6 +145,78 @@ class Command:
 
     def _has_ended(self) -> bool:
         return not self._known.get("Running") and self._known.get("ExitCode") is not None
+
+
+class Relayed(Command):
+    """A command whose output may be taken slowly. The engine silently drops what it could not pass
+    on within 2 s after the end of a command, so the rest is read at once then."""
+
+    _reading: "asyncio.Future[None] | None" = None
+
+    async def output(self) -> AsyncIterator[tuple[str, bytes]]:
+        """Yield (stream, bytes) until it ends; the stream is `stdout` or `stderr`."""
+        ahead = _ReadAhead()
+        self._reading = asyncio.ensure_future(
+            run_until_first_ends(ahead.fill(super().output()), ahead.watch(self))
+        )
+        while (piece := await ahead.take()) is not None:
+            yield piece
+        await self._reading
+
+    async def close(self, *, with_children: bool = False) -> None:
+        """Stop reading, close the streams, and end the command if it still runs."""
+        try:
+            if self._reading is not None:
+                self._reading.cancel()
+                await asyncio.gather(self._reading, return_exceptions=True)
+        finally:
+            await super().close(with_children=with_children)
+
+
+class _ReadAhead:
+    """The output of a command that was read and not taken yet."""
+
+    def __init__(self) -> None:
+        self._pieces: asyncio.Queue[tuple[str, bytes] | None] = asyncio.Queue()
+        self._bytes, self._bytes_max = 0, AHEAD_BYTES_MAX
+        self._changed = asyncio.Event()
+
+    async def take(self) -> tuple[str, bytes] | None:
+        """The next piece; None at the end."""
+        piece = await self._pieces.get()
+        self._bytes -= len(piece[1]) if piece else 0
+        self._changed.set()
+        return piece
+
+    async def fill(self, output: AsyncIterator[tuple[str, bytes]]) -> None:
+        """Read all output, as far ahead as is allowed."""
+        try:
+            async for piece in output:
+                self._pieces.put_nowait(piece)
+                self._bytes += len(piece[1])
+                while self._bytes >= self._bytes_max:
+                    self._changed.clear()
+                    await self._changed.wait()
+        finally:
+            self._pieces.put_nowait(None)
+
+    async def watch(self, command: Command) -> None:
+        """Allow more output to wait once the command may have ended. During its last 2 s, the
+        engine does not answer questions about it."""
+        loop = asyncio.get_running_loop()
+        while True:
+            await asyncio.sleep(END_POLL_SECONDS)
+            if self._bytes:
+                late = loop.call_later(END_POLL_SECONDS, self._allow, REST_BYTES_MAX)
+                runs = False
+                with contextlib.suppress(RuntimeFailure):
+                    runs = await command.is_running()
+                late.cancel()
+                self._allow(AHEAD_BYTES_MAX if runs else REST_BYTES_MAX)
+
+    def _allow(self, bytes_max: int) -> None:
+        self._bytes_max = bytes_max
+        self._changed.set()
 
 
 async def _end(pid: int, container: str, *, with_children: bool) -> None:

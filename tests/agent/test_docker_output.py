@@ -1,0 +1,60 @@
+"""The output of a command in a container reaches a slow reader completely."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, cast
+
+import pytest
+
+from agent.runtime.containers.streams import AHEAD_BYTES_MAX, Relayed
+from tests.virtual_time import run
+
+PIECE, PIECES, HELD = 32 * 1024, 100, 40
+FRAME = b"\x01\0\0\0" + PIECE.to_bytes(4, "big") + bytes(PIECE)
+
+
+class Engine:
+    """Holds the last pieces when the command ends, and drops them 2 s later, as Docker does."""
+
+    def __init__(self, *, answers_meanwhile: bool) -> None:
+        self.answers_meanwhile = answers_meanwhile
+        self.left, self.rest = PIECES, b""
+        self.drops_at: float | None = None
+
+    async def readexactly(self, size: int) -> bytes:
+        now = asyncio.get_running_loop().time()
+        if not self.rest:
+            if not self.left or (self.drops_at is not None and now > self.drops_at):
+                raise asyncio.IncompleteReadError(b"", size)
+            self.left, self.rest = self.left - 1, FRAME
+            self.drops_at = now + 2 if self.left == HELD else self.drops_at
+        data, self.rest = self.rest[:size], self.rest[size:]
+        return data
+
+    async def connect(self) -> Any:
+        return self
+
+    def exec_inspect(self, _: str) -> dict[str, object]:
+        return {"Running": self.drops_at is None}
+
+    async def read(self, question: Callable[[str], object], identity: str) -> object:
+        if self.drops_at is not None and not self.answers_meanwhile:
+            await asyncio.sleep(self.drops_at - asyncio.get_running_loop().time())
+        return question(identity)
+
+
+@pytest.mark.parametrize("answers_meanwhile", [True, False])
+def test_a_slow_reader_gets_the_end_of_the_output(*, answers_meanwhile: bool) -> None:
+    engine = Engine(answers_meanwhile=answers_meanwhile)
+
+    async def story() -> int:
+        command = Relayed(cast("Any", engine), "e", cast("Any", (engine, None)), tty=False)
+        taken = 0
+        async for _ in command.output():
+            taken += 1
+            await asyncio.sleep(1)
+            ahead = (PIECES - engine.left - taken) * PIECE
+            assert engine.drops_at is not None or ahead <= AHEAD_BYTES_MAX
+        return taken
+
+    assert run(story()) == PIECES
