@@ -52,14 +52,14 @@ MESSAGE_BYTES_MAX: Final = 64 * 1024 * 1024
 """The largest accepted answer: 20,000 replicas are about 6 MiB. A larger one is an error."""
 KEEPALIVE_EVERY_MS: Final = 10_000
 KEEPALIVE_ANSWER_MS: Final = 5_000
+UPLOAD_ANSWER_MS: Final = 30_000
+"""The same for images and input of commands: on a slow link, pings wait behind their data."""
 
 _OPTIONS: Final = (
     *TO_SERVERS,
     ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
     ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
     ("grpc.keepalive_time_ms", KEEPALIVE_EVERY_MS),
-    ("grpc.keepalive_timeout_ms", KEEPALIVE_ANSWER_MS),
-    ("grpc.http2.ping_timeout_ms", KEEPALIVE_ANSWER_MS),
     ("grpc.http2.max_pings_without_data", 0),
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1_000),
@@ -159,9 +159,8 @@ class Channels:
             # Such a call is not repeated. A question finds a server that can answer.
             await self.call("Get", pb.GetRequest(kind="KIND_ENVIRONMENTS"), pb.GetReply)
         address = await self._reachable_server(self._patience())
-        return self._channel(address).stream_stream(
-            SERVICE + method, _serialize, answer.FromString
-        )(None)
+        channel = self._channel(address, UPLOAD_ANSWER_MS)
+        return channel.stream_stream(SERVICE + method, _serialize, answer.FromString)(None)
 
     def follow(self, error: grpc.aio.AioRpcError) -> bool:
         """Remember the leader that the error names; False if it names none."""
@@ -271,12 +270,13 @@ class Channels:
                 task.cancel()
             await asyncio.gather(*waiting, return_exceptions=True)
 
-    def _channel(self, address: str) -> grpc.aio.Channel:
-        if address not in self._open:
-            self._open[address] = grpc.aio.secure_channel(
-                address, self._credentials, options=_OPTIONS
-            )
-        return self._open[address]
+    def _channel(self, address: str, answer_ms: int = KEEPALIVE_ANSWER_MS) -> grpc.aio.Channel:
+        key = address if answer_ms == KEEPALIVE_ANSWER_MS else f"{address} for uploads"
+        if key not in self._open:
+            limits = ("grpc.keepalive_timeout_ms", "grpc.http2.ping_timeout_ms")
+            options = (*_OPTIONS, *((limit, answer_ms) for limit in limits))
+            self._open[key] = grpc.aio.secure_channel(address, self._credentials, options=options)
+        return self._open[key]
 
 
 class _TimeLimit:

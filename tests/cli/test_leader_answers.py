@@ -138,6 +138,27 @@ def test_a_change_whose_connection_another_request_closes_may_have_been_made(
     )
 
 
+async def test_an_upload_does_not_use_the_connection_whose_pings_must_be_quick(
+    certificates: dict[str, Credentials],
+) -> None:
+    class Ready:
+        def get_state(self) -> grpc.ChannelConnectivity:
+            return grpc.ChannelConnectivity.READY
+
+        async def close(self, _: None) -> None:
+            pass
+
+    folder, address = certificates["user"].ca.parent, "127.0.0.1:1"
+    channels = Channels(Context(name="c", servers=(address,), certificates=folder))
+    ready: Any = Ready()
+    channels._open[address] = ready
+
+    (await channels.converse("PushImage", pb.PushImageOutput)).cancel()
+
+    assert list(channels._open) == [address, f"{address} for uploads"]
+    await channels.close()
+
+
 async def scale(channels: Channels) -> None:
     try:
         await channels.call("Scale", pb.ScaleRequest(sequence=1), pb.ApplyReply)
