@@ -228,6 +228,20 @@ def test_exit_code_0_is_a_good_end_unless_the_machine_was_restarted(
     with_runtime(tmp_path, story)
 
 
+def test_a_command_does_not_start_without_room_for_its_record(tmp_path: Path) -> None:
+    folder = tmp_path / "tasks" / str(TASK)
+    folder.mkdir(parents=True)
+    (folder / "state.partial").symlink_to("/dev/full")
+
+    async def story(runtime: ProcessRuntime) -> None:
+        with pytest.raises(RuntimeFailure) as caught:
+            await runtime.start(shell("exit 0"))
+        told = "cannot start it: the disk has no room for its record"
+        assert (str(caught.value), caught.value.no_room) == (told, True)
+
+    with_runtime(tmp_path, story)
+
+
 def test_a_full_disk_hides_no_exit_code(tmp_path: Path) -> None:
     async def story(runtime: ProcessRuntime) -> None:
         await runtime.start(shell("while [ ! -e go ]; do sleep 0.02; done; exit 7"))

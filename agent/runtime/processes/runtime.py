@@ -17,7 +17,15 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from agent.runtime.base import LogFile, OutputLine, Running, RuntimeFailure, Terminal, not_written
+from agent.runtime.base import (
+    LogFile,
+    OutputLine,
+    Running,
+    RuntimeFailure,
+    Terminal,
+    not_written,
+    without_room,
+)
 from agent.runtime.cgroups import Cgroups
 from agent.runtime.connections import has_connections
 from agent.runtime.names import NO_ADDRESSES, Addresses
@@ -286,7 +294,8 @@ class ProcessRuntime:
         answer = said.decode(errors="replace")
         if answer not in {supervisor.STARTED, supervisor.ALREADY}:
             await self.remove(folder.task)
-            raise RuntimeFailure(f"cannot start it: {answer or 'the supervisor failed'}")
+            failure = RuntimeFailure(f"cannot start it: {answer or 'the supervisor failed'}")
+            raise without_room(failure) if answer == supervisor.NO_ROOM else failure
 
     def _require(self, folder: Folder) -> Running:
         running = self._look(folder)

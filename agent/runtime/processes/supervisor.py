@@ -36,6 +36,7 @@ else:  # as a program it does not find the package
 STARTED = "started"
 ALREADY = "already"
 """The task was started before, or is starting."""
+NO_ROOM = "the disk has no room for its record"
 KILL_SIGNAL = signal.SIGRTMAX - 1
 """Tells the supervisor to kill the command and its descendants; others are forwarded."""
 LINE_BYTES_MAX = 1024 * 1024
@@ -114,7 +115,7 @@ class Supervisor:
         prctl(_PR_SET_CHILD_SUBREAPER, 1)
         signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED | {signal.SIGCHLD})
         output: dict[int, Lines] = {}
-        error = self.start(output)
+        error = reserve_record() or self.start(output)
         if error:
             os.write(said, error.encode())
             return
@@ -231,6 +232,16 @@ class Supervisor:
             os.replace("state.partial", "state.json")
         except OSError:
             os.pwrite(os.open("state.json", os.O_WRONLY), text.encode(), 0)
+
+
+def reserve_record() -> str:
+    """Take the room for state.json before the command runs. Returns the error, or an empty text."""
+    try:
+        with open("state.partial", "wb") as file:
+            file.write(b" ")
+    except OSError as error:
+        return NO_ROOM if error.errno in {errno.ENOSPC, errno.EDQUOT} else str(error)
+    return ""
 
 
 class Lines:
