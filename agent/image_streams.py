@@ -59,6 +59,20 @@ async def receive_image(
     images: Images, exchange: SinkExchange, wanted: pb.StartReceiveImage, clock: Clock
 ) -> None:
     """Receive an image and report the progress. Raises LinkBroken."""
+    await run_until_first_ends(_receive(images, exchange, wanted, clock), _cancel_at_end(exchange))
+
+
+async def _cancel_at_end(exchange: SinkExchange) -> None:
+    """A write runs to its end. Without this, one to a lost server would delay the next session."""
+    try:
+        await asyncio.Event().wait()
+    finally:
+        exchange.cancel()
+
+
+async def _receive(
+    images: Images, exchange: SinkExchange, wanted: pb.StartReceiveImage, clock: Clock
+) -> None:
     send = one_at_a_time(exchange.send)
     try:
         coming = images.receive(wanted)

@@ -65,9 +65,9 @@ async def run_to_its_end(work: Coroutine[object, object, T]) -> T:
     try:
         return await asyncio.shield(doing)
     except asyncio.CancelledError:
+        # Nobody needs its error, and asyncio would log it; also after a second cancellation.
+        doing.add_done_callback(lambda done: done.cancelled() or done.exception())
         await asyncio.wait({doing})
-        if not doing.cancelled():
-            doing.exception()  # nobody needs it, and asyncio would log it
         raise
 
 

@@ -7,6 +7,7 @@ from typing import Any, cast
 import pytest
 
 from agent.image_streams import receive_image
+from orb.concurrency import run_until_first_ends
 from orb.v1 import agent_pb2, types_pb2
 from tests.slow_stream import SlowStream
 from tests.virtual_time import LoopClock, run
@@ -40,8 +41,8 @@ def test_each_answer_arrives(wishes_after: float, loads_after: float) -> None:
             wish=wish, over=over, is_loaded=True, received=1, leave=parts.clear
         )
         images = cast("Any", SimpleNamespace(receive=lambda _: coming))
-        exchange = cast(
-            "Any", SimpleNamespace(send=stream.write, receive=receive, finish=over.wait)
+        exchange: Any = SimpleNamespace(
+            send=stream.write, receive=receive, finish=over.wait, cancel=over.set
         )
         await receive_image(images, exchange, agent_pb2.StartReceiveImage(), LoopClock())
 
@@ -49,3 +50,20 @@ def test_each_answer_arrives(wishes_after: float, loads_after: float) -> None:
     answers = [word for word in stream.written if not word.received_bytes]
     wished = [types_pb2.ImageWord(wish=types_pb2.ImageWish())] * (wishes_after < loads_after)
     assert answers == [*wished, types_pb2.ImageWord(loaded=True)]
+
+
+def test_a_report_to_a_lost_server_does_not_delay_the_end_of_the_session() -> None:
+    async def story() -> float:
+        loop, cancelled, never = asyncio.get_running_loop(), asyncio.Event(), asyncio.Event()
+        began = loop.time()
+        loop.call_later(60, cancelled.set)  # gRPC gives up
+        coming = SimpleNamespace(over=never, received=1, leave=never.clear)
+        images: Any = SimpleNamespace(receive=lambda _: coming)
+        exchange: Any = SimpleNamespace(
+            send=lambda _: cancelled.wait(), receive=never.wait, cancel=cancelled.set
+        )
+        work = receive_image(images, exchange, agent_pb2.StartReceiveImage(), LoopClock())
+        await run_until_first_ends(work, asyncio.sleep(1))
+        return loop.time() - began
+
+    assert round(run(story())) == 1
