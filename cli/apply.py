@@ -23,6 +23,7 @@ from cli.queries import AppliedRelease, StillGoing
 from cli.read_notes import unread
 from cli.release_state import ReleaseState, awaited_parts, successor
 from cli.rollbacks import Declared, warn_of_lost_parts
+from cli.safe_output import outlast_readers
 from cli.scope import SCOPE, Scope, timeout_option, with_scope
 from cli.screen import Screen, messages_to_stderr, note
 from cli.second_writers import share_data_option
@@ -313,6 +314,7 @@ async def report_and_wait(
 ) -> None:
     """Print the result of a change and wait for its release; without *seconds*, do not wait. With
     JSON or YAML, stdout only gets the final state of the releases, and the rest goes to stderr."""
+    outlast_readers()  # the release goes on, so the exit code must still be its result
     try:
         with messages_to_stderr(output):
             for applied in made:

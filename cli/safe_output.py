@@ -75,6 +75,8 @@ class HarmlessStream(io.TextIOBase):
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
         self._is_styled = False
+        self.needs_reader = True
+        """Whether a write raises BrokenPipeError once the reader of a pipe has gone."""
 
     @property
     def buffer(self) -> BinaryIO:
@@ -105,7 +107,8 @@ class HarmlessStream(io.TextIOBase):
                 lines += [line[:-1], RESET, "\n"]
             else:
                 lines.append(line)
-        self._stream.write("".join(lines))
+        with self._sending():
+            self._stream.write("".join(lines))
         return len(text)
 
     def steer(self, text: str) -> None:
@@ -121,7 +124,16 @@ class HarmlessStream(io.TextIOBase):
 
     def flush(self) -> None:
         """Send what is written."""
-        self._stream.flush()
+        with self._sending():
+            self._stream.flush()
+
+    @contextlib.contextmanager
+    def _sending(self) -> Iterator[None]:
+        try:
+            yield
+        except BrokenPipeError:
+            if self.needs_reader:
+                raise
 
     def isatty(self) -> bool:
         """Whether it is a terminal."""
@@ -149,6 +161,13 @@ def harmless_output() -> Iterator[None]:
                 stack.callback(_end, guarded)
                 stack.enter_context(redirect(guarded))
         yield
+
+
+def outlast_readers() -> None:
+    """Drop output that nobody reads from now on, as after `| head`, and go on with the command."""
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, HarmlessStream):
+            stream.needs_reader = False
 
 
 def _unicode(stream: TextIO) -> TextIO:

@@ -1,5 +1,9 @@
 """Exit code 0 means that the app runs and was watched: for every verb that stays or looks."""
 
+import os
+import subprocess
+import sys
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -74,6 +78,24 @@ def test_a_release_that_is_done_exits_with_1_if_the_app_does_not_run(
     assert result.stderr.splitlines()[-1] == (
         "  → see `orbctl describe shop`; `orbctl restart shop.web` tries again at once"
     )
+
+
+@pytest.mark.usefixtures("orbctl")
+@pytest.mark.parametrize(("make", "code"), [(it_is_done, 0), (it_is_down, 1)])
+def test_a_reader_that_goes_away_does_not_change_the_result_of_a_release(
+    cluster: FakeCluster, make: Callable[[FakeCluster], None], code: int
+) -> None:
+    """As in `orbctl apply | head -1`."""
+    make(cluster)
+    reader, writer = os.pipe()
+    os.close(reader)
+    command = [sys.executable, "-P", "-m", "cli.main", "apply"]
+    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
+    with os.fdopen(writer) as pipe:
+        done = subprocess.run(
+            command, env=environment, stdout=pipe, stderr=subprocess.PIPE, text=True, check=False
+        )
+    assert (done.returncode, DOWN.failure in done.stderr) == (code, bool(code))
 
 
 def test_it_stays_until_the_app_has_been_watched(orbctl: Orbctl, cluster: FakeCluster) -> None:
