@@ -127,7 +127,10 @@ async def _by_app(
     for name, number in wanted:
         full = await from_here(client, environment, name, changes=True)
         view = await find_service(client, environment, full)
-        apps.setdefault(view.app, {})[view.name] = number
+        counts = apps.setdefault(view.app, {})
+        if (before := counts.get(view.name, number)) != number:
+            note(f"warning: {view.name} has the counts {before} and {number}; the last one applies")
+        counts[view.name] = number
     return apps
 
 

@@ -600,6 +600,13 @@ def test_services_of_an_app_are_scaled_in_one_release(orbctl: Orbctl, cluster: F
     )
 
 
+def test_two_counts_for_a_service_are_a_warning(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.services = [a_service_view()]
+    result = orbctl("scale", "web=1", "web=1", "shop.web=0", "-d")
+    assert result.stderr == "warning: web has the counts 1 and 0; the last one applies\n"
+    assert [request.replicas for request in cluster.asked("Scale")] == [0]
+
+
 def test_a_name_in_two_other_apps_needs_the_app_too(orbctl: Orbctl, cluster: FakeCluster) -> None:
     cluster.services = [replace(a_service_view(), app=app) for app in ("mail", "blog")]
     result = orbctl("scale", "web=5")
