@@ -75,6 +75,7 @@ async def test_containers_of_the_first_release_are_a_trouble_if_their_dns_server
         ("search corp\nnameserver 127.0.0.11\noptions edns0 ndots:2\n", "", HIDDEN),
         ("search shop.default.orb default.orb\noptions ndots:2\n", "", ""),
         ("nameserver 127.0.0.11\noptions ndots:0\n# Option ndots from: internal\n", "", ""),
+        ("nameserver 127.0.0.11\noptions ndots:0\noptions ndots:2\n", "", ""),
         ("nameserver 127.0.0.11\nnameserver 2001:db8::1\n", "fd00::2", ASKED_BESIDE),
         ("nameserver 127.0.0.11\nnameserver 2001:db8::1\n", "", ""),
         ("nameserver 127.0.0.11\n# ExtServers: [2001:db8::1]\n", "fd00::2", ""),

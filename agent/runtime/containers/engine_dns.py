@@ -20,6 +20,8 @@ ASKED_BESIDE: Final = (
     "add an IPv4 server to `dns`"
 )
 _NDOTS: Final = re.compile(r"^options\s.*\bndots:[1-9]", re.MULTILINE)
+_FORWARDS: Final = re.compile(r"^options\s.*\bndots:0\b", re.MULTILINE)
+"""The engine writes this if it forwards short names. Another value is then the program's own."""
 _OWN_DOMAIN: Final = re.compile(r"^search\s.*\.orb\b", re.MULTILINE)
 _IPV6_SERVER: Final = re.compile(r"^nameserver\s+(?!::1$)\S*:", re.MULTILINE)
 
@@ -49,7 +51,7 @@ def fault_of(inspected: Mapping[str, Any]) -> str:
         text = Path(inspected.get("ResolvConfPath") or "").read_text(errors="replace")
     except OSError:
         return ""
-    if _NDOTS.search(text) and not _OWN_DOMAIN.search(text):
+    if _NDOTS.search(text) and not (_FORWARDS.search(text) or _OWN_DOMAIN.search(text)):
         return HIDDEN
     networks = inspected["NetworkSettings"]["Networks"].values()
     has_ipv6 = any(network.get("GlobalIPv6Address") for network in networks)
