@@ -134,12 +134,19 @@ def _of_service(old: ServiceSpec | None, new: ServiceSpec | None, rules: int) ->
             if leaf.path == "replicas" and new.autoscale is not None:
                 yield f"would begin with {new.replicas} replicas if it were new"
                 continue
-            if leaf.path == _PIN:
-                yield from _of_pin(old.task.container, new.task.container)
-            elif rules >= NETWORKS_RULES and _is_of_definitions(leaf):
-                yield from _of_networks(old.task.container, new.task.container)
-            else:
-                yield _told(leaf)
+            yield from _of_leaf(leaf, old.task.container, new.task.container, rules)
+
+
+def _of_leaf(leaf: _Leaf, old: ContainerSpec, new: ContainerSpec, rules: int) -> Iterator[str]:
+    """The lines for one difference; some need other settings of the containers."""
+    if leaf.path == _PIN:
+        yield from _of_pin(old, new)
+    elif leaf.path == "sigterm_set":
+        yield from _of_signal(old, new)
+    elif rules >= NETWORKS_RULES and _is_of_definitions(leaf):
+        yield from _of_networks(old, new)
+    else:
+        yield _told(leaf)
 
 
 def _named_policy(old: ServiceSpec, new: ServiceSpec) -> Iterator[str]:
@@ -164,6 +171,12 @@ def _of_pin(old: ContainerSpec, new: ContainerSpec) -> Iterator[str]:
         before = short(old.image_digest) if old.image_digest else "(not pinned)"
         after = short(new.image_digest) if new.image_digest else "(not pinned)"
         yield f"image {new.image} {before} -> {after}"
+
+
+def _of_signal(old: ContainerSpec, new: ContainerSpec) -> Iterator[str]:
+    """SIGTERM that is named now, or no longer; with another signal, that line is enough."""
+    if old.stop_signal == new.stop_signal:
+        yield _told(_Leaf("stop_signal", "", old.declared_stop_signal, new.declared_stop_signal))
 
 
 def _is_of_definitions(leaf: _Leaf) -> bool:

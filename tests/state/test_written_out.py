@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import Applied, ApplyApp, RestartServices, UndoRelease
+from controlplane.state.diffs import changes
 from orb.equivalent_specs import means_the_same
 from orb.spec import Mount, MountKind, Port, ServiceSpec
 from tests.factories import a_service_key, a_service_spec, an_app_spec
@@ -65,6 +66,18 @@ def test_everything_else_is_a_change(old: ServiceSpec, new: ServiceSpec) -> None
     answer = toy.do(ApplyApp(environment="default", spec=an_app_spec(new)))
     assert isinstance(answer, Applied)
     assert answer.number == 2
+
+
+def test_a_named_sigterm_is_shown_as_the_manifest_has_it() -> None:
+    plain, named = web(), web(sigterm=True)
+    container = replace(plain.task.container, stop_signal="SIGINT")
+    other = replace(plain, task=replace(plain.task, container=container))
+    pairs = ((named, plain), (plain, named), (other, named))
+    assert [changes(an_app_spec(old), an_app_spec(new)) for old, new in pairs] == [
+        ("web: stop_signal SIGTERM -> (none)",),
+        ("web: stop_signal (none) -> SIGTERM",),
+        ("web: stop_signal SIGINT -> SIGTERM",),
+    ]
 
 
 @pytest.mark.parametrize("services", [(), ("web",)])
