@@ -20,7 +20,7 @@ from agent.network.proxy.config import NO_BALANCERS, Balancers, Setting
 from agent.network.proxy.left_proxies import end_moved
 from agent.network.proxy.lists import certificate_list_in, shown_by
 from agent.network.proxy.neighbours import Neighbours
-from agent.network.proxy.process import HaproxyProcess, connections_max, state_of, worker_user
+from agent.network.proxy.process import FILE, HaproxyProcess, connections_max, state_of, worker_user
 from agent.network.proxy.socket import Processes
 from agent.network.proxy.workers import Workers
 from orb.clock import Clock
@@ -192,7 +192,7 @@ class Haproxy:
         text = self._text(layout)
         processes = await self._process.socket.processes()
         self._workers.keep(processes)
-        self._running_shape = self._running_shape or texts.shape_of(self._process.good)
+        self._running_shape = self._running_shape or self._shape_left()
         stays = self._running_shape == texts.shape_of(text)
         has_all = [
             await self._workers.apply(pid, layout, spares_gone=not stays)
@@ -218,6 +218,12 @@ class Haproxy:
                 await self._apply_to_all(layout)
             raise
         await self._apply_to_all(layout)
+
+    def _shape_left(self) -> str:
+        """The shape of a process that is already running. If the files differ, an agent may have
+        ended during a reload, and nobody knows which of them is in force."""
+        good = texts.shape_of(self._process.good)
+        return good if good == texts.shape_of(self._process.read(FILE)) else REPLACED
 
     async def _apply_to_all(self, layout: Layout) -> None:
         for pid in (await self._process.socket.processes()).all_workers:

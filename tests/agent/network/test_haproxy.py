@@ -257,6 +257,35 @@ def test_an_agent_that_is_told_to_stop_during_a_reload_stops(tmp_path: Path) -> 
     with_bench(tmp_path, story)
 
 
+def test_the_next_agent_knows_the_ports_of_a_reload_that_was_cut_short(tmp_path: Path) -> None:
+    """It took its own proxy for another program, and reported the new port as taken for good."""
+
+    async def story(bench: Bench) -> None:
+        before, more = bench.layout(1), bench.layout(1, others=1)
+        await bench.proxy.put(before)
+        good = bench.process.good
+        await bench.proxy.put(more)
+        bench.process.is_good(good)  # the agent has ended before it noted the success
+        bench.proxy._layout = None
+        bench.proxy._process.held.drop()
+        successor = Haproxy(tmp_path, SystemClock())
+        await successor.find()
+        added = more.frontends[0].binds[0]
+        try:
+            await successor.put(before)  # without the port that seems taken
+
+            async def is_free() -> bool:
+                return not successor.refused([added])
+
+            await patiently(is_free)
+            await successor.put(more)
+            assert added in successor.listens()
+        finally:
+            await successor.end()
+
+    with_bench(tmp_path, story)
+
+
 def test_a_reload_does_not_wait_for_a_process_that_was_killed(tmp_path: Path) -> None:
     """It is not started again while the reload lasts."""
 
