@@ -9,7 +9,9 @@ from collections.abc import Iterable, Iterator
 from controlplane.api.look import option_for
 from controlplane.reconcilers.suitability import Suitability
 from controlplane.state.cordons import keeps_data_users
-from controlplane.state.former_revisions import is_off, outgoing, successors, volumes_of
+from controlplane.state.diffs import by_name
+from controlplane.state.former_revisions import is_off, outgoing, own_name, successors, volumes_of
+from controlplane.state.releases import current
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.tables import Node, Service, State, Task
 from orb.errors import Conflict
@@ -63,16 +65,27 @@ def _serving(state: State, service: Service, status: NodeStatus) -> Iterator[Tas
 
 def _silent_holder(state: State, app: AppKey, spec: AppSpec, new: ServiceSpec) -> Task | None:
     """A task on a silent node that gives up a volume of *new*, which waits for its end even if it
-    does not serve or belongs to a third service."""
+    does not serve or belongs to a third service. Volumes with a `name` are the same in all apps."""
     wanted = set(volumes_of(new.task))
-    keeps = {one.name: volumes_of(one.task) for one in spec.services if not is_off(one)}
+    named = wanted.intersection(map(own_name, new.task.container.mounts))
     silent = (node for node in state.nodes.values() if node.status is NodeStatus.SUSPECT)
     for task in (task for node in silent for task in state.tasks_at(node.name)):
-        if task.replica.owner.owner == app:
-            held = wanted.intersection(volumes_of(state.spec_of(task)))
-            if held.difference(keeps.get(task.replica.service, ())):
-                return task
+        owner = task.replica.owner.owner
+        held = (wanted if owner == app else named).intersection(volumes_of(state.spec_of(task)))
+        if held and held.difference(_kept(spec if owner == app else _declared(state, owner), task)):
+            return task
     return None
+
+
+def _declared(state: State, app: AppKey) -> AppSpec | None:
+    release = current(state, app)
+    return None if release is None else release.spec
+
+
+def _kept(spec: AppSpec | None, task: Task) -> tuple[str, ...]:
+    """The volumes that the service of the task has in *spec*, which is None for a deleted app."""
+    service = None if spec is None else by_name(spec).get(task.replica.service)
+    return () if service is None or is_off(service) else volumes_of(service.task)
 
 
 def _why_it_cannot_start(

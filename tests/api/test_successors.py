@@ -10,12 +10,12 @@ import pytest
 
 from controlplane.api.checks import check_declared, check_undo
 from controlplane.api.successors import check_successors
-from controlplane.state.commands import ApplyApp, UndoRelease
+from controlplane.state.commands import ApplyApp, DeleteApp, UndoRelease
 from controlplane.state.tables import Node, State
 from orb.errors import Conflict
 from orb.ids import AppKey, Millis
 from orb.lifecycle import Availability, Desired, NodeStatus
-from orb.spec import AppSpec, Placement, Port, PublishMode, ServiceSpec
+from orb.spec import AppSpec, Placement, Port, PublishMode, ServiceSpec, VolumeSpec
 from orb.v1 import control_pb2 as pb
 from tests.factories import (
     a_node,
@@ -28,6 +28,7 @@ from tests.factories import (
     an_app_spec,
     some_resources,
 )
+from tests.reconcilers.settling import Toy
 
 SHOP = AppKey("default", "shop")
 DRAINED = a_node("n1", availability=Availability.DRAINING)
@@ -212,3 +213,31 @@ def test_a_third_service_may_have_the_data_on_a_silent_node(
     state.brake_since = Millis(1)
     with pytest.raises(Conflict, match="n2 and most other nodes") if is_refused else nullcontext():
         check_successors(state, SHOP, an_app_spec(database("pg"), *backup))
+
+
+@pytest.mark.parametrize(
+    ("name", "is_deleted", "is_refused"),
+    [("pgdata", True, True), ("pgdata", False, False), ("", True, False)],
+    ids=["deleted", "as before", "a volume of its own"],
+)
+def test_another_app_may_have_the_data_on_a_silent_node(
+    name: str, *, is_deleted: bool, is_refused: bool
+) -> None:
+    def an_app(app: str, service: str, node: str) -> AppSpec:
+        volume = VolumeSpec(name="data", outside_name=name)
+        spec = a_service_spec(
+            service, replicas=1, mounts=(replace(a_volume("data"), volume=volume),)
+        )
+        task = replace(spec.task, placement=Placement(constraints=(f"node.hostname == {node}",)))
+        return AppSpec(name=app, services=(replace(spec, task=task),), volumes=(volume,))
+
+    cluster = Toy()
+    cluster.do(ApplyApp(environment="default", spec=an_app("shop", "db", "n1")))
+    cluster.do(ApplyApp(environment="default", spec=an_app("tools", "backup", "n2")))
+    cluster.run(10)
+    cluster.silent = ["n2", "n3"]
+    cluster.run(20)
+    if is_deleted:
+        cluster.do(DeleteApp(app=AppKey("default", "tools")))
+    with pytest.raises(Conflict, match="n2 and most other nodes") if is_refused else nullcontext():
+        check_successors(cluster.state, SHOP, an_app("shop", "pg", "n1"))
