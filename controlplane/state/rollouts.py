@@ -26,12 +26,14 @@ from controlplane.state.relapses import earlier_release, failed_before, without_
 from controlplane.state.releases import Blame, Origin
 from controlplane.state.restored import (
     IGNORES_NOTATION_RULES,
+    changed_services,
     is_other_version,
     is_restored,
     is_unchanged,
     target,
     with_current_secrets,
     without_failed,
+    without_rolled_back,
 )
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, State
@@ -86,7 +88,16 @@ def undo(state: State, stamp: Stamp, command: UndoRelease) -> Answer:
     then = spec if state.rules >= IGNORES_NOTATION_RULES else found.spec
     stays = _note_on_version(state, now, replace(found, spec=then)) if command.to is None else ()
     data = _notes_on_data(now.spec, found.spec)
-    return replace(made, details=(*made.details, *data, *late, *stays))
+    kept_out = () if command.services or command.to else _note_on_rollback(state, now, found.number)
+    return replace(made, details=(*made.details, *kept_out, *data, *late, *stays))
+
+
+def _note_on_rollback(state: State, now: Release, number: int) -> Iterator[str]:
+    """Messages about the services that an undo leaves out of the release with this *number*."""
+    if (then := state.releases[now.app].get(number)) is not None:
+        rest = without_rolled_back(state, then).spec
+        for name in sorted(changed_services(state, then.spec, rest)):
+            yield f"{name}: the version of release {number} was rolled back, and does not return"
 
 
 def _why_not_alone(spec: AppSpec, now: Release, then: Release) -> str | None:
@@ -122,10 +133,12 @@ def _note_on_version(state: State, now: Release, found: Release) -> Iterator[str
             for number, each in state.releases[now.app].items()
             if number < found.number
             and each.status is ReleaseStatus.DONE
-            and is_other_version(state, each, now)
+            and is_other_version(state, without_rolled_back(state, each), now)
         ]
         if others:
-            back = f"`orbctl undo {now.app.app} {max(others)}` goes back from it"
+            has_failed_part = any(_note_on_rollback(state, now, max(others)))
+            where = "SERVICE" if has_failed_part else max(others)
+            back = f"`orbctl undo {now.app.app} {where}` goes back from it"
             yield f"only replicas were undone, the version stays: {back}"
 
 
