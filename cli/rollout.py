@@ -11,6 +11,7 @@ from cli.completion import complete_name
 from cli.formatting import coloured, local_time, now, plain
 from cli.kept_services import finished_services
 from cli.naming import find_app, split_release
+from cli.older_servers import failed_replica
 from cli.output import document_option, listing, print_document, print_views, single
 from cli.queries import KEPT_MAX, AppliedRelease, Query
 from cli.rollbacks import warn_of_rollback
@@ -126,6 +127,8 @@ def _change_rollout(scope: Scope, name: str, wish: str, done: str, already: str)
         app, service = await find_app(client, scope.environment, name, changes=True)
         if service and wish in {"promote", "finish"}:
             await _refuse_other_steps(client, scope.environment, app, service)
+        if service and wish == "resume":
+            _check_resume(await _current(client, scope.environment, app), service)
         return await client.steer(scope.environment, app, wish)
 
     applied = scope.run(work)
@@ -133,6 +136,17 @@ def _change_rollout(scope: Scope, name: str, wish: str, done: str, already: str)
     how = done if applied.changed else already
     click.echo(f"release {applied.release} of {applied.app} {how}{which}")
     return applied
+
+
+def _check_resume(release: ReleaseView, service: str) -> None:
+    """Raises InvalidInput if resuming the service would try another one again that has failed."""
+    failed, _, _ = failed_replica(release).partition("/")
+    if release.status in {"paused", "failed"} and failed not in {"", service}:
+        raise InvalidInput(
+            f"{service} cannot be resumed alone: this would try {failed} again, which has failed",
+            remedy=f"to resume all services of the release, name the app {release.app} instead",
+        )
+    note(f"this resumes all services of {release.app}, not only {service}")
 
 
 async def _refuse_other_steps(client: "Client", environment: str, app: str, service: str) -> None:
@@ -240,7 +254,7 @@ def release_lines(view: ReleaseView) -> list[str]:
     why = f"  {plain(view.reason)}" if view.reason else ""
     lines = [f"{head}  {local_time(view.time)}  {plain(view.author)}{why}"]
     if view.restores:
-        how = "the servers, because the previous release had failed" if view.automatic else "undo"
+        how = "the servers, because an earlier release had failed" if view.automatic else "undo"
         lines.append(f"    returns to release {view.restores}, by {how}")
     if view.message:
         lines.append(f"    {plain(view.message)}")
