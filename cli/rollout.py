@@ -128,7 +128,7 @@ def _change_rollout(scope: Scope, name: str, wish: str, done: str, already: str)
         if service and wish in {"promote", "finish"}:
             await _refuse_other_steps(client, scope.environment, app, service)
         if service and wish == "resume":
-            _check_resume(await _current(client, scope.environment, app), service)
+            _note_whole_resume(await _current(client, scope.environment, app), service)
         return await client.steer(scope.environment, app, wish)
 
     applied = scope.run(work)
@@ -138,15 +138,12 @@ def _change_rollout(scope: Scope, name: str, wish: str, done: str, already: str)
     return applied
 
 
-def _check_resume(release: ReleaseView, service: str) -> None:
-    """Raises InvalidInput if resuming the service would try another one again that has failed."""
+def _note_whole_resume(release: ReleaseView, service: str) -> None:
+    """Say that other services are resumed too, and name one of them that has failed."""
     failed, _, _ = failed_replica(release).partition("/")
-    if release.status in {"paused", "failed"} and failed not in {"", service}:
-        raise InvalidInput(
-            f"{service} cannot be resumed alone: this would try {failed} again, which has failed",
-            remedy=f"to resume all services of the release, name the app {release.app} instead",
-        )
-    note(f"this resumes all services of {release.app}, not only {service}")
+    is_other = release.status in {"paused", "failed"} and failed not in {"", service}
+    again = f"; {failed} has failed and is tried again" if is_other else ""
+    note(f"this resumes all services of {release.app}, not only {service}{again}")
 
 
 async def _refuse_other_steps(client: "Client", environment: str, app: str, service: str) -> None:

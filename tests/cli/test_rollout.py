@@ -201,19 +201,15 @@ def test_a_scale_that_is_refused_halfway_prints_no_text_in_place_of_json(
     assert result.stderr.startswith("shop: release ")
 
 
-def test_resuming_a_service_does_not_try_another_failed_one_again(
-    orbctl: Orbctl, cluster: FakeCluster
+@pytest.mark.parametrize(
+    ("failed", "more"), [("db/1", "; db has failed and is tried again"), ("web/1", "")]
+)
+def test_resuming_a_service_says_that_it_resumes_all(
+    orbctl: Orbctl, cluster: FakeCluster, failed: str, more: str
 ) -> None:
-    cluster.releases = [a_release_view(2, status="paused", failed_replica="db/1")]
+    cluster.releases = [a_release_view(2, status="paused", failed_replica=failed)]
     result = orbctl("rollout", "resume", "shop.web", "-d")
-    assert (result.exit_code, cluster.asked("Steer")) == (2, [])
-    assert result.stderr.startswith(
-        "error: web cannot be resumed alone: this would try db again, which has failed\n"
-    )
-    assert orbctl("rollout", "resume", "shop", "-d").exit_code == 0
-    cluster.releases = [a_release_view(2, status="paused", failed_replica="web/1")]
-    result = orbctl("rollout", "resume", "shop.web", "-d")
-    said = "this resumes all services of shop, not only web\n"
+    said = f"this resumes all services of shop, not only web{more}\n"
     assert (result.exit_code, result.stderr) == (0, said)
 
 
