@@ -8,7 +8,15 @@ it never decreases.
 from collections.abc import Iterable
 from typing import Final
 
-from controlplane.state import environments, events, indexes, releases, times
+from controlplane.state import (
+    environments,
+    events,
+    first_homes,
+    indexes,
+    last_uses,
+    releases,
+    times,
+)
 from controlplane.state.codec import NEWER
 from controlplane.state.commands import Answer, Applied, Refused
 from controlplane.state.own_commands import SetRules
@@ -44,9 +52,12 @@ def set_rules(state: State, stamp: Stamp, command: SetRules) -> Answer:
         state.latest = times.newest(state)
     ends_steps = state.rules < releases.ENDS_STEPS_RULES <= command.rules
     learns_disks = state.rules < indexes.DISKS_RULES <= command.rules
+    learns_data = state.rules == FIRST_RELEASE and command.rules >= last_uses.LAST_USES_RULES
     state.rules, state.words = command.rules, words
     for app in state.services_of_app if learns_disks else ():
         indexes.tie(state, app)
+    if learns_data:
+        first_homes.record(state)
     for app in state.apps if ends_steps else ():
         releases.end_steps(state, stamp, app)
     events.record(state, stamp, "cluster.rules", f"all servers know the rules {command.rules} now")

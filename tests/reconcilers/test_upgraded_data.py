@@ -1,0 +1,48 @@
+"""Data that replicas have left under the rules of the first release is found after the upgrade."""
+
+import pytest
+
+from controlplane.state.commands import UndoRelease
+from controlplane.state.own_commands import SetRules
+from controlplane.state.rules import FIRST_RELEASE
+from controlplane.state.tables import RULES, State
+from orb.ids import AppKey
+from orb.lifecycle import Availability
+from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.volume_histories import Disks, Version
+
+UNDO = UndoRelease(app=AppKey("default", "shop"))
+
+
+def upgraded_after(*releases: dict[str, Version]) -> Disks:
+    disks = Disks(Real(nodes=3, state=State(rules=FIRST_RELEASE)))
+    for services in releases:
+        disks.release(20, **services)
+    disks.cluster.do(SetRules(rules=RULES))
+    return disks
+
+
+@pytest.mark.parametrize("volumes", ["new", ""])
+def test_an_undo_returns_to_the_former_volume_on_a_drained_node(volumes: str) -> None:
+    disks = upgraded_after({"db": Version("y")}, {"db": Version(volumes)})
+    disks.cluster.set_availability("n1", Availability.DRAINING)
+    disks.cluster.run(30)
+    disks.cluster.do(UNDO)
+    disks.cluster.run(30)
+    assert (disks.cluster.living(), disks.empty_starts) == (["db/1@n1 r3 RUNNING"], [])
+
+
+def test_a_rollback_waits_for_the_node_with_the_former_volume() -> None:
+    disks = upgraded_after({"db": Version("y")}, {"db": Version("z", is_broken=True)})
+    disks.cluster.silent.append("n1")
+    disks.cluster.run(900, step_ms=20_000)
+    assert (disks.cluster.living(), disks.empty_starts) == (["db/1@None r3 NEW"], [])
+
+
+def test_another_service_that_gets_a_former_volume_goes_to_its_node() -> None:
+    disks = upgraded_after({"db": Version("y")}, {"db": Version("z")})
+    disks.cluster.set_availability("n1", Availability.CORDONED)
+    disks.release(20, db=Version("z"), api=Version("y"))
+    disks.cluster.set_availability("n1", Availability.ACTIVE)
+    disks.cluster.run(20)
+    assert (disks.cluster.where("api/1"), disks.empty_starts) == (["n1"], [])
