@@ -37,7 +37,7 @@ def holders_of_data(survey: Survey, service: Service) -> Iterator[Task]:
 def is_kept_outside(survey: Survey, service: Service, ring: Services) -> bool:
     """Whether a task that was not yet told to stop has data of the service, and belongs to none of
     the services in *ring*, which exchange theirs. One that takes over data or ports of these
-    does not count: each would wait for the other."""
+    does not count, if it can then be replaced: each would wait for the other."""
     wanted = frozenset((*volumes_of(service.spec.task), *folders_of(service.spec)))
     if not wanted:
         return False
@@ -46,9 +46,21 @@ def is_kept_outside(survey: Survey, service: Service, ring: Services) -> bool:
         for task in tasks:
             is_outside = task.desired is Desired.RUN and task.replica.owner not in ring
             keeps = is_outside and _is_in_use(survey, service, data, [task])
-            if keeps and not _takes_from(survey, task.replica.owner, ring):
+            if keeps and (
+                not _takes_from(survey, task.replica.owner, ring) or _stays(survey, task, ring)
+            ):
                 return True
     return False
+
+
+def _stays(survey: Survey, task: Task, ring: Services) -> bool:
+    """Whether the successor of an old task would find no node after those in *ring* stopped."""
+    going = [place for key in ring for place in survey.kept.get(key, ())]
+    places = (one for one in survey.kept.get(task.replica.owner, ()) if task in one.wanted)
+    return any(
+        task.revision != one.service.revision and not fits_after(survey, one, going)
+        for one in places
+    )
 
 
 def _takes_from(survey: Survey, holder: ServiceKey, ring: Services) -> bool:

@@ -167,6 +167,21 @@ def test_they_stop_if_the_other_app_waits_for_one_of_their_volumes() -> None:
     assert serving(toy) == ["a r2", "b r2", "late r2", "new r2"]
 
 
+def test_not_if_the_service_that_waits_for_one_of_their_volumes_fits_nowhere() -> None:
+    toy, taker = Real(nodes=1), using("c", "w")
+    apply_all(toy, "shop", using("a", "x", "w"), using("b", "y"))
+    apply_all(toy, "blog", using("c", "z"))
+    toy.run(60)
+    nowhere = replace(taker.task, placement=Placement(constraints=("node.hostname==n9",)))
+    apply_all(toy, "blog", replace(taker, task=nowhere))
+    apply_all(toy, "shop", using("a", "y"), using("b", "x", "z"))
+    toy.run(60)
+    assert serving(toy) == ["a r1", "b r1", "c r1"]
+    apply_all(toy, "blog", taker)
+    toy.run(60)
+    assert serving(toy) == ["a r2", "b r2", "c r3"]
+
+
 @pytest.mark.parametrize(("node", "revision"), [("n1", 2), ("absent", 1)])
 def test_they_stop_if_a_service_with_one_of_their_volumes_only_waits_for_their_port(
     node: str, revision: int
