@@ -55,14 +55,14 @@ class Proposer:
         if isinstance(command, SetRules):
             words = FIRST.union(command.words)
         elif entry.author == AGENTS:
-            return _for_all(entry, words)
+            return for_all(entry, words)
         missing = lacking(command, words)
         if missing:
             raise not_yet(missing, self._log.status())
         return encode_entry(entry, Speaker(words))
 
 
-def _for_all(entry: Entry, words: Words) -> bytes:
+def for_all(entry: Entry, words: Words) -> bytes:
     """Encodes reports of agents without fields that some server cannot read: the older release
     would not have stored them either."""
     if isinstance(entry.command, Batch):

@@ -2,15 +2,17 @@
 any violation.
 
 `--mixed 200` runs that many simulations that combine random features, starting with this seed.
+With `--upgrade`, they begin while some servers are of the first release.
 """
 
 import argparse
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from tests.simulation.life import Outcome, simulate
 from tests.simulation.mixed import simulate_mixed
+from tests.simulation.upgrades import simulate_upgrade
 
 SECONDS: Final = 60
 NODES: Final = 10
@@ -25,20 +27,24 @@ def main() -> int:
     parser.add_argument("--nodes", type=int, default=0, help="10, or what the seed says")
     parser.add_argument("--seconds", type=int, default=0, help="of faults, before the quiet")
     parser.add_argument("--mixed", type=int, default=0, metavar="WORLDS")
+    parser.add_argument("--upgrade", action="store_true", help="of the servers, in mixed worlds")
     given = parser.parse_args()
     if given.mixed:
         seeds = range(given.seed, given.seed + given.mixed)
-        return _mixed(seeds, given.nodes, given.seconds or MIXED_SECONDS)
+        life = simulate_upgrade if given.upgrade else simulate_mixed
+        return _mixed(life, seeds, given.nodes, given.seconds or MIXED_SECONDS)
     outcome = simulate(given.seed, given.nodes or NODES, given.seconds or SECONDS)
     sys.stdout.write(report(outcome))
     return 1 if outcome.wrong else 0
 
 
-def _mixed(seeds: Sequence[int], nodes: int, seconds: int) -> int:
+def _mixed(
+    life: Callable[[int, int, int], Outcome], seeds: Sequence[int], nodes: int, seconds: int
+) -> int:
     """Run simulations that combine features; print a line for each violation."""
     broken = 0
     for seed in seeds:
-        outcome = simulate_mixed(seed, nodes, seconds)
+        outcome = life(seed, nodes, seconds)
         if outcome.wrong:
             broken += 1
             told = report(outcome) if len(seeds) == 1 else f"{seed}: {outcome.wrong}\n"
@@ -52,6 +58,7 @@ def report(outcome: Outcome) -> str:
     """The result in one line, with the end of the trace if an invariant was violated."""
     run = f"--seed {outcome.seed} --nodes {outcome.nodes} --seconds {outcome.seconds}"
     run += " --mixed 1" if outcome.is_mixed else ""
+    run += " --upgrade" if outcome.is_upgraded else ""
     facts = f"{outcome.entries} entries, {outcome.tasks} tasks, trace {outcome.trace_hash}"
     if not outcome.wrong:
         return f"{run}: good; {facts}\n"

@@ -67,6 +67,7 @@ class Combining(People):
     """Selects services with several volumes, and gives these to others; None: none."""
     parts: Random | None = None
     """Selects services that alone return to an earlier version; None: none."""
+    unsaid: float = UNSAID
 
     refused: dict[str, None] = field(default_factory=dict)
     """Deleted apps that may not return, because another one uses their volume now."""
@@ -132,7 +133,7 @@ class Combining(People):
             restart=RestartPolicy(delay_max_ms=DELAY_MAX_MS),
             update=UpdateConfig(monitor_ms=MONITOR_MS),
         )
-        spec = without_policy(spec, self.rng) if self.rng.random() < UNSAID else spec
+        spec = without_policy(spec, self.rng) if self.rng.random() < self.unsaid else spec
         spec = self._with_features(spec, names, self.rng.randint(0, FEATURES_MAX))
         if self.shares_with_apps and self.rng.random() < SHARING:
             return self.rng.choice(OF_ALL_APPS)(spec, self.rng, ())

@@ -16,9 +16,8 @@ from controlplane.dispatcher.assignments import (
 from controlplane.dispatcher.connection_draining import Handover
 from controlplane.leader import AUTHOR, PAUSE_MS, TICK_MS, in_entries
 from controlplane.reconcilers import decide
-from controlplane.reconcilers.isolation import in_steps
 from controlplane.scheduler import Scheduler
-from controlplane.state.codec import decode_answer, encode_entry
+from controlplane.state.codec import decode_answer
 from controlplane.state.commands import (
     Answer,
     Applied,
@@ -27,6 +26,7 @@ from controlplane.state.commands import (
     Entry,
     ReapReplicas,
     ReapTasks,
+    Refused,
     RegisterNode,
     ReportTasks,
     Single,
@@ -41,6 +41,7 @@ from orb.work import NodeFacts, Report
 from tests.simulation.agents import Agent
 from tests.simulation.clockwork import Clockwork, Trace
 from tests.simulation.desk import Desk
+from tests.simulation.entries import encoded, proposed, short, summary
 
 if TYPE_CHECKING:
     from tests.simulation.proxies import Proxy
@@ -123,9 +124,10 @@ class Control:
     # --- the log -------------------------------------------------------------------------------
     def commit(self, command: Command, author: str) -> Answer:
         """Encode a command and apply it on every server."""
+        data = encoded(self.state, Entry(command=command, now=self.now, author=author))
+        if data is None:
+            return Refused("some servers do not support it yet")
         self.entries += 1
-        entry = Entry(command=command, now=self.now, author=author)
-        data = encode_entry(entry)
         answers = [machine.apply(self.entries, data) for machine in self.machines]
         if len(set(answers)) > 1:
             raise AssertionError(f"the servers answer differently to entry {self.entries}")
@@ -208,7 +210,7 @@ class Control:
         self._propose(reign, decided, place)
 
     def _propose(self, reign: int, commands: Sequence[Single], then: Callable[[], None]) -> None:
-        steps = [step for command in commands for step in in_steps(command)]
+        steps = proposed(self.state, commands)
         if not steps:
             then()
             return
@@ -383,18 +385,3 @@ class Control:
         delay = self._rng.randint(*agent.pace.net) * agent.slowness
         agent.line_free_at = max(agent.line_free_at, now + delay)  # messages stay in order
         self._clockwork.after(agent.line_free_at - now, arrive)
-
-
-def summary(commands: Sequence[Single]) -> str:
-    """The types of the commands, with the number of each."""
-    kinds: dict[str, int] = {}
-    for command in commands:
-        kinds[type(command).__name__] = kinds.get(type(command).__name__, 0) + 1
-    return ", ".join(f"{count} {kind}" for kind, count in kinds.items())
-
-
-def short(answer: Answer) -> str:
-    """A short form of an answer."""
-    if isinstance(answer, Applied):
-        return f"{answer.number}{'' if answer.changed else ' (nothing new)'}"
-    return f"refused: {answer.why}"

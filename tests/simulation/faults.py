@@ -255,6 +255,7 @@ class MachineFaults:
     clockwork: Clockwork
     trace: Trace
     rng: Random
+    clock_ms: tuple[int, int] = CLOCK_MS
     active: bool = False
 
     def begin(self) -> None:
@@ -324,7 +325,7 @@ class MachineFaults:
     def _clock_is_wrong(self, _: Agent) -> None:
         """Let a server with a wrong clock be the leader for a while."""
         if self.control.leads:
-            self._change_leader(self.rng.randint(*CLOCK_MS))
+            self._change_leader(self.rng.randint(*self.clock_ms))
             self._later(REIGN_MS, lambda: self._change_leader(0))
 
     def _change_leader(self, ahead_ms: int) -> None:

@@ -51,6 +51,8 @@ class Outcome:
     """The end of the trace."""
     is_mixed: bool = False
     """Whether it combined any features (tests.simulation.mixed)."""
+    is_upgraded: bool = False
+    """Whether it began with the first rules (tests.simulation.upgrades)."""
 
 
 def simulate_calm(
@@ -185,6 +187,11 @@ def _come_to_rest(world: World) -> None:
         left = _left_after(world, quiet_ms)
     if left:
         raise Violated(f"after {quiet_ms // 1000} s of quiet: {'; '.join(left[:5])}")
+    compare_servers(world)
+
+
+def compare_servers(world: World) -> None:
+    """Raise Violated unless the servers hold the same state."""
     one, other = (b"".join(machine.snapshot()) for machine in world.control.machines)
     if one != other:
         raise Violated("the servers hold different states")

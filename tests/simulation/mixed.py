@@ -14,7 +14,14 @@ from tests.simulation.combining import Combining
 from tests.simulation.faults import MachineFaults
 from tests.simulation.histories import go_through
 from tests.simulation.inherited import Inherited
-from tests.simulation.life import QUIET_TICK_MS, ROOMY, Outcome, live_through, outcome_of
+from tests.simulation.life import (
+    QUIET_TICK_MS,
+    ROOMY,
+    Outcome,
+    compare_servers,
+    live_through,
+    outcome_of,
+)
 from tests.simulation.outages import NODES_MIN, Outages
 from tests.simulation.promises import DataUsers, Finished, LostWork, MadeAgain, secrets_are_current
 from tests.simulation.sidecars import a_sidecar_serves_the_port
@@ -49,7 +56,25 @@ DRAIN_MS: Final = 90_000
 
 
 def simulate_mixed(seed: int, nodes: int = 0, seconds: int = 40) -> Outcome:
-    """Simulate users who combine everything; the seed determines the kind of simulation.
+    """Simulate users who combine everything; the seed determines the kind of simulation."""
+    world, people, faults = mixed_world(seed, nodes)
+    watch_promises(world, DataUsers(world.agents))
+
+    def live() -> None:
+        _live(world, faults, seconds)
+        meet(world, people, SITUATIONS)
+        if seed >= SIDECARS_FROM:
+            a_sidecar_serves_the_port(Scene(world, people, world.chance("sidecars")))
+        come_to_rest(world)
+        go_through(world, people)
+        compare_servers(world)
+
+    outcome = outcome_of(world, seconds, live)
+    return replace(outcome, is_mixed=True)
+
+
+def mixed_world(seed: int, nodes: int) -> tuple[World, Combining, MachineFaults]:
+    """A world that has not started, with its users and the faults of its machines.
 
     One in four has no faults. In every second one services also join containers and share volumes,
     and in every second one apps share volumes.
@@ -64,14 +89,6 @@ def simulate_mixed(seed: int, nodes: int = 0, seconds: int = 40) -> Outcome:
         people.parts = world.chance("who returns alone")
     people.shares_with_apps = world.chance("volumes of all apps").random() < 0.5
     world.people = people
-    world.watchers += [
-        Finished().after,
-        LostWork().after,
-        MadeAgain(world.clockwork).after,
-        DataUsers(world.agents).after,
-        Inherited().after,
-    ]
-    world.watchers.append(secrets_are_current)
     faults = MachineFaults(
         world.agents, world.control, world.clockwork, world.trace, world.chance("machine faults")
     )
@@ -82,43 +99,52 @@ def simulate_mixed(seed: int, nodes: int = 0, seconds: int = 40) -> Outcome:
             agent.resize(ROOMY)
     else:
         faults.begin()
+    return world, people, faults
 
-    def live() -> None:
-        _live(world, faults, seconds)
-        meet(world, people, SITUATIONS)
-        if seed >= SIDECARS_FROM:
-            a_sidecar_serves_the_port(Scene(world, people, world.chance("sidecars")))
-        _come_to_rest(world)
-        go_through(world, people)
-        one, other = (b"".join(machine.snapshot()) for machine in world.control.machines)
-        if one != other:
-            raise Violated("the servers hold different states")
 
-    outcome = outcome_of(world, seconds, live)
-    return replace(outcome, is_mixed=True)
+def watch_promises(world: World, users: DataUsers) -> None:
+    """From now on, check the promises about work, data and secrets in every state."""
+    world.watchers += [
+        Finished().after,
+        LostWork().after,
+        MadeAgain(world.clockwork).after,
+        users.after,
+        Inherited().after,
+    ]
+    world.watchers.append(secrets_are_current)
 
 
 def _live(world: World, faults: MachineFaults, seconds: int) -> None:
     outages = Outages(world.agents).after
     if not world.faults.active:
         world.watchers.append(outages)
+    live_with_faults(world, faults, seconds)
+    live_calmly(world)
+    if outages in world.watchers:
+        world.watchers.remove(outages)
+
+
+def live_with_faults(world: World, faults: MachineFaults, seconds: int) -> None:
+    """Start everything, cause user actions and faults for this time, and come to rest."""
     live_through(world, seconds, REPLICAS_MAX, ACTS_EVERY_MS)
     faults.stop()
     if world.faults.active:
         world.faults.stop()
         world.proxy_faults.stop()
-    _come_to_rest(world)
+    come_to_rest(world)
+
+
+def live_calmly(world: World) -> None:
+    """Let users act in a cluster that is at rest, and drain a node."""
     chance = world.chance("when people act again")
     for _ in range(CALM_ACTS):
         world.people.act()
         world.run(chance.randint(*CALM_EVERY_MS))
-    _come_to_rest(world)
+    come_to_rest(world)
     _drain_and_return(world)
-    if outages in world.watchers:
-        world.watchers.remove(outages)
 
 
-def _come_to_rest(world: World) -> None:
+def come_to_rest(world: World) -> None:
     """Let users break nothing any more, and wait until they have what they requested."""
     world.people.rest()
     world.control.tick_ms = QUIET_TICK_MS

@@ -164,7 +164,7 @@ class DataUsers:
 
     def after(self, state: State) -> None:
         """Raise Violated if a volume has a wrong user or place."""
-        self._declare(state)
+        self.declare(state)
         self._forget_removed(state)
         for agent in self._agents.values():
             for volume, services in _used_on(agent).items():
@@ -176,7 +176,8 @@ class DataUsers:
             if task.state is TaskState.RUNNING and task.node is not None:
                 self._stay(state, task, task.node)
 
-    def _declare(self, state: State) -> None:
+    def declare(self, state: State) -> None:
+        """Note the services that share volumes on purpose."""
         users: dict[str, dict[ServiceKey, None]] = {}
         for app in state.apps.values():  # removed services are in no manifest
             for spec in state.releases[app.key][app.release].spec.services:

@@ -11,6 +11,7 @@ import pytest
 from tests.simulation.__main__ import report
 from tests.simulation.life import Outcome, simulate, simulate_calm
 from tests.simulation.mixed import simulate_mixed
+from tests.simulation.upgrades import simulate_upgrade
 from tests.soak import blocks
 
 pytestmark = pytest.mark.long
@@ -20,6 +21,7 @@ LIVES: dict[str, Callable[[int, int, int], Outcome]] = {
     "": simulate,
     "calm": simulate_calm,
     "mixed": simulate_mixed,
+    "upgrade": simulate_upgrade,
 }
 SEEDS_PER_BLOCK = 5
 KEPT_TESTED = 2
