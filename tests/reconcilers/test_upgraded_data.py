@@ -41,8 +41,9 @@ def test_a_rollback_waits_for_the_node_with_the_former_volume() -> None:
 
 def test_another_service_that_gets_a_former_volume_goes_to_its_node() -> None:
     disks = upgraded_after({"db": Version("y")}, {"db": Version("z")})
-    disks.cluster.set_availability("n1", Availability.CORDONED)
+    disks.cluster.silent.append("n1")
+    disks.cluster.run(30)
     disks.release(20, db=Version("z"), api=Version("y"))
-    disks.cluster.set_availability("n1", Availability.ACTIVE)
+    disks.cluster.silent.clear()
     disks.cluster.run(20)
     assert (disks.cluster.where("api/1"), disks.empty_starts) == (["n1"], [])

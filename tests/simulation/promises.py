@@ -13,6 +13,7 @@ from controlplane.state.lost_work import ABANDONS_RULES
 from controlplane.state.records import Cause
 from controlplane.state.release_tasks import STAYS_FINISHED_RULES
 from controlplane.state.tables import Service, State, Task
+from controlplane.state.written_volumes import CHECKS_VOLUMES_RULES
 from orb.contents import FileKind
 from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired, NodeStatus, ReleaseStatus, TaskState
@@ -177,7 +178,7 @@ class DataUsers:
                 self._stay(state, task, task.node)
 
     def declare(self, state: State) -> None:
-        """Note the services that share volumes on purpose."""
+        """Note the services that share volumes on purpose. The first rules allow that to any."""
         users: dict[str, dict[ServiceKey, None]] = {}
         for app in state.apps.values():  # removed services are in no manifest
             for spec in state.releases[app.key][app.release].spec.services:
@@ -186,7 +187,7 @@ class DataUsers:
                     users.setdefault(volume, {})[key] = None
         for volume, services in users.items():
             for one, other in combinations(sorted(services), 2):
-                if _may_share(volume, one, other):
+                if state.rules < CHECKS_VOLUMES_RULES or _may_share(volume, one, other):
                     self._declared[volume, one, other] = None
 
     def _forget_removed(self, state: State) -> None:
