@@ -47,3 +47,12 @@ def test_another_service_that_gets_a_former_volume_goes_to_its_node() -> None:
     disks.cluster.silent.clear()
     disks.cluster.run(20)
     assert (disks.cluster.where("api/1"), disks.empty_starts) == (["n1"], [])
+
+
+def test_services_do_not_stop_for_an_exchange_that_their_former_homes_prevent() -> None:
+    disks = Disks(Real(nodes=3, state=State(rules=FIRST_RELEASE)))
+    disks.release(20, a=Version("x"), b=Version("y", avoids="n1"))
+    disks.release(0, a=Version("y"), b=Version("x"))
+    disks.cluster.do(SetRules(rules=RULES))
+    disks.cluster.run(40, step_ms=2_000)
+    assert disks.cluster.living() == ["a/1@n1 r1 RUNNING", "b/1@n2 r1 RUNNING"]
