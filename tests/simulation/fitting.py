@@ -124,6 +124,8 @@ def has_place(
 
 def home_of(state: State, task: Task, spec: TaskSpec) -> NodeName | None:
     """The only possible node of a task: the one with its data, or that of a global service."""
+    if state.rules < homes.LOCAL_DATA_RULES:  # it stays a home when the volumes go
+        return state.replicas[task.replica].home
     service = state.services.get(task.replica.owner)
     is_own = spec == state.spec_of(task)
     if service is not None and is_own and homes.has_other_data(state, service, task):
