@@ -16,6 +16,7 @@ from controlplane.autoscale.load import START_S, Load, Metric, Workload
 from controlplane.metrics.backlog import Backlog, bounds_at
 from controlplane.metrics.latency import Latency
 from controlplane.routing.traffic import REPORT_MS
+from controlplane.state.homes import absent_numbers
 from controlplane.state.tables import Service, State, Task
 from controlplane.state.view import View
 from orb.autoscale import Autoscale, Lag
@@ -199,13 +200,18 @@ def _sample(record: _Record, view: View, key: ServiceKey, now: Millis, *, is_who
     record.is_by_latency = autoscale.latency_ms is not None
     lag = autoscale.lag
     record.note_lag(lag)
-    record.wanted = None if lag is None else (service.spec.replicas, lag.target)
+    record.wanted = None if lag is None else (_able_to_run(view.state, service), lag.target)
     _take_time(record, autoscale, now)
     _take_requests(record, view.state, service, now, is_whole=is_whole)
     if now - record.used_at >= USAGE_MS:
         record.used_at = now
         _take_usage(record.workload, view, service, autoscale, now)
         record.note_cpu(now)
+
+
+def _able_to_run(state: State, service: Service) -> int:
+    """The number of replicas that can take load. The policy adds the others to what it needs."""
+    return service.spec.replicas - len(absent_numbers(state, service))
 
 
 def _are_proxies_heard(view: View, now: Millis) -> bool:

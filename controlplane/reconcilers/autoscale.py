@@ -7,11 +7,10 @@ from controlplane.autoscale.load import Metric, Workload
 from controlplane.autoscale.policy import Demand, Situation, decide
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.choices import CALLED, IDLE, ChooseReplicas
-from controlplane.state.homes import has_local_data, is_spare_without_node
+from controlplane.state.homes import absent_numbers
 from controlplane.state.scaling import FEWER_THAN_MIN_RULES, followers_of, why_one_stays
-from controlplane.state.tables import Service, State
+from controlplane.state.tables import Service
 from orb.autoscale import Autoscale
-from orb.ids import ReplicaKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import REPLICAS_MAX
 
@@ -92,15 +91,8 @@ def _situation(
         changed_s=changed / 1000,
         down_after_s=autoscale.down_after_ms / 1000,
         start_s=workload.start_s,
-        absent=_absent(survey.state, service),
+        absent=absent_numbers(survey.state, service),
     )
-
-
-def _absent(state: State, service: Service) -> tuple[int, ...]:
-    """The numbers of added replicas that wait for a removed node. Never the first one: no replica
-    with empty volumes may take its place."""
-    numbers = range(2, service.spec.replicas + 1) if has_local_data(state, service) else ()
-    return tuple(n for n in numbers if is_spare_without_node(state, ReplicaKey(*service.key, n)))
 
 
 def _useful(autoscale: Autoscale, workload: Workload, replicas: int) -> int:

@@ -226,6 +226,13 @@ def is_spare_without_node(state: State, key: ReplicaKey) -> bool:
     return any(_is_spare(state, one) for one in (key, *colocation.all_leaders(state, key)))
 
 
+def absent_numbers(state: State, service: Service) -> tuple[int, ...]:
+    """The numbers of added replicas that wait for a removed node. Never the first one: no replica
+    with empty volumes may take its place."""
+    numbers = range(2, service.spec.replicas + 1) if has_local_data(state, service) else ()
+    return tuple(n for n in numbers if is_spare_without_node(state, ReplicaKey(*service.key, n)))
+
+
 def _is_spare(state: State, key: ReplicaKey) -> bool:
     service, home = state.services.get(key.owner), data_home(state, key)
     autoscale = None if service is None else service.spec.autoscale

@@ -7,13 +7,14 @@ import pytest
 from controlplane.api.look import Filter
 from controlplane.api.status import status
 from controlplane.autoscale.load import Load, Metric, Workload
+from controlplane.metrics.workloads import Workloads
 from controlplane.reconcilers.autoscale import autoscale
 from controlplane.reconcilers.survey import look
 from controlplane.state.choices import ChooseReplicas
 from controlplane.state.commands import RemoveNode
 from controlplane.state.view import View
-from orb.autoscale import Autoscale
-from orb.ids import NodeName
+from orb.autoscale import Autoscale, Lag
+from orb.ids import Millis, NodeName
 from orb.lifecycle import ReleaseStatus
 from orb.resources import Resources
 from orb.spec import Mount, ServiceSpec
@@ -123,3 +124,21 @@ def test_autoscaling_adds_another_in_its_place() -> None:
     view = View(state=cluster.state, heard=cluster.heard, workloads=workloads)
 
     assert [(one.old, one.new) for one in autoscale(look(view, cluster.now))] == [(3, 4)]
+
+
+def test_it_adds_none_for_an_empty_queue() -> None:
+    cluster, key, workloads = short(), a_service_key("db"), Workloads()
+    by_lag = Autoscale(least=1, most=9, lag=Lag(target=10, command=("count",)))
+    cluster.apply_app(replace(DB, autoscale=by_lag))
+    cluster.run(120, 2_000)
+    chosen = []
+    for _ in range(60):
+        cluster.run(2, 5_000)
+        view = View(state=cluster.state, heard=cluster.heard, workloads=workloads.known)
+        workloads.sample(view, cluster.now)
+        workloads.waiting(key, 0 if chosen else 31, None, Millis(cluster.now))
+        for command in autoscale(look(view, cluster.now)):
+            chosen.append((command.old, command.new))
+            cluster.do(command)
+
+    assert chosen == [(3, 4)]
