@@ -26,7 +26,7 @@ def why_data_is_apart(survey: Survey, place: Place, revision: int, home: NodeNam
     state, spec = survey.state, survey.state.specs[place.service.key, revision]
     used = {_name(mount): None for task in place.wanted for mount in _own(state.spec_of(task))}
     if _joins_its_service(state, place, spec, home):
-        return ""
+        return _why_it_would_wait(state, place, revision, home)
     for mount in _own(spec):
         if _name(mount) in used or _is_known_at(survey, place, mount, home):
             continue

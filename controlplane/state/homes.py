@@ -135,7 +135,8 @@ def _join_data(
     state: State, before: Sequence[Service], unsettled: Mapping[ReplicaKey, None]
 ) -> None:
     """Make replicas of services that are no longer global start beside those with which they share
-    data, or where their new data is. Before, each node had its own copy."""
+    data, or where their new data is. Before, each node had its own copy. One from the time before
+    the service was global comes first."""
     if state.rules < TOGETHER_RULES:
         return
     for old in before:
@@ -149,6 +150,7 @@ def _join_data(
             replica, home = state.replicas[key], _shared(state, key, {**unsettled, **mine})
             home = home or (_left_by(state, service, key) if has_new else None)
             if home not in {None, replica.home}:
+                home = own_copies.node_of(state, key, service.spec.task) or home
                 indexes.put_replica(state, replace(replica, home=home, home_since=TaskId(0)))
 
 

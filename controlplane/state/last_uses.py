@@ -186,9 +186,14 @@ def may_have_data(state: State, key: ReplicaKey, home: NodeName) -> bool:
 def _may_have_used(state: State, key: ReplicaKey, data: Data, home: NodeName) -> bool:
     """Whether the replica has had the volume at *home*, or has no known tasks. The record
     may be of another service, or from before its service was global."""
-    tasks = state.tasks_in(key)
-    there = (state.spec_of(task) for task in tasks if task.node == home)
-    return not tasks or any(data in named(key, spec) for spec in there)
+    is_own_copy = node_with(state, own_key(data.key, key.service)) == home
+    return is_own_copy or not state.tasks_in(key) or was_placed_with(state, key, data, home)
+
+
+def was_placed_with(state: State, key: ReplicaKey, data: Data, node: NodeName) -> bool:
+    """Whether a known task of the replica has had the volume on the node."""
+    there = (state.spec_of(task) for task in state.tasks_in(key) if task.node == node)
+    return any(data in named(key, spec) for spec in there)
 
 
 def _most(nodes: Iterable[NodeName]) -> NodeName | None:

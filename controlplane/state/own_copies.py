@@ -110,8 +110,11 @@ def _node_of_shared(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName |
 def left_behind(
     state: State, key: ReplicaKey, spec: TaskSpec, home: NodeName
 ) -> Iterator[tuple[Data, NodeName]]:
-    """Its own copies on other nodes than *home*, each with its node."""
-    return ((data, node) for data, node in _copies(state, key, spec) if node != home)
+    """Its own copies on other nodes than *home*, each with its node. It may have gone on with the
+    volume at *home* while its service was global, which is not recorded."""
+    for data, node in _copies(state, key, spec):
+        if node != home and not last_uses.was_placed_with(state, key, data, home):
+            yield data, node
 
 
 def volumes_at(state: State, key: ReplicaKey, spec: TaskSpec, node: NodeName) -> Iterator[str]:

@@ -18,6 +18,7 @@ from tests.reconcilers.unnamed_volumes import service
 
 NEW = "new:/new"
 DB, WEB = service(volumes=[ROWS, FILES]), service(replicas=3, volumes=[FILES])
+GLOBAL = service(volumes=[FILES], deploy={"mode": "global"})
 
 
 @pytest.fixture
@@ -278,3 +279,33 @@ def test_they_keep_their_own_copies_if_that_key_is_taken_back(short: Shop, image
     short.run(800, 100_000)
     short.change("web", [FILES], [ROWS])
     assert (short.users("web"), short.release()[1]) == (APART, DONE)
+
+
+def test_though_the_shared_copy_was_used_last_before_they_got_another_key(shop: Shop) -> None:
+    db, new = service(volumes=[ROWS]), service(replicas=3, volumes=[NEW])
+    shop.release_of(db=DB, web=WEB, worker=WEB)
+    shop.release_of(db=DB, web=service(volumes=[FILES]), worker=WEB)
+    shop.release_of(db=db, web=service(volumes=[FILES]), worker=WEB)
+    shop.release_of(db=db, web=service(volumes=[NEW]), worker=new)
+    shop.release_of(db=db, web=new, worker=new)
+    shop.release_of(db=db, web=WEB, worker=new)
+    assert (shop.users("web"), shop.release()) == (APART, (8, DONE, ""))
+
+
+def test_after_their_service_was_global(shop: Shop) -> None:
+    shop.release_of(db=DB, web=GLOBAL)
+    shop.undo()
+    shop.change("web", [FILES], [ROWS, FILES], "plain:2")
+    assert (shop.users("web"), shop.release()) == (APART, (5, DONE, ""))
+
+
+def test_they_go_on_with_the_copies_that_they_had_while_it_was_global(shop: Shop) -> None:
+    delete(shop)
+    shop.set_availability("n1", Availability.DRAINING)
+    shop.release_of(web=GLOBAL)
+    shop.set_availability("n1", Availability.ACTIVE)
+    shop.wait()
+    before = shop.users("web")
+    shop.release_of(web=service("plain:2", 3, volumes=[FILES]))
+    assert (before, shop.users("web")) == ([["n2"], ["n3"], ["n1"]],) * 2
+    assert shop.release() == (2, DONE, "")
