@@ -30,6 +30,8 @@ class Look:
     now: Millis
     pending: Mapping[TaskId, str] = field(default_factory=dict)
     """Why each task without a node waits; only the leader knows."""
+    withheld: Mapping[NodeName, str] = field(default_factory=dict)
+    """Why nodes do not get a task yet after a recovery; only the leader knows."""
     usage: Mapping[NodeName, Usage] = field(default_factory=dict)
     clocks: Mapping[NodeName, int] = field(default_factory=dict)
     """How many milliseconds the clocks of nodes are ahead of this server's."""

@@ -103,6 +103,7 @@ class Reading:
             agreement=agreement,
             now=parts.clock.now(),
             pending=parts.leader.pending,
+            withheld=parts.dispatcher.withheld(),
             usage=parts.dispatcher.usage,
             clocks=parts.dispatcher.clocks,
             heard=parts.leader.view.heard,

@@ -183,6 +183,8 @@ def _of_decisions(look: Look) -> Iterator[str]:
     if look.state.brake_since is not None:
         yield _of_brake(look)
     yield from look.faults
+    for node, why in sorted(look.withheld.items()):
+        yield f"after the recovery, a task on {node} does not run: it {why}"
 
 
 def _of_brake(look: Look) -> str:

@@ -172,6 +172,11 @@ class Dispatcher:
         await self._collector.report(facts.name, ended)
         return session
 
+    def withheld(self) -> dict[NodeName, str]:
+        """The nodes that do not get a task yet, though the state has placed it there, and why."""
+        why = self.unknown.why_data_waits()
+        return {one.node: why for one in self.sessions if one.withheld.is_any} if why else {}
+
     def heard(self, session: Session, usage: Usage | None, sent_at: int = 0) -> None:
         """Record a heartbeat of the agent."""
         session.heard_s = self._clock.monotonic()

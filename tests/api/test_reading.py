@@ -55,6 +55,9 @@ class NoDispatcher:
         self.belonging = Belonging(State(), LoopClock())
         self.names = NodeNames(State(), LoopClock())
 
+    def withheld(self) -> dict[Any, str]:
+        return {}
+
 
 def a_reading(log: FakeLog) -> Reading:
     return Reading(

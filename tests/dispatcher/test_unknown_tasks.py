@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from controlplane.api.look import Filter
 from controlplane.api.servers import Servers
+from controlplane.api.status import status
 from controlplane.dispatcher.dispatcher import Dispatcher
 from controlplane.dispatcher.messages import Encoder
 from controlplane.dispatcher.sessions import Session
@@ -22,6 +24,7 @@ from orb.lifecycle import Availability, NodeStatus, TaskState
 from orb.spec import Mount, MountKind, VolumeSpec
 from orb.v1 import control_pb2 as pb
 from orb.work import Report, Usage
+from tests.api.looks import a_look
 from tests.api.test_servers import FakeMembers
 from tests.dispatcher.fake_log import FakeLog
 from tests.dispatcher.test_dispatcher import Scene
@@ -315,3 +318,15 @@ def test_nothing_waits_at_a_later_failover_if_the_agents_have_called_another_lea
         return dispatcher.unknown.why_data_waits()
 
     assert (run(story()), (tmp_path / RECOVERED).exists()) == (why, bool(why))
+
+
+def test_status_says_why_a_node_does_not_get_its_writer(tmp_path: Path) -> None:
+    async def story() -> tuple[str, ...]:
+        async with started(tmp_path, with_database()) as dispatcher:
+            session = await dispatcher.enter(some_facts("n1"), [])
+            await asyncio.sleep(KNOWN_CONNECT_S + 1)
+            list(session.messages(dispatcher.state, Encoder()))
+            look = replace(a_look(dispatcher.state), withheld=dispatcher.withheld())
+            return status(look, Filter()).problems
+
+    assert run(story()) == (f"after the recovery, a task on n1 does not run: it {LATE}",)
