@@ -87,6 +87,12 @@ def test_data_is_where_the_manifest_says_after_a_change_of_options(tmp_path: Pat
     assert engine.start(folder)["Options"]["type"] == "none"
 
 
+def test_a_volume_stays_if_its_manifest_has_the_options_that_the_agent_uses(tmp_path: Path) -> None:
+    engine, unlimited = Kept(tmp_path), replace(PLAIN, driver_opts={"size": "0b"})
+
+    assert engine.start(unlimited) == engine.start(unlimited)
+
+
 def test_data_stays_where_an_older_agent_left_it_in_spite_of_a_change(tmp_path: Path) -> None:
     engine = Kept(tmp_path)
     used = engine.start(nfs("10.0.0.5"))

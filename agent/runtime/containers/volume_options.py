@@ -68,7 +68,8 @@ async def _fitting(
         return usual
     if volume.outside_name and not volume.driver_opts:
         return usual  # another app may have declared the place of the data that they share
-    if _place(found) == wanted or await _has_served(engine, usual, wanted):
+    as_created = (found["Driver"], found.get("Options"))
+    if wanted in (as_created, _place(found)) or await _has_served(engine, usual, wanted):
         return usual
     digest = sha256(json.dumps(sorted(volume.driver_opts.items())).encode()).hexdigest()
     return f"{usual[: FILE_NAME_MAX - DIGITS - 1]}-{digest[:DIGITS]}"
