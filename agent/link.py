@@ -108,9 +108,9 @@ class Link(Protocol):
         """Open the session of a node."""
         ...
 
-    def separate_streams(self) -> None:
-        """Give further streams a second connection, so that the session does not wait behind their
-        data. Only for an address that always leads to the same server."""
+    def separate_streams(self, *, wanted: bool) -> None:
+        """Set whether further streams get a second connection, so that the session does not wait
+        behind their data. Only for an address that always leads to the same server."""
         ...
 
     def logs(self, stream: int) -> Exchange[pb.LogChunk, pb.SendLogsReply]:
@@ -200,18 +200,20 @@ class GrpcLink:
     def __init__(self, address: str, own: _OwnCertificate) -> None:
         self._address, self._own, self._used = address, own, own.current()
         self._channel = grpc.aio.secure_channel(address, self._used, options=_SESSION_OPTIONS)
+        self._second: grpc.aio.Channel | None = None
         self._for_streams = self._channel
 
     def session(self) -> "_Call[pb.AgentMessage, pb.ServerMessage]":
         """Open the session of a node."""
         return self._begin("Session", pb.ServerMessage, None)
 
-    def separate_streams(self) -> None:
-        """Give further streams a second channel, which connects while they need it."""
-        if self._for_streams is self._channel:
-            self._for_streams = grpc.aio.secure_channel(
+    def separate_streams(self, *, wanted: bool) -> None:
+        """Set whether further streams get a second channel, which connects while they need it."""
+        if self._second is None:
+            self._second = grpc.aio.secure_channel(
                 self._address, self._used, options=_STREAMS_OPTIONS
             )
+        self._for_streams = self._second if wanted else self._channel
 
     def logs(self, stream: int) -> "_Call[pb.LogChunk, pb.SendLogsReply]":
         """Open the stream for the log lines that StartLogs *stream* requested."""
@@ -235,8 +237,9 @@ class GrpcLink:
 
     async def close(self) -> None:
         """Close the channels and all their streams."""
-        for channel in {self._channel, self._for_streams}:
-            await channel.close(None)
+        await self._channel.close(None)
+        if self._second is not None:
+            await self._second.close(None)
 
     def _begin(
         self, method: str, answer: type[Received], stream: int | None

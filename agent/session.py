@@ -223,13 +223,11 @@ class Session:
                 first = await call.receive()
             if first is not None:
                 self._check_cluster(first.welcome)
-                if address in first.welcome.servers or len(first.welcome.servers) == 1:
-                    link.separate_streams()  # another address may be that of a load balancer
             self.server, self._unanswered = address, 0
             await run_until_first_ends(
                 streams.run(),  # first, so that it is ready when the server requests a stream
                 self._send_changes(link, call, facts, intake),
-                self._receive(call, first, intake, streams),
+                self._receive(link, call, first, intake, streams),
             )
         finally:
             call.cancel()
@@ -326,13 +324,20 @@ class Session:
         return facts
 
     async def _receive(
-        self, call: SessionCall, first: pb.ServerMessage | None, intake: Intake, streams: Streams
+        self,
+        link: Link,
+        call: SessionCall,
+        first: pb.ServerMessage | None,
+        intake: Intake,
+        streams: Streams,
     ) -> None:
         message = first
         while message is not None:
             match message.WhichOneof("message"):
                 case "welcome":
                     self._check_cluster(message.welcome)
+                    servers = message.welcome.servers  # another address may be a load balancer
+                    link.separate_streams(wanted=self.server in servers or len(servers) == 1)
                 case "assignments":
                     await self._parts.network.ready()
                     await self._parts.meshing.ready()

@@ -53,8 +53,8 @@ class FakeLink:
         self.outdated = False
         self.has_separate_streams = False
 
-    def separate_streams(self) -> None:
-        self.has_separate_streams = True
+    def separate_streams(self, *, wanted: bool) -> None:
+        self.has_separate_streams = wanted
 
     def is_outdated(self) -> bool:
         return self.outdated

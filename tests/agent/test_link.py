@@ -189,14 +189,14 @@ def test_separate_streams_do_not_share_the_connection_of_the_session(tmp_path: P
 
     async def story(address: str, certificates: Path, servicer: Servicer) -> None:
         link = dial_with(certificates)(address)
-        for number in (1, 2):
+        for number in (1, 2, 3):
             call = link.logs(number)
             await call.finish()
             await call.receive()
-            link.separate_streams()
+            link.separate_streams(wanted=number == 1)
         first = await link.session().receive()
         assert first is not None
-        assert [peer == first.welcome.cluster for peer in servicer.peers] == [True, False]
+        assert [peer == first.welcome.cluster for peer in servicer.peers] == [True, False, True]
         await link.close()
 
     with_server(tmp_path, session, story)

@@ -304,6 +304,18 @@ def test_streams_get_a_second_connection_if_it_reaches_the_same_server(
     with_bench(story, "a:1")
 
 
+def test_streams_return_to_the_first_connection_when_a_balancer_may_get_more_servers() -> None:
+    async def story(bench: Bench) -> None:
+        are_separate = []
+        for servers in (["b:1"], ["b:1", "c:1"], ["b:1"]):
+            bench.link.say(pb.ServerMessage(welcome=pb.Welcome(cluster="c", servers=servers)))
+            await asyncio.sleep(1)
+            are_separate.append(bench.link.has_separate_streams)
+        assert are_separate == [True, False, True]
+
+    with_bench(story, "a:1")
+
+
 def test_an_agent_remembers_the_volumes_of_the_machine_before_it(tmp_path: Path) -> None:
     async def story(bench: Bench) -> None:
         volumes = FormerVolumes(tmp_path)
