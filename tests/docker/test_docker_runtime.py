@@ -503,7 +503,7 @@ def test_a_command_inside_does_not_outlive_its_person(
         running = await runtime.start(assignment())
         command = await runtime.execute(TaskId(1), ["sleep", "77"], tty=False, stdin=False)
         await command.close()  # at once: it may not even have started
-        over = "while pgrep -x -f 'sleep 77' >/dev/null; do sleep 0.05; done"
+        over = "while ps -o args | grep -qx 'sleep 77'; do sleep 0.05; done"
         assert (await runtime.probe(TaskId(1), ("CMD-SHELL", over), LONG))[0]
         assert "sleep 77" not in json.dumps(engine.api.top(running.container_id))
 
@@ -547,6 +547,31 @@ def test_a_health_test_that_times_out_ends_with_its_children(cluster: str, test:
         assert slow == (False, "no answer within 0.5 s")
         left = ("CMD-SHELL", "echo $(ps -o comm | grep sleep; ls /tmp)")
         assert await runtime.probe(TaskId(1), left, LONG) == (True, "sleep")
+
+    on(cluster, steps)
+
+
+@pytest.mark.usefixtures("engine")
+@pytest.mark.parametrize(
+    "test",
+    [
+        "sleep 77 & sleep 78; :",
+        "sleep 77 & exec sleep 78",
+        "(sleep 77 &); sleep 78; :",
+        "sleep 78 & p=$!; sleep 77 & wait $p",
+    ],
+)
+def test_a_health_test_that_times_out_kills_no_child_of_the_first_process(
+    cluster: str, test: str
+) -> None:
+    """PostgreSQL would restart. This first process leaves a killed child as a zombie."""
+
+    async def steps(runtime: DockerRuntime) -> None:
+        await runtime.start(assignment(command=("sleep", "600")))
+        slow = await runtime.probe(TaskId(1), ("CMD-SHELL", test), Millis(500))
+        assert slow == (False, "no answer within 0.5 s")
+        left = ("CMD-SHELL", "echo $(ps -o args | grep -E '^.?sleep')")
+        assert await runtime.probe(TaskId(1), left, LONG) == (True, "sleep 600 sleep 77")
 
     on(cluster, steps)
 
