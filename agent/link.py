@@ -24,7 +24,8 @@ KEEPALIVE_ANSWER_MS: Final = 4_000
 STREAMS_ANSWER_MS: Final = 60_000
 """The same for a connection that has only streams. On a slow link, pings wait behind their data."""
 STREAMS_IDLE_MS: Final = 5_000
-"""That connection is closed when it has had no stream for this long."""
+"""That connection is closed when it has had no stream for this long: it has no pings then, so a
+firewall may forget it. The idle timeout of gRPC would close it only the first time."""
 LEADER_KEY: Final = "orb-leader"
 STREAM_KEY: Final = "orb-stream"
 
@@ -49,7 +50,6 @@ _STREAMS_OPTIONS: Final = (
     *_OPTIONS,
     ("grpc.keepalive_timeout_ms", STREAMS_ANSWER_MS),
     ("grpc.http2.ping_timeout_ms", STREAMS_ANSWER_MS),
-    ("grpc.client_idle_timeout_ms", STREAMS_IDLE_MS),
 )
 _REFUSED: Final = "Connection refused"
 """Part of gRPC's error message for a refused connection."""
@@ -111,6 +111,10 @@ class Link(Protocol):
     def separate_streams(self, *, wanted: bool) -> None:
         """Set whether further streams get a second connection, so that the session does not wait
         behind their data. Only for an address that always leads to the same server."""
+        ...
+
+    async def close_idle(self, now: float) -> None:
+        """Close the second connection if it is idle. Call it regularly, with a time in seconds."""
         ...
 
     def logs(self, stream: int) -> Exchange[pb.LogChunk, pb.SendLogsReply]:
@@ -201,7 +205,9 @@ class GrpcLink:
         self._address, self._own, self._used = address, own, own.current()
         self._channel = grpc.aio.secure_channel(address, self._used, options=_SESSION_OPTIONS)
         self._second: grpc.aio.Channel | None = None
-        self._for_streams = self._channel
+        self._is_separate, self._needed_at = False, 0.0
+        self._calls: list[grpc.aio.Call] = []
+        """Those of the second channel that may be open."""
 
     def session(self) -> "_Call[pb.AgentMessage, pb.ServerMessage]":
         """Open the session of a node."""
@@ -209,11 +215,15 @@ class GrpcLink:
 
     def separate_streams(self, *, wanted: bool) -> None:
         """Set whether further streams get a second channel, which connects while they need it."""
-        if self._second is None:
-            self._second = grpc.aio.secure_channel(
-                self._address, self._used, options=_STREAMS_OPTIONS
-            )
-        self._for_streams = self._second if wanted else self._channel
+        self._is_separate = wanted
+
+    async def close_idle(self, now: float) -> None:
+        """Close the second channel if it has had no stream for STREAMS_IDLE_MS."""
+        if self._calls:
+            self._calls, self._needed_at = [call for call in self._calls if not call.done()], now
+        elif self._second is not None and now - self._needed_at >= STREAMS_IDLE_MS / 1000:
+            idle, self._second = self._second, None
+            await idle.close(None)
 
     def logs(self, stream: int) -> "_Call[pb.LogChunk, pb.SendLogsReply]":
         """Open the stream for the log lines that StartLogs *stream* requested."""
@@ -246,12 +256,17 @@ class GrpcLink:
     ) -> "_Call[Sent, Received]":
         """Open a call as a stream in both directions: on the wire, a unary response is a stream
         with one message."""
-        channel = self._channel if stream is None else self._for_streams
+        channel = self._channel
+        if stream is not None and self._is_separate:
+            channel = self._second = self._second or grpc.aio.secure_channel(
+                self._address, self._used, options=_STREAMS_OPTIONS
+            )
         begin = channel.stream_stream(_SERVICE + method, _serialize, answer.FromString)
         metadata = None if stream is None else ((STREAM_KEY, str(stream)),)
-        return _Call(
-            cast("grpc.aio.StreamStreamCall[Sent, Received]", begin(None, metadata=metadata))
-        )
+        call = cast("grpc.aio.StreamStreamCall[Sent, Received]", begin(None, metadata=metadata))
+        if channel is self._second:
+            self._calls.append(call)
+        return _Call(call)
 
 
 class _Call(Exchange[Sent, Received]):

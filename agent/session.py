@@ -281,6 +281,7 @@ class Session:
                 beat_at = max(beat_at, now - HEARTBEAT_EVERY_MS / 1000) + HEARTBEAT_EVERY_MS / 1000
                 if link.is_outdated():
                     raise _Renewed
+                await link.close_idle(now)
             facts = await self._send_facts(call, facts)
             if not await run_until_set(
                 reporter.wake, clock.sleep(max(0.0, beat_at - clock.monotonic()))

@@ -52,9 +52,13 @@ class FakeLink:
         self.closed = False
         self.outdated = False
         self.has_separate_streams = False
+        self.looked_at: float | None = None
 
     def separate_streams(self, *, wanted: bool) -> None:
         self.has_separate_streams = wanted
+
+    async def close_idle(self, now: float) -> None:
+        self.looked_at = now
 
     def is_outdated(self) -> bool:
         return self.outdated

@@ -200,3 +200,27 @@ def test_separate_streams_do_not_share_the_connection_of_the_session(tmp_path: P
         await link.close()
 
     with_server(tmp_path, session, story)
+
+
+def test_the_second_connection_is_closed_each_time_it_is_idle(tmp_path: Path) -> None:
+    """A firewall may have forgotten it when the next stream comes."""
+
+    async def session(_requests: AsyncIterator[pb.AgentMessage], _context: Context) -> None:
+        pass
+
+    async def story(address: str, certificates: Path, servicer: Servicer) -> None:
+        link, now = dial_with(certificates)(address), 0
+        link.separate_streams(wanted=True)
+        for pause in (4, 5, 5, 0):
+            call = link.logs(1)
+            for _ in range(2):  # an open stream keeps it
+                await link.close_idle(now := now + 60)
+            await call.finish()
+            assert await call.receive() is not None
+            call.cancel()
+            await link.close_idle(now)
+            await link.close_idle(now := now + pause)
+        assert [servicer.peers.index(peer) for peer in servicer.peers] == [0, 0, 2, 3]
+        await link.close()
+
+    with_server(tmp_path, session, story)

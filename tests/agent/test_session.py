@@ -312,6 +312,7 @@ def test_streams_return_to_the_first_connection_when_a_balancer_may_get_more_ser
             await asyncio.sleep(1)
             are_separate.append(bench.link.has_separate_streams)
         assert are_separate == [True, False, True]
+        assert bench.link.looked_at is not None  # for an idle connection
 
     with_bench(story, "a:1")
 
