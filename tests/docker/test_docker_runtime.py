@@ -530,41 +530,10 @@ def test_a_health_test_has_a_deadline_and_an_answer(cluster: str) -> None:
 
 
 @pytest.mark.usefixtures("engine")
-@pytest.mark.parametrize(
-    "test",
-    [
-        "sleep 77 | sleep 77 || : >/tmp/went-on",
-        "trap '' INT; sh -c 'sleep 77; :'; sleep 77",
-        "sleep 77 & sleep 77 & wait",
-    ],
-)
-def test_a_health_test_that_times_out_ends_with_its_children(cluster: str, test: str) -> None:
-    """They leave no zombies either: the first process never sees them."""
-
-    async def steps(runtime: DockerRuntime) -> None:
-        await runtime.start(assignment(command=("sleep", "600")))
-        slow = await runtime.probe(TaskId(1), ("CMD-SHELL", test), Millis(500))
-        assert slow == (False, "no answer within 0.5 s")
-        left = ("CMD-SHELL", "echo $(ps -o comm | grep sleep; ls /tmp)")
-        assert await runtime.probe(TaskId(1), left, LONG) == (True, "sleep")
-
-    on(cluster, steps)
-
-
-@pytest.mark.usefixtures("engine")
-@pytest.mark.parametrize(
-    "test",
-    [
-        "sleep 77 & sleep 78; :",
-        "sleep 77 & exec sleep 78",
-        "(sleep 77 &); sleep 78; :",
-        "sleep 78 & p=$!; sleep 77 & wait $p",
-    ],
-)
-def test_a_health_test_that_times_out_kills_no_child_of_the_first_process(
-    cluster: str, test: str
-) -> None:
-    """PostgreSQL would restart. This first process leaves a killed child as a zombie."""
+@pytest.mark.parametrize("test", ["sleep 77; :", "sleep 77 & exec sleep 78"])
+def test_a_health_test_that_times_out_loses_only_its_first_process(cluster: str, test: str) -> None:
+    """A parent may end without waiting for a killed child, as `su` does. PostgreSQL then inherits
+    the child, and restarts."""
 
     async def steps(runtime: DockerRuntime) -> None:
         await runtime.start(assignment(command=("sleep", "600")))

@@ -62,7 +62,7 @@ async def answer_of(running: Command, timeout_ms: Millis) -> tuple[bool, str]:
             return False, f"no answer within {timeout_ms / 1000:g} s"
         code = await of_engine(running.wait())
     finally:
-        await running.close(with_children=True)
+        await running.close()
     return code == 0, cause_in(answers[0]) or f"its health check exits with {code}"
 
 

@@ -11,7 +11,6 @@ from typing import Final
 import docker.errors
 
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.containers.command_children import end_with_children
 from agent.runtime.containers.engine import Engine, closing, frames
 from orb.concurrency import run_until_first_ends
 from orb.container import Hook
@@ -118,7 +117,7 @@ class Command:
         """Whether the command runs, according to the engine. Raises RuntimeFailure."""
         return bool((await self._inspect()).get("Running"))
 
-    async def close(self, *, with_children: bool = False) -> None:
+    async def close(self) -> None:
         """Close the streams, and end the command if it still runs: the engine would let it run
         on."""
         async with closing(self._writer):
@@ -131,7 +130,7 @@ class Command:
                         return
                     pid = int(str(inspected.get("Pid") or 0))
                     if pid:
-                        await _end(pid, str(inspected["ContainerID"]), with_children=with_children)
+                        _end(pid, str(inspected["ContainerID"]))
                         return
                     await asyncio.sleep(START_POLL_SECONDS)
 
@@ -163,14 +162,14 @@ class Relayed(Command):
             yield piece
         await self._reading
 
-    async def close(self, *, with_children: bool = False) -> None:
+    async def close(self) -> None:
         """Stop reading, close the streams, and end the command if it still runs."""
         try:
             if self._reading is not None:
                 self._reading.cancel()
                 await asyncio.gather(self._reading, return_exceptions=True)
         finally:
-            await super().close(with_children=with_children)
+            await super().close()
 
 
 class _ReadAhead:
@@ -219,23 +218,12 @@ class _ReadAhead:
         self._changed.set()
 
 
-async def _end(pid: int, container: str, *, with_children: bool) -> None:
+def _end(pid: int, container: str) -> None:
     """Kill the process if it is on this machine and belongs to that container."""
-    try:
-        if with_children and _may_end(pid, container):
-            await end_with_children(pid)
-    finally:
-        if _may_end(pid, container):
-            with contextlib.suppress(OSError):
-                os.kill(pid, signal.SIGKILL)
-
-
-def _may_end(pid: int, container: str) -> bool:
-    try:
-        os.kill(pid, 0)
-        return pid > 1 and container in Path(f"/proc/{pid}/cgroup").read_text()
-    except OSError:
-        return False
+    groups = Path(f"/proc/{pid}/cgroup")
+    with contextlib.suppress(OSError):
+        if pid > 1 and container in groups.read_text():
+            os.kill(pid, signal.SIGKILL)
 
 
 async def tcp_answers(addresses: Sequence[str], port: int, timeout_ms: Millis) -> tuple[bool, str]:
