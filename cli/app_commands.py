@@ -162,7 +162,7 @@ def wait(scope: Scope, *, name: str, number: int | None, timeout: float) -> None
                 remedy="`orbctl get services` shows the apps",
             )
         if number is None:
-            warn_of_rollback(found)
+            warn_of_rollback(found[0])
         elif all(view.number != number for view in found):
             raise NotFound(
                 f"{number} is not among the newest releases of {app}, {found[-1].number} to "

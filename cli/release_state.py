@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import cast
 
-from cli.older_servers import changed_parts, failed_replica, is_scaled, paused_by
+from cli.older_servers import changed_parts, is_scaled, paused_by
 from cli.queries import KEPT_MAX, Query, View
 from orb.cluster import ReleaseView, ReplicaView, RolloutView, ServiceView
 
@@ -36,14 +36,8 @@ class ReleaseState:
 
     @property
     def rollback(self) -> ReleaseView | None:
-        """The rollback that the servers created after this release failed. If that was done at
-        first, other releases may lie between them, also rollbacks of other services."""
-        views, own = self.releases or (), self.release
-        if own is not None and own.status == "failed":
-            service, _, _ = failed_replica(own).partition("/")
-            past = (v for v in views if is_rollback_of(v, self.number))
-            if found := [view for view in past if service in changed_parts(view)]:
-                return min(found, key=lambda view: view.number)
+        """The rollback that the servers created after this release failed."""
+        views = self.releases or ()
         return next((v for v in views if v.automatic and v.number == self.number + 1), None)
 
     @property
@@ -138,8 +132,7 @@ def successor(known: ReleaseState) -> int | None:
     service: later releases only scaled services or changed others. A rollback that takes back its
     own scaling is none. The first of them that was done has completed it."""
     later = [view for view in known.releases or () if view.number > known.number]
-    back = 0 if known.rollback is None else known.rollback.number
-    if done := [view.number for view in later if view.status == "done" and view.number >= back]:
+    if done := [view.number for view in later if view.status == "done"]:
         later = [view for view in later if view.number <= min(done)]
     ended = outcome(known)
     is_over = ended == "superseded" or (ended == "failed" and known.rollback is not None)

@@ -1,6 +1,6 @@
 """Notices automatic rollbacks, whose success must not pass for that of the user's own change."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -71,16 +71,10 @@ class Declared:
                 )
 
 
-def warn_of_rollback(newest_first: Sequence["ReleaseView"]) -> None:
+def warn_of_rollback(current: "ReleaseView") -> None:
     """Warn if the current release is an automatic rollback: who waits for it may take its success
     for that of their own release."""
-    current, *older = newest_first
-    if current.automatic and older and older[0].status == "done":  # an earlier one has failed
-        note(
-            f"warning: release {current.number} of {current.app} is a rollback: "
-            f"{plain(current.reason)}\n  → `orbctl rollout history {current.app}` shows why"
-        )
-    elif current.automatic:
+    if current.automatic:
         note(
             f"warning: release {current.number - 1} of {current.app} failed; release "
             f"{current.number} is only the return to release {current.restores}\n"

@@ -63,8 +63,7 @@ def status(scope: Scope, *, name: str, once: bool, output: str, timeout: float) 
             for line in view_table("rollouts", views, now()):
                 click.echo(in_scope(line))
         release = await _current(client, environment, app)
-        if release.automatic:
-            warn_of_rollback(await _releases(client, environment, app, limit=2) or [release])
+        warn_of_rollback(release)
         applied = AppliedRelease(app=app, release=release.number, changed=False)
         if once or output != "table":
             from cli.following import check_current_state, current_state
@@ -251,7 +250,7 @@ def release_lines(view: ReleaseView) -> list[str]:
     why = f"  {plain(view.reason)}" if view.reason else ""
     lines = [f"{head}  {local_time(view.time)}  {plain(view.author)}{why}"]
     if view.restores:
-        how = "the servers, because an earlier release had failed" if view.automatic else "undo"
+        how = "the servers, because the previous release had failed" if view.automatic else "undo"
         lines.append(f"    returns to release {view.restores}, by {how}")
     if view.message:
         lines.append(f"    {plain(view.message)}")

@@ -211,7 +211,7 @@ def _ask_if_just_undone(target: _Target, *, yes: bool) -> None:
         )
     if release.automatic and _is_new(release):
         confirm(
-            f"A release of {release.app} failed, and Orb has already returned to "
+            f"The previous release of {release.app} failed, and Orb has already returned to "
             f"release {release.restores}. This would go back further.",
             yes=yes,
         )

@@ -240,7 +240,7 @@ class ReleaseView:
     restores: int = 0
     """The release whose spec it restored; 0: none."""
     automatic: bool = False
-    """Created automatically because an earlier release had failed."""
+    """Created automatically because the previous release had failed."""
     paused_by: str = ""
     """The person who paused it."""
     failed_replica: str | None = None

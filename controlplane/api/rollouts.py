@@ -21,7 +21,6 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
 from controlplane.reconcilers.taken_room import taken_room
 from controlplane.state.former_revisions import last_done, status_for
-from controlplane.state.relapses import failed_before
 from controlplane.state.shares import is_in_steps, step_count, steps_of
 from controlplane.state.tables import Release, Service, State
 from controlplane.state.view import View
@@ -124,10 +123,9 @@ def _status_of(look: Look, survey: Survey, key: AppKey) -> str:
             return f"{name} is paused by {release.paused_by}: {_listed(look, survey, release)}"
         return f"{name} {_WORDS[release.status]}: {release.message}{_ways_on(look, release)}"
     if release.automatic:
-        failed = failed_before(look.state, release)
-        parts = "" if failed == release.number - 1 else f" {listed(list(release.parts or ()))}"
         return (
-            f"{name} returned{parts} to release {release.restores} because release {failed} failed"
+            f"{name} returned to release {release.restores} because release "
+            f"{release.number - 1} failed"
         )
     return ""
 

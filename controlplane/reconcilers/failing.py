@@ -13,12 +13,9 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.state import colocation
-from controlplane.state.counts import introduced_by
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import has_been_good, last_done
 from controlplane.state.lost_work import is_awaited
-from controlplane.state.relapses import earlier_release
-from controlplane.state.rollouts import way_past_others
 from controlplane.state.shares import steps_of
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Release, Service, State, Task
 from orb.colocation import service_in
@@ -127,21 +124,7 @@ def gets_another_try(survey: Survey, place: Place) -> bool:
     return is_left and is_from_before and has_failed(place, last)
 
 
-def late_failure(survey: Survey, now: Release, service: Service) -> Failure | None:
-    """Why the version of a service is rolled back although the current release *now* is done; None
-    if it is not. Comparing releases is slow, so this is only done if tasks fail."""
-    if not _may_relapse(survey, service):
-        return None
-    state, name = survey.state, service.key.service
-    earlier = earlier_release(state, now, name)
-    first = earlier or introduced_by(state, now)
-    if survey.now - first.status_since > RELAPSE_MS or first.restores:
-        return None
-    fault = relapse(survey, first, service)
-    return None if fault and earlier and not way_past_others(state, earlier, name) else fault
-
-
-def _may_relapse(survey: Survey, service: Service) -> bool:
+def may_relapse(survey: Survey, service: Service) -> bool:
     """Whether a replica has enough ended tasks for `relapse` to find something."""
     return service.spec.update.failure_action is FailureAction.ROLLBACK and any(
         len(place.ended) >= RELAPSES for place in survey.unsettled.get(service.key, ())

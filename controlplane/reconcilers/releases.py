@@ -12,7 +12,8 @@ from controlplane.reconcilers.failing import (
     has_failed_with_newest,
     is_watched,
     joins_failed,
-    late_failure,
+    may_relapse,
+    relapse,
     was_added,
     watch_ms,
     why_failed,
@@ -39,6 +40,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.taken_room import taken_room
 from controlplane.reconcilers.unreachable import judge_reach
 from controlplane.state.commands import RollBack, SetReleaseStatus
+from controlplane.state.counts import introduced_by
 from controlplane.state.former_revisions import good_revisions, last_done
 from controlplane.state.releases import ENDS_STEPS_RULES
 from controlplane.state.restored import is_restored
@@ -153,11 +155,19 @@ def _held_up_by(survey: Survey, stuck: Service, late: Sequence[Service]) -> Serv
 
 
 def _relapses(survey: Survey, release: Release) -> Iterator[RollBack]:
-    """Roll back a recent release whose new revision fails repeatedly."""
+    """Roll back a recent release whose new revision fails repeatedly.
+
+    Comparing releases is slow, so this is only done for apps with failing tasks.
+    """
     if survey.now - release.status_since > RELAPSE_MS:
         return
-    for service in _services(survey, release.app):
-        if (fault := late_failure(survey, release, service)) is not None:
+    dying = [service for service in _services(survey, release.app) if may_relapse(survey, service)]
+    first = introduced_by(survey.state, release) if dying else release
+    if survey.now - first.status_since > RELAPSE_MS or first.restores:
+        return
+    for service in dying:
+        fault = relapse(survey, first, service)
+        if fault is not None:
             yield _back(release, service, fault)
             return
 

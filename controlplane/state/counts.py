@@ -49,12 +49,6 @@ def kept(state: State, good: Release, now: Release) -> AppSpec:
     return good.spec if diffs.same(spec, now.spec) else spec
 
 
-def with_changes(spec: AppSpec, old: AppSpec, new: AppSpec) -> AppSpec:
-    """*spec* with the numbers of replicas that have changed from *old* to *new*."""
-    before = _of(old)
-    return _with(spec, {name: n for name, n in _of(new).items() if n != before.get(name)})
-
-
 def _of(spec: AppSpec) -> dict[str, int]:
     return {one.name: one.replicas for one in spec.services}
 

@@ -90,36 +90,19 @@ def _is_same(state: State, old: _Version, new: _Version) -> bool:
 def _before(state: State, command: UndoRelease, now: Release, part: _Part) -> Release | None:
     """The release before *now* whose *part* an undo restores."""
     kept = state.releases[command.app]
-    earlier = {n: without_rolled_back(state, each) for n, each in kept.items() if n < now.number}
     others = {
         number: each.status
-        for number, each in earlier.items()
-        if each.status is not ReleaseStatus.FAILED
+        for number, each in kept.items()
+        if number < now.number
+        and each.status is not ReleaseStatus.FAILED
         and (before := part(_spec(state, command, each))) is not None
         and not _is_same(state, before, part(now.spec))
     }
     good = [number for number, status in others.items() if status is ReleaseStatus.DONE]
     is_undo = now.restores and not now.automatic
     if others and (is_undo or not (good or _was_good(state, kept, now))):
-        return earlier[max(others)]
-    return earlier[max(good)] if good else None
-
-
-def without_rolled_back(state: State, release: Release) -> Release:
-    """A release that was done, without the versions that failed afterwards: an earlier release had
-    brought them, or a later one only scaled them."""
-    if state.rules < GOES_FURTHER_RULES or release.status is not ReleaseStatus.DONE:
-        return release
-    kept, spec = state.releases[release.app], release.spec
-    for number, back in sorted(kept.items()):
-        is_past = back.automatic and back.restores < release.number < number
-        if not is_past or back.status is ReleaseStatus.FAILED or number - 1 not in kept:
-            continue
-        failed = kept[number - 1].spec
-        names = changed_services(state, failed, back.spec) - changed_services(state, spec, failed)
-        if names:
-            spec = back.spec if spec == failed else with_services(spec, back.spec, names)
-    return release if spec is release.spec else replace(release, spec=spec)
+        return kept[max(others)]
+    return kept[max(good)] if good else None
 
 
 def _spec(state: State, command: UndoRelease, release: Release) -> AppSpec:
@@ -138,7 +121,7 @@ def _was_good(state: State, kept: Mapping[int, Release], now: Release) -> bool:
 def _with_services_undone(state: State, command: UndoRelease, now: Release) -> Release | None:
     """Restore each service to its own previous version, with its current number of replicas; None
     if one of them has none."""
-    found: dict[int, tuple[Release, list[str]]] = {}
+    found: dict[int, list[str]] = {}
     for name in dict.fromkeys(command.services):
         part = _version_of(name)
         before = (
@@ -148,10 +131,10 @@ def _with_services_undone(state: State, command: UndoRelease, now: Release) -> R
         )
         if before is None or part(before.spec) is None:
             return None
-        found.setdefault(before.number, (before, []))[1].append(name)
+        found.setdefault(before.number, []).append(name)
     spec = now.spec
-    for before, names in found.values():
-        then = _spec(state, command, before)
+    for number, names in found.items():
+        then = _spec(state, command, state.releases[now.app][number])
         if state.rules >= KEEPS_OTHERS_RULES:
             then = beside_others(spec, then, names)
         spec = with_services(spec, _with_counts_of(now.spec, then), names)
@@ -212,7 +195,7 @@ def _changed_together(
     kept = state.releases[now.app]
     numbers = [number for number in sorted(kept) if good.number <= number <= now.number]
     specs = [with_current_secrets(state, kept[number]) for number in numbers]
-    groups = [changed_services(state, old, new) for old, new in pairwise(specs)]
+    groups = [_changed(state, old, new) for old, new in pairwise(specs)]
     disks = state.rules >= DISKS_RULES
     for spec in (good.spec, now.spec):
         if (ties := ties_of(spec.services, disks=disks)) is not None:
@@ -223,7 +206,7 @@ def _changed_together(
     return found
 
 
-def changed_services(state: State, old: AppSpec, new: AppSpec) -> frozenset[str]:
+def _changed(state: State, old: AppSpec, new: AppSpec) -> frozenset[str]:
     """The services that a release changed, apart from the number of replicas."""
     before, after = diffs.by_name(old), diffs.by_name(new)
     return frozenset(

@@ -22,18 +22,15 @@ from controlplane.state.commands import (
     UndoRelease,
 )
 from controlplane.state.former_revisions import last_done
-from controlplane.state.relapses import earlier_release, failed_before, without_release
 from controlplane.state.releases import Blame, Origin
 from controlplane.state.restored import (
     IGNORES_NOTATION_RULES,
-    changed_services,
     is_other_version,
     is_restored,
     is_unchanged,
     target,
     with_current_secrets,
     without_failed,
-    without_rolled_back,
 )
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, State
@@ -88,16 +85,7 @@ def undo(state: State, stamp: Stamp, command: UndoRelease) -> Answer:
     then = spec if state.rules >= IGNORES_NOTATION_RULES else found.spec
     stays = _note_on_version(state, now, replace(found, spec=then)) if command.to is None else ()
     data = _notes_on_data(now.spec, found.spec)
-    kept_out = () if command.services or command.to else _note_on_rollback(state, now, found.number)
-    return replace(made, details=(*made.details, *kept_out, *data, *late, *stays))
-
-
-def _note_on_rollback(state: State, now: Release, number: int) -> Iterator[str]:
-    """Messages about the services that an undo leaves out of the release with this *number*."""
-    if (then := state.releases[now.app].get(number)) is not None:
-        rest = without_rolled_back(state, then).spec
-        for name in sorted(changed_services(state, then.spec, rest)):
-            yield f"{name}: the version of release {number} was rolled back, and does not return"
+    return replace(made, details=(*made.details, *data, *late, *stays))
 
 
 def _why_not_alone(spec: AppSpec, now: Release, then: Release) -> str | None:
@@ -133,12 +121,10 @@ def _note_on_version(state: State, now: Release, found: Release) -> Iterator[str
             for number, each in state.releases[now.app].items()
             if number < found.number
             and each.status is ReleaseStatus.DONE
-            and is_other_version(state, without_rolled_back(state, each), now)
+            and is_other_version(state, each, now)
         ]
         if others:
-            has_failed_part = any(_note_on_rollback(state, now, max(others)))
-            where = "SERVICE" if has_failed_part else max(others)
-            back = f"`orbctl undo {now.app.app} {where}` goes back from it"
+            back = f"`orbctl undo {now.app.app} {max(others)}` goes back from it"
             yield f"only replicas were undone, the version stays: {back}"
 
 
@@ -160,7 +146,7 @@ def _why_no_target(state: State, now: Release, command: UndoRelease) -> str:
             return f"{names} of {now.app.app}: there is no earlier version that had not failed"
         return f"release {to} of {now.app.app} does not have all of {names}"
     if to is None and now.automatic:
-        why = f"release {failed_before(state, now)} was rolled back already"
+        why = f"release {now.number - 1} was rolled back already"
         return (
             f"{why}, {now.app.app} is as release {now.restores} said; say which one to go back to"
         )
@@ -212,8 +198,6 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
     if now.number != command.number or now.status not in _MAY_FAIL:
         return Refused(f"release {now.number} is {now.status.name}")
     blame = Blame(failed_replica=command.failed_replica)
-    if (first := earlier_release(state, now, command.service)) is not None:
-        return _roll_back_earlier(state, stamp, first, command)
     if now.automatic and is_restored(state, now, command.service):
         why = f"going back has failed too: {command.cause}"
         releases.set_status(state, stamp, now, ReleaseStatus.PAUSED, why, blame)
@@ -231,17 +215,6 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
     return releases.release(state, stamp, now.app, way.spec, way.reason, origin)
 
 
-def _roll_back_earlier(state: State, stamp: Stamp, first: Release, command: RollBack) -> Answer:
-    """Roll back the release *first*; the later ones stay done."""
-    way = way_past_others(state, first, command.service)
-    if way is None:
-        return Refused(f"{command.service} cannot return without changes of later releases")
-    blame = Blame(failed_replica=command.failed_replica)
-    releases.set_status(state, stamp, first, ReleaseStatus.FAILED, command.cause, blame)
-    origin = Origin(restores=way.good.number, automatic=True)
-    return releases.release(state, stamp, first.app, way.spec, way.reason, origin)
-
-
 def _is_down_with_new_secrets(state: State, now: Release, name: str) -> bool:
     """Whether a release that was never done fails because of new stored secrets, which a rollback
     keeps, and its failing service has stopped the former tasks."""
@@ -255,15 +228,13 @@ def _is_down_with_new_secrets(state: State, now: Release, name: str) -> bool:
     return is_new and service.stops_first
 
 
-class WayBack(NamedTuple):
-    """The release to which a rollback returns, the resulting app, and the reason for people."""
-
+class _WayBack(NamedTuple):
     good: Release
     spec: AppSpec
     reason: str
 
 
-def _way_back(state: State, now: Release, command: RollBack) -> WayBack | None:
+def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
     """The app after the rollback; None without an earlier good release."""
     was_done = now.status is ReleaseStatus.DONE  # if it was done, its version is at fault
     first = counts.introduced_by(state, now) if was_done else now
@@ -286,21 +257,7 @@ def _way_back(state: State, now: Release, command: RollBack) -> WayBack | None:
     why = f"{who}rolled back to {good.number}{but}: release {now.number} had failed"
     if state.rules >= NAMES_TRUST_RULES:
         why += _no_longer_allowed(state, now.app.environment, spec)
-    return WayBack(good, spec, why)
-
-
-def way_past_others(state: State, first: Release, name: str) -> WayBack | None:
-    """The app after the rollback of a service whose release *first* others have followed; None if
-    it cannot return while their changes stay."""
-    now, good = releases.current(state, first.app), last_done(state, first.app, first.number)
-    spec = None if now is None else without_release(state, first, now, name)
-    if now is None or good is None or spec is None:
-        return None
-    if any(second_writers(spec, now.spec, good.spec)):
-        return None
-    why = f"{name} rolled back to {good.number}: release {first.number} had failed"
-    why += _no_longer_allowed(state, now.app.environment, spec)
-    return None if _objection_to_return(state, good, spec) else WayBack(good, spec, why)
+    return _WayBack(good, spec, why)
 
 
 def _no_longer_allowed(state: State, environment: str, spec: AppSpec) -> str:

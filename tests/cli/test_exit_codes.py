@@ -139,20 +139,6 @@ def test_detached_it_says_that_an_app_which_is_as_asked_does_not_run(
     assert orbctl("apply", "-d").exit_code == 0
 
 
-@pytest.mark.parametrize("words", ["wait", "rollout status"])
-def test_the_rollback_of_an_earlier_release_does_not_blame_the_previous_one(
-    orbctl: Orbctl, cluster: FakeCluster, words: str
-) -> None:
-    it_is_done(cluster)
-    reason = "web rolled back to 1: release 2 had failed"
-    back = a_release_view(4, automatic=True, restores=1, reason=reason)
-    cluster.releases = [back, a_release_view(3, current=False)]
-    assert orbctl(*words.split()).stderr == (
-        f"warning: release 4 of shop is a rollback: {reason}\n"
-        "  → `orbctl rollout history shop` shows why\n"
-    )
-
-
 @pytest.mark.parametrize("words", ["wait", "rollout status", "rollout status -o json"])
 def test_who_comes_after_a_rollback_is_told_that_a_release_has_failed(
     orbctl: Orbctl, cluster: FakeCluster, words: str

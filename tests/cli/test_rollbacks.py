@@ -119,22 +119,6 @@ def test_wait_names_the_other_service_that_was_rolled_back(
     )
 
 
-def test_wait_does_not_take_the_rollback_of_an_earlier_release_for_a_successor(
-    orbctl: Orbctl, cluster: FakeCluster
-) -> None:
-    cluster.releases = [
-        a_release_view(5, automatic=True, restores=1, parts=("api",)),
-        a_release_view(4, automatic=True, restores=1, parts=("web",), current=False),
-        a_release_view(3, status="failed", current=False, parts=("api",), message="api/1 failed"),
-    ]
-    result = orbctl("wait", "shop", "--release", "3")
-    assert (result.exit_code, errors(result.stderr)) == (
-        1,
-        ["error: release 3 of shop failed: api/1 failed"],
-    )
-    assert "rolled back to release 1, as release 5" in result.stderr
-
-
 async def test_apply_warns_if_it_cannot_look_for_rollbacks_after_its_release(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
