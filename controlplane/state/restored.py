@@ -94,7 +94,7 @@ def _before(state: State, command: UndoRelease, now: Release, part: _Part) -> Re
         number: each.status
         for number, each in kept.items()
         if number < now.number
-        and each.status is not ReleaseStatus.FAILED
+        and not has_failed(state, each)
         and (before := part(_spec(state, command, each))) is not None
         and not _is_same(state, before, part(now.spec))
     }
@@ -103,6 +103,19 @@ def _before(state: State, command: UndoRelease, now: Release, part: _Part) -> Re
     if others and (is_undo or not (good or _was_good(state, kept, now))):
         return kept[max(others)]
     return kept[max(good)] if good else None
+
+
+def has_failed(state: State, release: Release) -> bool:
+    """Whether the release has failed, or was done and scaled before a rollback went past it: then
+    only the release that scaled it is marked."""
+    if release.status is not ReleaseStatus.DONE or state.rules < GOES_FURTHER_RULES:
+        return release.status is ReleaseStatus.FAILED
+    return any(
+        back.automatic
+        and back.restores < release.number < back.number
+        and back.status is not ReleaseStatus.FAILED
+        for back in state.releases[release.app].values()
+    )
 
 
 def _spec(state: State, command: UndoRelease, release: Release) -> AppSpec:

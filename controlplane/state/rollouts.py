@@ -25,6 +25,7 @@ from controlplane.state.former_revisions import last_done
 from controlplane.state.releases import Blame, Origin
 from controlplane.state.restored import (
     IGNORES_NOTATION_RULES,
+    has_failed,
     is_other_version,
     is_restored,
     is_unchanged,
@@ -121,6 +122,7 @@ def _note_on_version(state: State, now: Release, found: Release) -> Iterator[str
             for number, each in state.releases[now.app].items()
             if number < found.number
             and each.status is ReleaseStatus.DONE
+            and not has_failed(state, each)
             and is_other_version(state, each, now)
         ]
         if others:
