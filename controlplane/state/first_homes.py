@@ -4,43 +4,96 @@ Under those, a replica kept its home whichever volumes a release gave it, so an 
 former ones without a record. Now such a release changes the home, and only records lead back.
 """
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
+from typing import NamedTuple
 
 from controlplane.state import homes, indexes, last_uses
+from controlplane.state.records import Use
 from controlplane.state.tables import State
 from controlplane.state.used_volumes import volume_of, with_volumes
-from orb.ids import AppKey, NodeName, ServiceKey
+from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
+from orb.spec import Mount, ServiceSpec, TaskSpec
+
+
+class _Copy(NamedTuple):
+    """A volume that a replica has or had at its home."""
+
+    replica: ReplicaKey
+    home: NodeName
+    volume: str
+    """The name under which nodes report it."""
+    spec: TaskSpec
+    """A spec with only this volume."""
+    is_former: bool
+    """Whether no service of the app has it now."""
 
 
 def record(state: State) -> None:
-    """Record the volumes of running tasks, and those that only earlier releases have."""
-    found = {data: home for app in sorted(state.apps) for data, home in _left_in(state, app)}
+    """Record the volumes of running tasks, those that only earlier releases have, and those of
+    which several services have their own copies."""
+    reported = {volume for node in state.nodes.values() for volume in node.facts.volumes}
+    copies = [one for app in sorted(state.apps) for one in _copies(state, app, reported)]
+    _record_left(state, (one for one in copies if one.is_former))
+    _record_own(state, copies)
+    last_uses.note_running(state, [state.services[key] for key in sorted(state.services)])
+
+
+def _record_left(state: State, copies: Iterable[_Copy]) -> None:
+    found: dict[str, NodeName] = {}
+    for one in copies:
+        number = one.replica.number
+        for data in (f"{one.volume}/{number}", *homes.named_data(one.spec, number)):
+            found[data] = one.home
     left: dict[NodeName, list[str]] = {}
     for data, home in found.items():
         left.setdefault(home, []).append(data)
     for home, there in left.items():
         node = state.nodes[home]
         indexes.put_node(state, replace(node, left=(*node.left, *there)[-homes.LEFT_MAX :]))
-    last_uses.note_running(state, [state.services[key] for key in sorted(state.services)])
 
 
-def _left_in(state: State, app: AppKey) -> Iterator[tuple[str, NodeName]]:
-    """The data in volumes that no service of the app has now, each with the home of the replica
-    that had it; the newest comes last."""
+def _record_own(state: State, copies: Iterable[_Copy]) -> None:
+    """A service with a home did not move to a volume of another one: it made its own there."""
+    by_volume: dict[str, list[_Copy]] = {}
+    for one in copies:
+        by_volume.setdefault(one.volume, []).append(one)
+    uses: dict[NodeName, list[Use]] = {}
+    for same in by_volume.values():
+        services, nodes = {one.replica.service for one in same}, {one.home for one in same}
+        for one in same if len(services) > 1 and len(nodes) > 1 else ():
+            for data in last_uses.named(one.replica, one.spec):
+                key = last_uses.own_key(data.key, one.replica.service)
+                uses.setdefault(one.home, []).append(Use(key=key))
+    for home, there in uses.items():
+        last_uses.record(state, home, there)
+
+
+def _copies(state: State, app: AppKey, reported: Collection[str]) -> Iterator[_Copy]:
+    """The newest comes last. A volume that only other nodes have *reported* is from before the
+    replica got its home, as when its service was removed and added again."""
     names = state.services_of_app.get(app, ())
     services = {name: state.services[ServiceKey(*app, name)] for name in names}
     now = {volume_of(m) for one in services.values() for m in one.spec.task.container.mounts}
-    for _, release in sorted(state.releases[app].items()):
-        for spec in release.spec.services:
-            service = services.get(spec.name)
-            if service is None or service.spec.is_global or spec.is_global:
-                continue
-            then = replace(service, spec=spec)
-            task = with_volumes(then, lambda m: m.is_local and volume_of(m) not in now).spec.task
-            volumes = homes.tracked_volumes(service.key, task)
-            for replica in state.replicas_in(service.key)[: spec.replicas] if volumes else ():
-                number, home = replica.key.number, replica.home
-                if home is not None and home in state.nodes:
-                    yield from ((f"{volume}/{number}", home) for volume in volumes)
-                    yield from ((data, home) for data in homes.named_data(task, number))
+    for spec, mount in _declared(state, app):
+        service = services.get(spec.name)
+        if service is None or service.spec.is_global:
+            continue
+        task = with_volumes(replace(service, spec=spec), mount.__eq__).spec.task
+        volume = f"{app.environment}.{app.app}.{mount.source}"
+        for replica in state.replicas_in(service.key)[: spec.replicas]:
+            node = None if replica.home is None else state.nodes.get(replica.home)
+            if node is not None and (volume in node.facts.volumes or volume not in reported):
+                yield _Copy(replica.key, node.name, volume, task, volume_of(mount) not in now)
+
+
+def _declared(state: State, app: AppKey) -> Iterable[tuple[ServiceSpec, Mount]]:
+    """The local volumes of the kept releases, each with its replicated service; of equal ones only
+    the newest."""
+    found: dict[tuple[str, int, tuple[str, str]], tuple[ServiceSpec, Mount]] = {}
+    for _, release in sorted(state.releases[app].items(), reverse=True):
+        for spec in reversed(release.spec.services):
+            for mount in spec.task.container.mounts:
+                if mount.is_local and not spec.is_global:
+                    found.setdefault((spec.name, spec.replicas, volume_of(mount)), (spec, mount))
+    return reversed(found.values())

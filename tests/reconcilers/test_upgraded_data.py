@@ -7,7 +7,7 @@ from controlplane.state.own_commands import SetRules
 from controlplane.state.rules import FIRST_RELEASE
 from controlplane.state.tables import RULES, State
 from orb.ids import AppKey
-from orb.lifecycle import Availability
+from orb.lifecycle import Availability, ReleaseStatus
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.volume_histories import Disks, Version
 
@@ -56,3 +56,24 @@ def test_services_do_not_stop_for_an_exchange_that_their_former_homes_prevent() 
     disks.cluster.do(SetRules(rules=RULES))
     disks.cluster.run(40, step_ms=2_000)
     assert disks.cluster.living() == ["a/1@n1 r1 RUNNING", "b/1@n2 r1 RUNNING"]
+
+
+def test_a_service_that_was_added_again_elsewhere_returns_to_the_volume_of_its_first_time() -> None:
+    web = Version("")
+    first = {"db": Version("y"), "web": web}
+    disks = upgraded_after(first, {"web": web}, {"db": Version("z", avoids="n1"), "web": web})
+    disks.release(20, **first)
+    assert (disks.cluster.where("db/1"), disks.empty_starts) == (["n1"], [])
+
+
+@pytest.mark.parametrize("of_web", ["", "x"])
+def test_a_service_returns_to_its_own_copy_of_a_volume_that_another_one_got(of_web: str) -> None:
+    disks = upgraded_after(
+        {"db": Version("x"), "web": Version("w", avoids="n1")},
+        {"db": Version("x"), "web": Version("x")},
+        {"db": Version("y"), "web": Version("x")},
+        {"db": Version("y"), "web": Version(of_web)},
+    )
+    disks.release(60, db=Version("x"), web=Version(of_web))
+    assert [disks.cluster.where(one) for one in ("db/1", "web/1")] == [["n1"], ["n2"]]
+    assert disks.cluster.release()[1:] == (ReleaseStatus.DONE, "")
