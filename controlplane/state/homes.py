@@ -230,7 +230,12 @@ def is_spare_without_node(state: State, key: ReplicaKey) -> bool:
 
 def absent_numbers(state: State, service: Service) -> tuple[int, ...]:
     """The numbers of added replicas that wait for a removed node. Never the first one: no replica
-    with empty volumes may take its place."""
+    with empty volumes may take its place. None if further ones would wait there too, because all
+    share a volume with a single replica."""
+    for other in colocation.sharing(state, ReplicaKey(*service.key, 1)):
+        home = data_home(state, other)
+        if state.services[other.owner].spec.replicas == 1 and home and home not in state.nodes:
+            return ()
     numbers = range(2, service.spec.replicas + 1) if has_local_data(state, service) else ()
     return tuple(n for n in numbers if is_spare_without_node(state, ReplicaKey(*service.key, n)))
 

@@ -21,6 +21,7 @@ from orb.spec import Mount, ServiceSpec
 from tests.api.looks import a_look
 from tests.factories import a_service_key, a_service_spec, a_task_spec, a_volume
 from tests.reconcilers.settling import Toy
+from tests.reconcilers.test_joiners import Real
 
 DB = replace(
     a_service_spec("db", replicas=3, mounts=(a_volume(),)), autoscale=Autoscale(least=1, most=3)
@@ -142,3 +143,20 @@ def test_it_adds_none_for_an_empty_queue() -> None:
             cluster.do(command)
 
     assert chosen == [(3, 4)]
+
+
+def test_but_not_if_each_would_wait_for_a_volume_that_it_shares_with_a_single_replica() -> None:
+    cluster, load, mounts = Real(nodes=3), Load(), (a_volume(),)
+    web = a_service_spec("web", replicas=3, mounts=mounts)
+    web = replace(web, autoscale=Autoscale(least=1, most=20, requests=50))
+    cluster.apply_app(a_service_spec("db", replicas=1, mounts=mounts), web)
+    cluster.run(20)
+    cluster.silent.append("n1")
+    cluster.run(30)
+    cluster.do(RemoveNode(node=NodeName("n1")))
+    for second in range(-60, 1, 2):
+        load.add(cluster.now / 1_000 + second, 140, 70, 120)
+    workloads = {a_service_key("web"): Workload(loads={Metric.REQUESTS: load})}
+    view = View(state=cluster.state, heard=cluster.heard, workloads=workloads)
+
+    assert list(autoscale(look(view, cluster.now))) == []
