@@ -1,15 +1,17 @@
 """Replicas return to their own copies of a volume that a single replica shares."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import yaml
 
 from controlplane.scheduler import schedule
-from controlplane.state import last_uses
+from controlplane.state import indexes, last_uses
 from controlplane.state.commands import ApplyApp, DeleteApp
 from controlplane.state.last_uses import LAST_USES_RULES
 from controlplane.state.own_commands import SetRules
+from orb.ids import NodeName, ReplicaKey
 from orb.lifecycle import Availability
 from tests.manifest.loading import loaded
 from tests.reconcilers.test_down_in_pause import SHOP
@@ -309,3 +311,23 @@ def test_they_go_on_with_the_copies_that_they_had_while_it_was_global(shop: Shop
     shop.release_of(web=service("plain:2", 3, volumes=[FILES]))
     assert (before, shop.users("web")) == ([["n2"], ["n3"], ["n1"]],) * 2
     assert shop.release() == (2, DONE, "")
+
+
+def test_an_old_task_stays_if_its_successor_would_wait_for_its_own_copy(
+    shop: Shop, tmp_path: Path
+) -> None:
+    shop.change("web", [NEW], [ROWS, NEW])
+    services = {"db": service(volumes=[ROWS]), "web": WEB}
+    text = yaml.safe_dump(
+        {"name": "shop", "services": services, "volumes": {"files": {}, "rows": {}}}
+    )
+    shop.do(ApplyApp(environment="default", spec=loaded(tmp_path, text).app))
+    third = shop.state.replicas[ReplicaKey(*SHOP, "web", 3)]
+    indexes.put_replica(shop.state, replace(third, home=NodeName("n1")))  # a wrong home
+    shop.wait()
+    shop.wait()
+    assert shop.living()[1:] == [
+        "web/1@n1 r4 RUNNING",
+        "web/2@n2 r4 RUNNING",
+        "web/3@n1 r3 RUNNING",
+    ]
