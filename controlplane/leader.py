@@ -99,6 +99,7 @@ class Leader:
         state: State,
         schedule: Schedule,
         clock: Clock,
+        why_data_waits: Callable[[], str] = lambda: "",
         reconcilers: Sequence[Reconciler] = RECONCILERS,
     ) -> None:
         self.pending: Mapping[TaskId, str] = {}
@@ -108,6 +109,7 @@ class Leader:
         self.totals: Final = Totals(state)
         self._agreement, self._state, self._schedule, self._clock = log, state, schedule, clock
         self._reconcilers = reconcilers
+        self._why_data_waits, self._data_waited_at = why_data_waits, Millis(0)
         self._isolation = Isolation(_tell)
         self._gains: Mapping[TaskId, Gain] = {}
         self._heard: dict[NodeName, Millis] = {}
@@ -131,10 +133,14 @@ class Leader:
     def view(self) -> View:
         """The input of decisions at this moment; if this server does not lead, only the state."""
         since = Millis(0) if self._leadership is None else self._leadership.since
+        if why := self._why_data_waits():
+            self._data_waited_at = self._clock.now()
         return View(
             state=self._state,
             heard=self._heard,
             leading_since=since,
+            why_data_waits=why,
+            data_waited_at=self._data_waited_at,
             traffic=self._measured(),
             used=self._window.used,
             outages=self._outages.known(self._clock.now()),

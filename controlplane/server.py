@@ -128,7 +128,7 @@ class Server:
         state, proposer = self._machine.state, Proposer(self._log, clock, self._machine.state)
         self._state, self._proposer = state, proposer
         scheduler = Scheduler(lambda: self._dispatcher.belonging.volumes, self._why_data_waits)
-        self._leader = Leader(self._log, state, scheduler.schedule, clock)
+        self._leader = Leader(self._log, state, scheduler.schedule, clock, self._why_data_waits)
         self._dispatcher = Dispatcher(self._log, state, proposer, self._leader, clock)
         self._keeper = self._make_keeper()
         history = Store(None if config.in_memory else config.data, config.metrics_mib * MIB)

@@ -171,7 +171,7 @@ def play(
             apply(state, Entry(command=register, now=NOW), state.index + 1)
         log = FakeLog(Machine(state))
         log.current = replace(log.current, role=role)
-        leader = Leader(log, state, schedule, clock, reconcilers)
+        leader = Leader(log, state, schedule, clock, reconcilers=reconcilers)
         running = asyncio.ensure_future(leader.run())
         await clock.advance(0.1)
         await scene(Stage(clock, log, state, leader))

@@ -25,7 +25,8 @@ DEADLINE_MS: Final = Millis(10 * 60_000)
 """How long a release may make no progress, unless its services specify another deadline."""
 NEW_LEADER_WAITS_MS: Final = Millis(2 * 60_000)
 """A leader declares no release late for this long after the start of its term or a sleep of its
-machine: without a leader, no release could make progress."""
+machine: without a leader, no release could make progress. The same holds after data has waited
+because of a recovery."""
 LONG_STOP_MS: Final = Millis(60_000)
 """An old task that may take longer to stop does not use up the deadline of its successor."""
 
@@ -37,7 +38,7 @@ def overdue(
     Excluded are services that wait for an approval or a silent node, that are being observed or run
     a job, and those that wait for one of these."""
     last, least = release.status_since, min(map(allowed_ms, late), default=DEADLINE_MS)
-    leads_ms = survey.now - survey.view.leading_since
+    leads_ms = survey.now - max(survey.view.leading_since, survey.view.data_waited_at)
     if survey.now - last <= least or leads_ms < min(least, NEW_LEADER_WAITS_MS):
         return None
     excused = _excused(survey, late)

@@ -5,7 +5,6 @@ them. `what_next` explains what a replica without a task waits for.
 """
 
 from collections.abc import Iterable, Iterator
-from itertools import chain
 from typing import Final, NamedTuple
 
 from controlplane.reconcilers.data_in_use import (
@@ -17,7 +16,7 @@ from controlplane.reconcilers.data_in_use import (
     waits_for_other_apps,
 )
 from controlplane.reconcilers.data_moves import Services
-from controlplane.reconcilers.fitting import why_it_finds_no_data
+from controlplane.reconcilers.impossible_exchange import why_exchange_waits
 from controlplane.reconcilers.replica_tasks import (
     Place,
     has_succeeded,
@@ -139,17 +138,9 @@ def must_release_data(survey: Survey, service: Service) -> bool:
     first = next(iter(ring))  # the same for all services of the exchange
     if first not in survey.exchange_waits:
         waits = any(_waits_for_others(survey, one, ring) for one in ring.values())
-        waits = waits or _why_data_is_apart(survey, ring) is not None
+        waits = waits or why_exchange_waits(survey, ring) is not None
         survey.exchange_waits[first] = waits
     return not survey.exchange_waits[first]
-
-
-def _why_data_is_apart(survey: Survey, ring: Services) -> str | None:
-    """Why the services may not begin to exchange data: one of them would find its new data on
-    several nodes."""
-    kept = chain.from_iterable(survey.kept.get(key, ()) for key in ring)
-    reasons = (why_it_finds_no_data(survey, place) for place in kept if place.wanted)
-    return next((f"waits for its data: {why}" for why in reasons if why), None)
 
 
 def _waits_for_others(survey: Survey, service: Service, ring: Services) -> bool:
@@ -181,7 +172,7 @@ def waits_for(survey: Survey, service: Service) -> str | None:
     Otherwise an old task that restarts could write to data that another service already uses."""
     ring = survey.data_moves.exchanging(service)
     return (
-        _why_data_is_apart(survey, ring)
+        why_exchange_waits(survey, ring)
         or data_in_use(survey, service)
         or _data_of_others_in_use(survey, ring)
         or next((why for _, why in unmet(survey, service)), None)

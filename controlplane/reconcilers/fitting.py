@@ -7,6 +7,7 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from controlplane.reconcilers.growing import claims, grows, joiners_between_tasks
+from controlplane.reconcilers.recovery_wait import why_recovery_holds
 from controlplane.reconcilers.replica_tasks import Place, needs_no_more
 from controlplane.reconcilers.split_data import (
     why_data_is_apart,
@@ -85,8 +86,14 @@ def finds_node(survey: Survey, place: Place) -> bool:
 
 def fits_after(survey: Survey, place: Place, others: Iterable[Place]) -> bool:
     """Whether a node could run a task of the newest revision once the *others* have stopped too."""
-    going = _tasks_of([place, *others])
-    return not _Successor(survey, place, place.service.revision, going).objection
+    return not any(objections(survey, [place], others))
+
+
+def objections(survey: Survey, places: Sequence[Place], others: Iterable[Place]) -> Iterator[str]:
+    """Why no node could run the newest revision of each place once all these have stopped."""
+    going = _tasks_of([*places, *others])
+    successors = (_Successor(survey, place, place.service.revision, going) for place in places)
+    return filter(None, (each.objection for each in successors))
 
 
 def prevents_return(survey: Survey, place: Place) -> bool:
@@ -270,8 +277,9 @@ class _Successor:
     def objection(self) -> str:
         """Why no allowed node takes the task, by the last one's reason; empty if one does."""
         key, home = self.key, self.home
-        if self.why_data_is_apart:
-            return self.why_data_is_apart
+        held = self.why_data_is_apart or why_recovery_holds(self.survey, self.place, self.revision)
+        if held:
+            return held
         why = "the cluster has no node"
         for node in self.nodes:
             why = self.of_node(node)

@@ -56,6 +56,10 @@ class View:
     leading_since: Millis = Millis(0)
     """The start of this server's leadership. Nodes not heard since then count as heard at that
     time, so a change of leader costs no node its tasks."""
+    why_data_waits: str = ""
+    """Why no task with data that several nodes reach may start after a recovery, if that is so."""
+    data_waited_at: Millis = Millis(0)
+    """When that was last so."""
     traffic: Mapping[SpecKey, Measured] = field(default_factory=dict)
     """The request counts by service and revision; unmeasured revisions are missing."""
     used: Collection[SpecKey] = ()

@@ -49,6 +49,8 @@ class Toy:
     behaviour: Callable[[Task], Report | None] = runs_well
     heard: dict[NodeName, Millis] = field(default_factory=dict)
     leading_since: Millis = NOW
+    why_data_waits: str = ""
+    data_waited_at: Millis = Millis(0)
     traffic: dict[SpecKey, Measured] = field(default_factory=dict)
     """What the proxies have measured, as the test wants it."""
     used: Collection[SpecKey] = ()
@@ -93,6 +95,8 @@ class Toy:
                 state=self.state,
                 heard=self.heard,
                 leading_since=self.leading_since,
+                why_data_waits=self.why_data_waits,
+                data_waited_at=self.data_waited_at,
                 traffic=self.traffic,
                 used=self.used,
                 outages=self.outages,

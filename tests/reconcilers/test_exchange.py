@@ -323,3 +323,27 @@ def test_a_service_does_not_wait_for_a_removed_one_with_which_it_shared_its_volu
     toy.run(60)
     assert toy.release()[1] is ReleaseStatus.DONE
     assert ready(toy) == [("db/1", 3), ("job/1", 3)]
+
+
+def test_no_exchange_of_volumes_begins_while_a_new_task_fits_nowhere() -> None:
+    toy, taker = Toy(nodes=1), with_volume("b", "x")
+    toy.apply_app(with_volume("a", "x"), with_volume("b", "y"))
+    toy.run(30)
+    nowhere = replace(taker.task, placement=Placement(constraints=("node.hostname==n9",)))
+    toy.apply_app(with_volume("a", "y"), replace(taker, task=nowhere))
+    toy.run(60, 5_000)
+    assert ready(toy) == [("a/1", 1), ("b/1", 1)]
+    toy.apply_app(with_volume("a", "y"), taker)
+    toy.run(60, 5_000)
+    assert (ready(toy), toy.release()) == ([("a/1", 2), ("b/1", 3)], (3, ReleaseStatus.DONE, ""))
+
+
+def test_it_begins_if_one_of_them_needs_the_port_of_a_service_that_is_removed() -> None:
+    toy, ports = Toy(nodes=1), (Port(target=80, published=80, mode=PublishMode.HOST),)
+    old, taker = a_service_spec("old", replicas=1), with_volume("b", "x")
+    old, taker = (replace(one, task=replace(one.task, ports=ports)) for one in (old, taker))
+    toy.apply_app(with_volume("a", "x"), with_volume("b", "y"), old)
+    toy.run(30)
+    toy.apply_app(with_volume("a", "y"), taker)
+    toy.run(60, 2_000)
+    assert (ready(toy), toy.release()) == ([("a/1", 2), ("b/1", 2)], (2, ReleaseStatus.DONE, ""))

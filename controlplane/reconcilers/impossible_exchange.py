@@ -1,0 +1,36 @@
+"""Finds reasons not to begin an exchange of data: its services all stop before any starts."""
+
+from collections.abc import Iterator
+from itertools import chain
+
+from controlplane.reconcilers.data_moves import Services
+from controlplane.reconcilers.fitting import objections, why_it_finds_no_data
+from controlplane.reconcilers.replica_tasks import Place
+from controlplane.reconcilers.survey import Survey
+from controlplane.state.former_revisions import is_outgoing
+
+
+def why_exchange_waits(survey: Survey, ring: Services) -> str | None:
+    """Why the services may not begin to exchange data: one of them would find its new data on
+    several nodes, or no node after it has stopped."""
+    kept = [place for key in ring for place in survey.kept.get(key, ()) if place.wanted]
+    for why in filter(None, (why_it_finds_no_data(survey, place) for place in kept)):
+        return f"waits for its data: {why}"
+    stopping = [place for place in kept if _runs_with_left_data(survey, place)]
+    if not any(objections(survey, stopping, kept)):
+        return None
+    going = chain(kept, _changing(survey))  # these may wait for the exchange in turn
+    return next((f"waits for a node: {why}" for why in objections(survey, stopping, going)), None)
+
+
+def _runs_with_left_data(survey: Survey, place: Place) -> bool:
+    return any(t.node and survey.left_data(place.service, t.revision) for t in place.wanted)
+
+
+def _changing(survey: Survey) -> Iterator[Place]:
+    """The replicas whose tasks a release replaces or removes, which frees their room and ports."""
+    for key, places in survey.kept.items():
+        is_removed = is_outgoing(survey.state, key)
+        for place in places:
+            if is_removed or any(task.revision != place.service.revision for task in place.wanted):
+                yield place
