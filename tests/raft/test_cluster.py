@@ -97,10 +97,11 @@ async def test_a_server_without_room_for_the_snapshot_says_that_its_disk_is_full
         away = next(server for server in cluster.servers.values() if server is not leader)
         await accepted(lambda: leader.ask(do="propose", entry="first"))
         await away.kill()
-        for _ in range(60):
-            await accepted(lambda: leader.ask(do="propose", entry="missed"))
-        await leader.kill()  # the log that it keeps in memory may reach further back
-        await leader.start()
+        for _ in range(60):  # several files of the log: a restart reads all of the oldest one
+            await accepted(lambda: leader.ask(do="propose", entry="missed" * 10_000))
+        for other in (server for server in cluster.servers.values() if server is not away):
+            await other.kill()  # either may lead next, and its log in memory may reach further back
+            await other.start()
         cramped = away.directory / "cramped"
         cramped.touch()
         await away.start()
