@@ -88,6 +88,11 @@ class Haproxy:
             await end_moved(self._setting.log, self._process)
         version = await self._process.version()
         self.found = f"haproxy {version}" if version else ""
+        if self._bound is None and self._process.running() and self._shape_left() == REPLACED:
+            # The files do not tell which ports it has.
+            await self._process.held.take()
+            self._bound = self._process.held.listening() or None
+            self._process.held.drop()
         return self.found
 
     @property

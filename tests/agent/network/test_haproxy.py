@@ -272,12 +272,7 @@ def test_the_next_agent_knows_the_ports_of_a_reload_that_was_cut_short(tmp_path:
         await successor.find()
         added = more.frontends[0].binds[0]
         try:
-            await successor.put(before)  # without the port that seems taken
-
-            async def is_free() -> bool:
-                return not successor.refused([added])
-
-            await patiently(is_free)
+            assert successor.refused([added]) == {}
             await successor.put(more)
             assert added in successor.listens()
         finally:
