@@ -84,8 +84,9 @@ def orders(worker: Worker, layout: Layout, *, spares_gone: bool = False) -> Iter
                 yield from _added(name, server, layout)
             else:
                 yield from _changed(name, server, there)
-                if backend.is_sticky and there.is_draining:
-                    yield Order(sticky.is_back(server.name), any_answer=True)
+            # The mark outlasts the deletion of a server.
+            if backend.is_sticky and (there is None or there.is_draining or there.is_off):
+                yield Order(sticky.is_back(server.name), any_answer=True)
     for (name, server_name), there in worker.servers.items():
         is_wanted = name in wanted and server_name in wanted[name].servers
         is_spared = spares_gone and _is_gone(name, layout)

@@ -307,6 +307,16 @@ def test_a_visitor_keeps_his_task_until_it_leaves(tmp_path: Path) -> None:
             await have(1, 2, 3)
             assert await visit(cookie) == (first, "")
 
+            async def is_deleted() -> bool:
+                await bench.proxy.busy()
+                (pid,) = await bench.workers()
+                return len((await bench.process.socket.worker(pid)).servers) == len(others)
+
+            await have(*others)  # it is unhealthy for some seconds
+            await patiently(is_deleted, 30)
+            await have(1, 2, 3)
+            assert [await visit(cookie) for _ in range(6)] == [(first, "")] * 6
+
     with_bench(tmp_path, story)
 
 
