@@ -39,13 +39,14 @@ _NAMES: Final = f"^({'|'.join(CLIENT_HEADERS)})$".replace("-", "[-_]")
 
 _IS_AGAIN: Final = "{ var(sess.held) -m found }"
 _KNOWN: Final = "{ var(txn.told) -m bool }"
+_NO_SCHEME: Final = "unless { req.hdr(X-Forwarded-Proto) -m found }"
 
 
 def of_entrance(balancers: tuple[str, ...], scheme: str) -> Iterator[str]:
     """Rules for requests to ingress hosts; *balancers* may name the client."""
     yield "    http-request set-var(txn.from) str(entrance)"
     only = yield from _believed(balancers, "")
-    yield f"    http-request set-header X-Forwarded-Proto {scheme}{only}"
+    yield f"    http-request set-header X-Forwarded-Proto {scheme} {_NO_SCHEME}"
     yield f"    http-request set-header X-Forwarded-Host %[req.hdr(Host)]{only}"
     yield f"    http-request set-header X-Forwarded-Port %[dst_port]{only}"
     yield "    http-request set-header X-Real-IP %[src] unless { req.hdr(X-Real-IP) -m found }"
@@ -65,10 +66,7 @@ def of_backend(balancers: tuple[str, ...], network: str) -> Iterator[str]:
         "    http-request add-header X-Forwarded-For %[src] "
         f"unless {{ var(txn.from) -m str again }} || {keeps}"
     )
-    yield (
-        "    http-request set-header X-Forwarded-Proto http "
-        "unless { req.hdr(X-Forwarded-Proto) -m found }"
-    )
+    yield f"    http-request set-header X-Forwarded-Proto http {_NO_SCHEME}"
 
 
 def _believed(balancers: tuple[str, ...], condition: str) -> Generator[str, None, str]:

@@ -220,3 +220,35 @@ def test_only_a_balancer_in_front_may_say_who_asks_and_how(
         assert heard == told
 
     with_bench(tmp_path, story, Balancers(by_header=balancers))
+
+
+@pytest.mark.parametrize(
+    ("headers", "told"), [((), "https"), (("X-Forwarded-Proto: http",), "http")]
+)
+def test_tls_from_the_network_of_balancers_counts_as_https_unless_they_say_otherwise(
+    tmp_path: Path, headers: tuple[str, ...], told: str
+) -> None:
+    """An app that insists on HTTPS redirected such a client for ever."""
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        head = await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(head) + head)
+
+    async def story(bench: Bench) -> None:
+        async with await start_server(serve, HERE, 0) as server:
+            rules = [Rule(host="example.com", target=80, certificate=a_certificate(tmp_path))]
+            target = a_target(1, server.sockets[0].getsockname()[1], address=HERE)
+            machine = Machine(addresses=(ADDRESS,), certificates=frozenset({"a" * 64}))
+            await bench.proxy.put(layout_of(a_table(a_route("web", target, rules=rules)), machine))
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+            reader, writer = await asyncio.open_connection(ADDRESS, 443, ssl=context)
+            lines = ["GET / HTTP/1.1", "Host: example.com", "Connection: close", *headers, "", ""]
+            writer.write("\r\n".join(lines).encode())
+            said = (await reader.read()).decode().splitlines()
+            writer.close()
+            await writer.wait_closed()
+        name = "x-forwarded-proto: "
+        assert [line.removeprefix(name) for line in said if line.startswith(name)] == [told]
+
+    with_bench(tmp_path, story, Balancers(by_header=("127.0.0.0/8",)))
