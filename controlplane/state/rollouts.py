@@ -236,11 +236,20 @@ class _WayBack(NamedTuple):
     reason: str
 
 
-def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
-    """The app after the rollback; None without an earlier good release."""
+def _last_good(state: State, now: Release) -> Release | None:
+    """The release to which a failure of *now* returns. It is none that a rollback has left, even if
+    that was replaced before it was done; only a rollback that fails returns to such a one."""
     was_done = now.status is ReleaseStatus.DONE  # if it was done, its version is at fault
     first = counts.introduced_by(state, now) if was_done else now
     good = last_done(state, now.app, first.number)
+    while good is not None and not now.automatic and has_failed(state, good):
+        good = last_done(state, now.app, good.number)
+    return good
+
+
+def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
+    """The app after the rollback; None without an earlier good release."""
+    good = _last_good(state, now)
     if good is None or good.spec == now.spec:
         return None
     spec, who = counts.kept(state, good, now), ""

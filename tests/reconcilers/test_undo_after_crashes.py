@@ -1,11 +1,12 @@
-"""An undo skips a version that was done and scaled, and then rolled back for its crashes."""
+"""Undo and rollback skip a version that was done and scaled, and then rolled back for crashes."""
 
 from dataclasses import replace
 
 import pytest
 
 from controlplane.state.commands import Applied, RestartServices, ScaleService, UndoRelease
-from tests.reconcilers.settling import Toy
+from orb.lifecycle import ReleaseStatus
+from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_failing import dies_again_and_again, plain
 from tests.reconcilers.test_steps import SHOP, WEB
 
@@ -56,3 +57,24 @@ def test_an_undo_with_its_number_restores_it() -> None:
     cluster = rolled_back(1, 2)
     cluster.do(UndoRelease(app=SHOP, to=2))
     assert image(cluster) == "web:v2"
+
+
+@pytest.mark.parametrize("was_done", [False, True])
+def test_it_does_not_return_if_a_release_replaces_the_rollback_and_fails(*, was_done: bool) -> None:
+    cluster = Toy()
+    dies_again_and_again(cluster, 2, 5, lives_s=60)
+    for version in (1, 2):
+        cluster.apply_app(replace(plain(f"web:v{version}"), name="web"))
+        cluster.run(25, 1_000)
+    cluster.do(ScaleService(service=WEB, replicas=3))
+    for _ in range(240):
+        if cluster.release()[0] == 3:
+            cluster.run(1, 1_000)
+    assert cluster.release() == (4, ReleaseStatus.ROLLING, "")
+    if not was_done:
+        cluster.behaviour = lambda task: failed(task) if task.revision == 5 else None
+
+    cluster.apply_app(replace(plain("web:v3"), name="web"))
+    cluster.run(300, 1_000)
+
+    assert (image(cluster), cluster.release()) == ("web:v1", (6, ReleaseStatus.DONE, ""))
