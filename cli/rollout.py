@@ -15,6 +15,7 @@ from cli.older_servers import failed_replica
 from cli.output import document_option, listing, print_document, print_views, single
 from cli.queries import KEPT_MAX, AppliedRelease, Query
 from cli.rollbacks import warn_of_rollback
+from cli.safe_output import outlast_readers
 from cli.scope import Scope, timeout_option, with_scope
 from cli.screen import note
 from cli.suggestions import in_scope
@@ -131,6 +132,7 @@ def _change_rollout(scope: Scope, name: str, wish: str, done: str, already: str)
         return await client.steer(scope.environment, app, wish)
 
     applied = scope.run(work)
+    outlast_readers()
     which = f": {', '.join(applied.changes)}" if applied.changes else ""
     how = done if applied.changed else already
     click.echo(f"release {applied.release} of {applied.app} {how}{which}")

@@ -82,14 +82,15 @@ def test_a_release_that_is_done_exits_with_1_if_the_app_does_not_run(
 
 @pytest.mark.usefixtures("orbctl")
 @pytest.mark.parametrize(("make", "code"), [(it_is_done, 0), (it_is_down, 1)])
+@pytest.mark.parametrize("words", ["apply", "rollout resume shop"])
 def test_a_reader_that_goes_away_does_not_change_the_result_of_a_release(
-    cluster: FakeCluster, make: Callable[[FakeCluster], None], code: int
+    cluster: FakeCluster, make: Callable[[FakeCluster], None], code: int, words: str
 ) -> None:
     """As in `orbctl apply | head -1`."""
     make(cluster)
     reader, writer = os.pipe()
     os.close(reader)
-    command = [sys.executable, "-P", "-m", "cli.main", "apply"]
+    command = [sys.executable, "-P", "-m", "cli.main", *words.split()]
     environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
     with os.fdopen(writer) as pipe:
         done = subprocess.run(
