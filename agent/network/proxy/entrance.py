@@ -61,7 +61,7 @@ def rules(entrance: Entrance, balancers: tuple[str, ...]) -> Iterator[str]:
     yield f"    default_backend {NOWHERE}"
 
 
-_HAD_TLS: Final = "{ var(txn.told) -m bool } { req.hdr(X-Forwarded-Proto) -m str https }"
+_HAD_TLS: Final = "{ var(txn.told) -m bool } { req.hdr(X-Forwarded-Proto) -i -m str https }"
 _SAYS_TLS: Final = (
     "{ req.hdr(X-Forwarded-Proto) -i -m str https }",
     "{ req.hdr(X-Forwarded-Ssl) -i -m str on }",

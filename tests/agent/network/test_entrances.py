@@ -216,8 +216,9 @@ def test_only_a_balancer_in_front_may_say_who_asks_and_how(
         machine = Machine(addresses=(ADDRESS,), certificates=frozenset({"a" * 64}))
         await bench.proxy.put(layout_of(a_table(a_route("web", target, rules=rules)), machine))
         assert (await ask("example.com", "/", *FORWARDED))[0] == status
-        server.close()
         assert heard == told
+        assert (await ask("example.com", "/", "X-Forwarded-Proto: HTTPS"))[0] == status
+        server.close()
 
     with_bench(tmp_path, story, Balancers(by_header=balancers))
 
