@@ -1,5 +1,6 @@
 """`orbctl rollout`: shows the progress of a release and controls it."""
 
+import sys
 from typing import TYPE_CHECKING, cast
 
 import click
@@ -16,7 +17,7 @@ from cli.output import document_option, listing, print_document, print_views, si
 from cli.queries import KEPT_MAX, AppliedRelease, Query
 from cli.rollbacks import warn_of_rollback
 from cli.safe_output import outlast_readers
-from cli.scope import Scope, timeout_option, with_scope
+from cli.scope import Scope, confirm, timeout_option, with_scope
 from cli.screen import note
 from cli.suggestions import in_scope
 from orb.cluster import ReleaseView
@@ -126,7 +127,7 @@ def _change_rollout(scope: Scope, name: str, wish: str, done: str, already: str)
     async def work(client: "Client") -> AppliedRelease:
         app, service = await find_app(client, scope.environment, name, changes=True)
         if service and wish in {"promote", "finish"}:
-            await _refuse_other_steps(client, scope.environment, app, service)
+            await _ask_for_other_steps(client, scope.environment, app, service)
         if service and wish == "resume":
             _note_whole_resume(await _current(client, scope.environment, app), service)
         return await client.steer(scope.environment, app, wish)
@@ -147,15 +148,17 @@ def _note_whole_resume(release: ReleaseView, service: str) -> None:
     note(f"this resumes all services of {release.app}, not only {service}{again}")
 
 
-async def _refuse_other_steps(client: "Client", environment: str, app: str, service: str) -> None:
-    """Raises InvalidInput if promoting the service would approve the steps of others too."""
+async def _ask_for_other_steps(client: "Client", environment: str, app: str, service: str) -> None:
+    """Ask if promoting the service approves the steps of others too. Raises Declined. Scripts only
+    get a warning: the released command accepts them."""
     found = await client.get(Query(kind="rollouts", environment=environment, app=app))
     views = cast("tuple[RolloutView, ...]", found)
     if others := [view.service for view in views if view.step and view.service != service]:
-        raise InvalidInput(
-            f"{service} cannot be promoted alone: this would promote {', '.join(others)}",
-            remedy=f"to promote all services of the release, name the app {app} instead",
-        )
+        said = f"{service} cannot be promoted alone: this also promotes {', '.join(others)}"
+        if sys.stdin.isatty():
+            confirm(f"{said}.", yes=False)
+        else:
+            note(f"warning: {said}")
 
 
 @rollout.command()

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import grpc
 import pytest
@@ -175,21 +176,44 @@ def test_a_rollout_is_steered(orbctl: Orbctl, cluster: FakeCluster) -> None:
     assert wishes == [pb.STEERING_PAUSE, pb.STEERING_RESUME, pb.STEERING_PROMOTE]
 
 
+WEB_STEP = RolloutView(
+    environment="default", app="shop", service="web", release=2, status="rolling", phase="",
+    desired=2, updated=1, old=2, step=1,
+)  # fmt: skip
+
+
 @pytest.mark.parametrize("options", [(), ("--all",)])
-def test_promoting_a_service_approves_no_step_of_another(
-    orbctl: Orbctl, cluster: FakeCluster, options: tuple[str, ...]
+@pytest.mark.parametrize(
+    ("name", "step", "said"),
+    [
+        ("shop.web", 1, "warning: web cannot be promoted alone: this also promotes pay\n"),
+        ("shop.web", 0, ""),
+        ("shop", 1, ""),
+    ],
+)
+def test_a_script_that_promotes_a_service_is_told_of_other_steps(
+    orbctl: Orbctl, cluster: FakeCluster, options: tuple[str, ...], name: str, step: int, said: str
 ) -> None:
-    web = RolloutView(
-        environment="default", app="shop", service="web", release=2, status="rolling", phase="",
-        desired=2, updated=1, old=2, step=1,
-    )  # fmt: skip
-    cluster.rollouts = [web, replace(web, service="pay")]
-    result = orbctl("rollout", "promote", "shop.web", *options)
-    assert (result.exit_code, cluster.asked("Steer")) == (2, [])
-    assert result.stderr.startswith("error: web cannot be promoted alone: this would promote pay\n")
-    assert orbctl("rollout", "promote", "shop", *options).exit_code == 0
-    cluster.rollouts = [web, replace(web, service="pay", step=0)]
-    assert orbctl("rollout", "promote", "shop.web", *options).exit_code == 0
+    cluster.rollouts = [WEB_STEP, replace(WEB_STEP, service="pay", step=step)]
+    result = orbctl("rollout", "promote", name, *options)
+    assert (result.exit_code, result.stderr, len(cluster.asked("Steer"))) == (0, said, 1)
+
+
+@pytest.mark.parametrize(("answer", "then"), [("n\n", (1, 0)), ("y\n", (0, 1))])
+def test_a_person_is_asked_before_the_steps_of_other_services_are_approved(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    answer: str,
+    then: tuple[int, int],
+) -> None:
+    terminal = SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True))
+    for module in ("cli.rollout", "cli.scope"):
+        monkeypatch.setattr(f"{module}.sys", terminal)
+    cluster.rollouts = [WEB_STEP, replace(WEB_STEP, service="pay")]
+    result = orbctl("rollout", "promote", "shop.web", given=answer)
+    assert (result.exit_code, len(cluster.asked("Steer"))) == then
+    assert "this also promotes pay. Continue?" in result.stderr
 
 
 def test_a_scale_that_is_refused_halfway_prints_no_text_in_place_of_json(
