@@ -12,10 +12,14 @@ from controlplane.state.former_revisions import is_outgoing
 
 def why_exchange_waits(survey: Survey, ring: Services) -> str | None:
     """Why the services may not begin to exchange data: one of them would find its new data on
-    several nodes, or no node after it has stopped."""
-    kept = [place for key in ring for place in survey.kept.get(key, ()) if place.wanted]
+    several nodes, or no node after it has stopped. The latter counts only while all replicas serve:
+    otherwise the exchange may be the repair, as in a rollback."""
+    places = [place for key in ring for place in survey.kept.get(key, ())]
+    kept = [place for place in places if place.wanted]
     for why in filter(None, (why_it_finds_no_data(survey, place) for place in kept)):
         return f"waits for its data: {why}"
+    if not all(any(task.ready for task in place.wanted) for place in places):
+        return None
     stopping = [place for place in kept if _runs_with_left_data(survey, place)]
     if not any(objections(survey, stopping, kept)):
         return None

@@ -347,3 +347,17 @@ def test_it_begins_if_one_of_them_needs_the_port_of_a_service_that_is_removed() 
     toy.apply_app(with_volume("a", "y"), taker)
     toy.run(60, 2_000)
     assert (ready(toy), toy.release()) == ([("a/1", 2), ("b/1", 2)], (2, ReleaseStatus.DONE, ""))
+
+
+def test_an_exchange_is_rolled_back_although_the_failed_service_had_the_room() -> None:
+    def sized(name: str, volume: str, cpus: int) -> ServiceSpec:
+        spec = with_volume(name, volume)
+        return replace(spec, task=replace(spec.task, reservations=some_resources(cpus=cpus)))
+
+    toy = Toy(nodes=1)
+    toy.apply_app(sized("a", "x", 40), sized("b", "y", 2))
+    toy.run(30)
+    toy.behaviour = lambda t: failed(t) if (t.replica.service, t.revision) == ("b", 2) else None
+    toy.apply_app(sized("a", "y", 2), sized("b", "x", 40))
+    toy.run(90, 2_000)
+    assert (ready(toy), toy.release()) == ([("a/1", 3), ("b/1", 3)], (3, ReleaseStatus.DONE, ""))
