@@ -32,6 +32,8 @@ class Look:
     """Why each task without a node waits; only the leader knows."""
     withheld: Mapping[NodeName, str] = field(default_factory=dict)
     """Why nodes do not get a task yet after a recovery; only the leader knows."""
+    why_data_waits: str = ""
+    """Why no task with data that several nodes reach may start after a recovery, if that is so."""
     usage: Mapping[NodeName, Usage] = field(default_factory=dict)
     clocks: Mapping[NodeName, int] = field(default_factory=dict)
     """How many milliseconds the clocks of nodes are ahead of this server's."""

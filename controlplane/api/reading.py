@@ -104,6 +104,7 @@ class Reading:
             now=parts.clock.now(),
             pending=parts.leader.pending,
             withheld=parts.dispatcher.withheld(),
+            why_data_waits=parts.dispatcher.unknown.why_data_waits(),
             usage=parts.dispatcher.usage,
             clocks=parts.dispatcher.clocks,
             heard=parts.leader.view.heard,

@@ -39,10 +39,10 @@ PHASES_MAX: Final = 5
 
 def rollouts(look: Look, wanted: Filter) -> Iterator[RolloutView]:
     """The rollouts of the requested services, by app and service."""
-    survey, index = survey_of(View(state=look.state), look.now), look.state.index
+    survey, index = _survey(look), look.state.index
     for key in wanted.services(look.state):
         if index != look.state.index:  # it changes while a long list is made
-            survey, index = survey_of(View(state=look.state), look.now), look.state.index
+            survey, index = _survey(look), look.state.index
         service, app = look.state.services.get(key), look.state.apps.get(key.owner)
         if service is None or app is None or key.service in app.outgoing:
             continue
@@ -58,6 +58,10 @@ def rollouts(look: Look, wanted: Filter) -> Iterator[RolloutView]:
                 message = "; ".join(filter(None, (view.message, way)))
                 view = replace(view, message=message, cause=view.cause or way)
             yield replace(view, health=health.value, failure=why)
+
+
+def _survey(look: Look) -> Survey:
+    return survey_of(View(state=look.state, why_data_waits=look.why_data_waits), look.now)
 
 
 def _held_by_brake(survey: Survey, service: Service, release: Release) -> str:
@@ -101,7 +105,7 @@ def _why_it_stays(survey: Survey, service: Service, release: Release) -> str:
 
 def under_way(look: Look, wanted: Filter) -> Iterator[str]:
     """The requested apps whose release is rolling, paused, failed or was rolled back."""
-    survey = survey_of(View(state=look.state), look.now)
+    survey = _survey(look)
     for key in wanted.apps(look.state):
         try:
             line = _status_of(look, survey, key)
@@ -160,6 +164,8 @@ def _listed(look: Look, survey: Survey, release: Release) -> str:
         elif phase:
             is_problem = count.ready < count.desired  # `status` tells why below
             obstacle = "" if is_problem else _obstacle(look, service, release).message
+            if look.why_data_waits and not obstacle:
+                obstacle = _why_it_stays(survey, service, release)
             said = "; ".join(filter(None, (obstacle, _way_out(survey, service, release))))
             phases.append(f"{name} {phase}{f' ({said})' if said else ''}")
     more = f" and {len(phases) - PHASES_MAX} more" if len(phases) > PHASES_MAX else ""

@@ -9,6 +9,7 @@ from controlplane.reconcilers.dependencies import is_opening, unmet, waits_for
 from controlplane.reconcilers.failing import Failure, watch_ms
 from controlplane.reconcilers.first_data import awaited_services
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
+from controlplane.reconcilers.recovery_wait import would_wait
 from controlplane.reconcilers.replica_tasks import Place, has_succeeded, runs_once, stops_first
 from controlplane.reconcilers.split_data import why_it_cannot_join, why_old_task_stays
 from controlplane.reconcilers.survey import Survey
@@ -25,8 +26,8 @@ DEADLINE_MS: Final = Millis(10 * 60_000)
 """How long a release may make no progress, unless its services specify another deadline."""
 NEW_LEADER_WAITS_MS: Final = Millis(2 * 60_000)
 """A leader declares no release late for this long after the start of its term or a sleep of its
-machine: without a leader, no release could make progress. The same holds after data has waited
-because of a recovery."""
+machine: without a leader, no release could make progress. The same holds for a service whose data
+has waited because of a recovery."""
 LONG_STOP_MS: Final = Millis(60_000)
 """An old task that may take longer to stop does not use up the deadline of its successor."""
 
@@ -38,7 +39,7 @@ def overdue(
     Excluded are services that wait for an approval or a silent node, that are being observed or run
     a job, and those that wait for one of these."""
     last, least = release.status_since, min(map(allowed_ms, late), default=DEADLINE_MS)
-    leads_ms = survey.now - max(survey.view.leading_since, survey.view.data_waited_at)
+    leads_ms = survey.now - survey.view.leading_since
     if survey.now - last <= least or leads_ms < min(least, NEW_LEADER_WAITS_MS):
         return None
     excused = _excused(survey, late)
@@ -98,9 +99,16 @@ def starts_within_ms(service: Service) -> int:
 def _may_be_slow(survey: Survey, service: Service) -> bool:
     if is_in_steps(service) and service.rollout.reached_at is not None:
         return True
-    if _waits_for_brake(survey, service):
+    if _waits_for_brake(survey, service) or _has_waited_for_recovery(survey, service):
         return True
     return is_at_work(survey, service) or _is_on_silent_nodes(survey, service)
+
+
+def _has_waited_for_recovery(survey: Survey, service: Service) -> bool:
+    """Whether its new tasks could not start until a moment ago, because of their data."""
+    if survey.now - survey.view.data_waited_at >= min(allowed_ms(service), NEW_LEADER_WAITS_MS):
+        return False
+    return any(would_wait(survey, task, service.revision) for task in _tasks(survey, service))
 
 
 def _waits_for_brake(survey: Survey, service: Service) -> bool:

@@ -2,12 +2,16 @@
 
 from dataclasses import replace
 
+from controlplane.api.look import Filter
+from controlplane.api.rollouts import rollouts, under_way
 from controlplane.scheduler.place import Scheduler
 from controlplane.state.commands import Single
 from orb.ids import Millis
-from orb.lifecycle import ReleaseStatus
+from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Mount, MountKind, ServiceSpec, VolumeSpec
 from orb.traffic import RolloutSpec
+from orb.work import Report
+from tests.api.looks import a_look
 from tests.factories import a_service_spec
 from tests.reconcilers.settling import Toy
 
@@ -44,3 +48,31 @@ def test_a_database_keeps_running_and_is_updated_when_the_wait_is_over() -> None
     cluster.run(60, 2_000)
     assert cluster.living() == ["db/1@n1 r2 RUNNING", "web/1@n1 r2 RUNNING"]
     assert cluster.release() == (2, ReleaseStatus.DONE, "")
+
+
+def test_a_version_without_such_data_that_never_gets_ready_is_rolled_back_in_time() -> None:
+    cluster = Recovered(nodes=1)
+    cluster.apply_app(*services(1))
+    cluster.run(30)
+    cluster.why_data_waits = "waits for n2"
+    cluster.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.RUNNING) if task.revision == 2 else None
+    )
+    cluster.apply_app(services(1)[0], services(2)[1])
+    cluster.run(180, 10_000)
+    assert cluster.release() == (3, ReleaseStatus.DONE, "")
+
+
+def test_status_and_the_rollout_say_why_the_update_waits() -> None:
+    cluster = Recovered(nodes=1)
+    cluster.apply_app(services(1)[0])
+    cluster.run(30)
+    cluster.why_data_waits = "waits for n2"
+    cluster.apply_app(services(2)[0])
+    cluster.run(10)
+    look = replace(a_look(cluster.state), now=cluster.now, why_data_waits="waits for n2")
+    why = "the old db/1 stays: after the recovery, the new one waits for n2"
+    assert [one.message for one in rollouts(look, Filter())] == [why]
+    assert [*under_way(look, Filter())] == [
+        f"shop: release 2 is rolling: db 0 of 1 updated ({why})"
+    ]
