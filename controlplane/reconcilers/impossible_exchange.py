@@ -5,26 +5,37 @@ from itertools import chain
 
 from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.fitting import objections, why_it_finds_no_data
-from controlplane.reconcilers.replica_tasks import Place
+from controlplane.reconcilers.replica_tasks import Place, has_succeeded, runs_once
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.former_revisions import is_outgoing
 
 
 def why_exchange_waits(survey: Survey, ring: Services) -> str | None:
     """Why the services may not begin to exchange data: one of them would find its new data on
-    several nodes, or no node after it has stopped. The latter counts only while all replicas serve:
+    several nodes, or no node after it has stopped. The latter counts only while no replica is down:
     otherwise the exchange may be the repair, as in a rollback."""
     places = [place for key in ring for place in survey.kept.get(key, ())]
     kept = [place for place in places if place.wanted]
     for why in filter(None, (why_it_finds_no_data(survey, place) for place in kept)):
         return f"waits for its data: {why}"
-    if not all(any(task.ready for task in place.wanted) for place in places):
+    if any(map(_is_down, places)):
         return None
     stopping = [place for place in kept if _runs_with_left_data(survey, place)]
     if not any(objections(survey, stopping, kept)):
         return None
     going = chain(kept, _changing(survey))  # these may wait for the exchange in turn
     return next((f"waits for a node: {why}" for why in objections(survey, stopping, going)), None)
+
+
+def _is_down(place: Place) -> bool:
+    """Whether the replica does not serve. Work that has completed is not down, nor is a replica
+    that was added with the exchange."""
+    if any(task.ready for task in place.wanted):
+        return False
+    if runs_once(place.service.spec) and place.last is not None and has_succeeded(place.last):
+        return False
+    tasks = (*place.wanted, *place.stopping, *place.ended)
+    return any(task.created_at < place.service.since for task in tasks)
 
 
 def _runs_with_left_data(survey: Survey, place: Place) -> bool:

@@ -361,3 +361,39 @@ def test_an_exchange_is_rolled_back_although_the_failed_service_had_the_room() -
     toy.apply_app(sized("a", "y", 2), sized("b", "x", 40))
     toy.run(90, 2_000)
     assert (ready(toy), toy.release()) == ([("a/1", 3), ("b/1", 3)], (3, ReleaseStatus.DONE, ""))
+
+
+def on_no_node(spec: ServiceSpec) -> ServiceSpec:
+    nowhere = Placement(constraints=("node.hostname==n9",))
+    return replace(spec, task=replace(spec.task, placement=nowhere))
+
+
+def test_a_completed_job_among_them_does_not_start_an_impossible_exchange() -> None:
+    started = Dependency(service="a", condition=Condition.STARTED)
+    completed = Dependency(service="job", condition=Condition.COMPLETED)
+    job = replace(a_service_spec("job", replicas=1), mode=Mode.REPLICATED_JOB)
+    job = replace(job, depends_on=(started,))
+    old, new = (replace(with_volume("b", each), depends_on=(completed,)) for each in "yx")
+    toy = Toy(nodes=1)
+    toy.behaviour = lambda t: (
+        Report(task=t.id, state=TaskState.STOPPED, exit_code=0)
+        if t.replica.service == "job"
+        else None
+    )
+    toy.apply_app(with_volume("a", "x"), job, old)
+    toy.run(30)
+    toy.apply_app(with_volume("a", "y"), job, on_no_node(new))
+    toy.run(60, 5_000)
+    assert ready(toy) == [("a/1", 1), ("b/1", 1)]
+
+
+def test_an_added_replica_that_is_not_ready_yet_does_not_start_an_impossible_exchange() -> None:
+    toy = Toy(nodes=2)
+    toy.behaviour = lambda t: (
+        Report(task=t.id, state=TaskState.RUNNING) if t.replica.name == "a/2" else None
+    )
+    toy.apply_app(with_volume("a", "x"), with_volume("b", "y"))
+    toy.run(30)
+    toy.apply_app(replace(with_volume("a", "y"), replicas=2), on_no_node(with_volume("b", "x")))
+    toy.run(60, 5_000)
+    assert ready(toy) == [("a/1", 1), ("b/1", 1)]
