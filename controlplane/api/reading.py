@@ -97,17 +97,17 @@ class Reading:
 
     def _look(self, age_ms: Millis | None) -> Look:
         parts = self._parts
-        agreement = parts.agreement.status()
+        agreement, view = parts.agreement.status(), parts.leader.view
         return Look(
             state=parts.state,
             agreement=agreement,
             now=parts.clock.now(),
             pending=parts.leader.pending,
             withheld=parts.dispatcher.withheld(),
-            why_data_waits=parts.dispatcher.unknown.why_data_waits(),
+            why_data_waits=view.why_data_waits,
             usage=parts.dispatcher.usage,
             clocks=parts.dispatcher.clocks,
-            heard=parts.leader.view.heard,
+            heard=view.heard,
             metrics=parts.leader.metrics,
             advice=parts.leader.advice,
             addresses=parts.addresses(agreement),
