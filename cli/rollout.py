@@ -17,7 +17,7 @@ from cli.output import document_option, listing, print_document, print_views, si
 from cli.queries import KEPT_MAX, AppliedRelease, Query
 from cli.rollbacks import warn_of_rollback
 from cli.safe_output import outlast_readers
-from cli.scope import Scope, confirm, timeout_option, with_scope
+from cli.scope import Scope, confirm, timeout_option, with_scope, yes_option
 from cli.screen import note
 from cli.suggestions import in_scope
 from orb.cluster import ReleaseView
@@ -116,9 +116,15 @@ def resume(scope: Scope, *, name: str, detach: bool, timeout: float) -> None:
 @rollout.command()
 @app_argument
 @click.option("--all", "whole", is_flag=True, help="Also skip all later steps.")
+@yes_option
 @with_scope
-def promote(scope: Scope, *, name: str, whole: bool) -> None:
+def promote(scope: Scope, *, name: str, whole: bool, yes: bool) -> None:
     """Approve the current step; the next one starts at once."""
+    said = name and scope.run(lambda client: _other_steps(client, scope.environment, name))
+    if said and sys.stdin.isatty():
+        confirm(f"{said}.", yes=yes)
+    elif said:  # no refusal: scripts for the released command pass no -y
+        note(f"warning: {said}")
     wish = "finish" if whole else "promote"
     _change_rollout(scope, name, wish, "is promoted", "is already promoted")
 
@@ -126,8 +132,6 @@ def promote(scope: Scope, *, name: str, whole: bool) -> None:
 def _change_rollout(scope: Scope, name: str, wish: str, done: str, already: str) -> AppliedRelease:
     async def work(client: "Client") -> AppliedRelease:
         app, service = await find_app(client, scope.environment, name, changes=True)
-        if service and wish in {"promote", "finish"}:
-            await _ask_for_other_steps(client, scope.environment, app, service)
         if service and wish == "resume":
             _note_whole_resume(await _current(client, scope.environment, app), service)
         return await client.steer(scope.environment, app, wish)
@@ -148,17 +152,13 @@ def _note_whole_resume(release: ReleaseView, service: str) -> None:
     note(f"this resumes all services of {release.app}, not only {service}{again}")
 
 
-async def _ask_for_other_steps(client: "Client", environment: str, app: str, service: str) -> None:
-    """Ask if promoting the service approves the steps of others too. Raises Declined. Scripts only
-    get a warning: the released command accepts them."""
-    found = await client.get(Query(kind="rollouts", environment=environment, app=app))
-    views = cast("tuple[RolloutView, ...]", found)
-    if others := [view.service for view in views if view.step and view.service != service]:
-        said = f"{service} cannot be promoted alone: this also promotes {', '.join(others)}"
-        if sys.stdin.isatty():
-            confirm(f"{said}.", yes=False)
-        else:
-            note(f"warning: {said}")
+async def _other_steps(client: "Client", environment: str, name: str) -> str:
+    """A message if the name is a service, and promoting it approves the steps of others too."""
+    app, service = await find_app(client, environment, name, changes=True)
+    query = Query(kind="rollouts", environment=environment, app=app)
+    views = cast("tuple[RolloutView, ...]", await client.get(query) if service else ())
+    others = ", ".join(view.service for view in views if view.step and view.service != service)
+    return others and f"{service} cannot be promoted alone: this also promotes {others}"
 
 
 @rollout.command()

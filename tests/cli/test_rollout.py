@@ -214,6 +214,8 @@ def test_a_person_is_asked_before_the_steps_of_other_services_are_approved(
     result = orbctl("rollout", "promote", "shop.web", given=answer)
     assert (result.exit_code, len(cluster.asked("Steer"))) == then
     assert "this also promotes pay. Continue?" in result.stderr
+    unasked = orbctl("rollout", "promote", "shop.web", "-y")
+    assert (unasked.exit_code, unasked.stderr) == (0, "")
 
 
 def test_a_scale_that_is_refused_halfway_prints_no_text_in_place_of_json(
