@@ -6,6 +6,7 @@ from itertools import chain
 from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.fitting import objections, why_it_finds_no_data
 from controlplane.reconcilers.replica_tasks import Place, has_succeeded, runs_once
+from controlplane.reconcilers.returning import was_scaled_away
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.former_revisions import is_outgoing
 
@@ -18,7 +19,7 @@ def why_exchange_waits(survey: Survey, ring: Services) -> str | None:
     kept = [place for place in places if place.wanted]
     for why in filter(None, (why_it_finds_no_data(survey, place) for place in kept)):
         return f"waits for its data: {why}"
-    if any(map(_is_down, places)):
+    if any(_is_down(survey, place) for place in places):
         return None
     stopping = [place for place in kept if _runs_with_left_data(survey, place)]
     if not any(objections(survey, stopping, kept)):
@@ -27,10 +28,10 @@ def why_exchange_waits(survey: Survey, ring: Services) -> str | None:
     return next((f"waits for a node: {why}" for why in objections(survey, stopping, going)), None)
 
 
-def _is_down(place: Place) -> bool:
+def _is_down(survey: Survey, place: Place) -> bool:
     """Whether the replica does not serve. Work that has completed is not down, nor is a replica
-    that was added with the exchange."""
-    if any(task.ready for task in place.wanted):
+    that was added with the exchange, also if it had tasks before a scale-down."""
+    if any(task.ready for task in place.wanted) or was_scaled_away(survey.state, place):
         return False
     if runs_once(place.service.spec) and place.last is not None and has_succeeded(place.last):
         return False
