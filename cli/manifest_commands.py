@@ -179,6 +179,7 @@ def _load(path: Path) -> "Loaded":
 def _import(source: Path, path: Path, loaded: "Loaded") -> None:
     """Write the imported file with comments."""
     from orb.encodings import decoded
+    from orb.manifest.diagnostics import Severity
     from orb.manifest.files import overrides
     from orb.manifest.new_manifest import commented
     from orb.manifest.proxy_suggestions import with_suggested
@@ -192,7 +193,7 @@ def _import(source: Path, path: Path, loaded: "Loaded") -> None:
 
     def rest(chosen: "Mapping[str, Suggestion]") -> "list[Diagnostic]":
         places = {one.said for one in chosen.values()}
-        return [one for one in remarks if one.place not in places or one.severity.name == "NOTE"]
+        return [one for one in remarks if one.place not in places or one.severity is Severity.NOTE]
 
     def write(chosen: "Mapping[str, Suggestion]") -> None:
         written = commented(text, named, rest(chosen), chosen.values())
