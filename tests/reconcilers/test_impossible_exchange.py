@@ -1,6 +1,12 @@
 """An exchange of data does not begin while a new task would find no node."""
 
-from tests.reconcilers.settling import Toy, scaled
+from dataclasses import replace
+
+from orb.lifecycle import TaskState
+from orb.spec import ServiceSpec
+from orb.work import Report
+from tests.factories import some_resources
+from tests.reconcilers.settling import Toy, failed, scaled
 from tests.reconcilers.test_exchange import on_no_node, ready, with_volume
 
 
@@ -12,3 +18,46 @@ def test_a_replica_that_returns_after_a_scale_down_does_not_start_it() -> None:
     toy.apply_app(scaled(with_volume("a", "y"), 2), on_no_node(with_volume("b", "x")))
     toy.run(60, 5_000)
     assert ready(toy) == [("a/1", 1), ("a/2", 1), ("b/1", 1)]
+
+
+def test_one_crashed_replica_of_several_does_not_start_it() -> None:
+    toy = Toy(nodes=2)
+    toy.apply_app(scaled(with_volume("a", "x"), 2), with_volume("b", "y"))
+    toy.run(30)
+    toy.apply_app(scaled(with_volume("a", "y"), 2), on_no_node(with_volume("b", "x")))
+    toy.run(30, 5_000)
+    (crashing,) = (task.id for task in toy.state.tasks.values() if task.replica.name == "a/2")
+    toy.behaviour = lambda task: failed(task) if task.id == crashing else None
+    toy.run(60, 1_000)
+    assert ready(toy) == [("a/1", 1), ("a/2", 1), ("b/1", 1)]
+
+
+def test_nor_does_an_added_replica_that_is_not_ready_at_the_next_release() -> None:
+    toy = Toy(nodes=2)
+    toy.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.RUNNING) if task.replica.name == "a/2" else None
+    )
+    toy.apply_app(with_volume("a", "x"), with_volume("b", "y"))
+    toy.run(30)
+    for image in ("app:v2", "app:v3"):
+        toy.apply_app(
+            scaled(with_volume("a", "y", image=image), 2), on_no_node(with_volume("b", "x"))
+        )
+        toy.run(60, 5_000)
+    assert ready(toy) == [("a/1", 1), ("b/1", 1)]
+
+
+def test_a_rollback_is_not_held_up_by_the_room_of_a_crashed_replica_of_several() -> None:
+    def sized(name: str, volume: str, cpus: int) -> ServiceSpec:
+        spec = scaled(with_volume(name, volume), 2 if name == "b" else 1)
+        return replace(spec, task=replace(spec.task, reservations=some_resources(cpus=cpus)))
+
+    toy = Toy(nodes=1)
+    toy.apply_app(sized("a", "x", 40), sized("b", "y", 1))
+    toy.run(30)
+    toy.behaviour = lambda task: (
+        failed(task) if (task.replica.name, task.revision) == ("b/2", 2) else None
+    )
+    toy.apply_app(sized("a", "y", 1), sized("b", "x", 30))
+    toy.run(240, 2_000)
+    assert ready(toy) == [("a/1", 3), ("b/1", 3), ("b/2", 3)]
