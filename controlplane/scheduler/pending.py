@@ -79,16 +79,18 @@ def _units(
 ) -> list[PlacementRequest]:
     """The units of pending tasks that must be with others; those that are followed come first, and
     those that a release removes last: the others must not wait for them. A replica that is down
-    leads its unit, because the first task is the first to be placed alone."""
+    leads its unit, because the first task is the first to be placed alone. Otherwise one with
+    the newest revision does: a rollout replaces the next outdated task only once that one runs."""
     units = affinity.Units(state, demands)
 
-    def order(each: tuple[Task, PlacementRequest]) -> tuple[bool, int, bool, TaskId]:
+    def order(each: tuple[Task, PlacementRequest]) -> tuple[bool, int, bool, bool, TaskId]:
         task, request = each
         key = task.replica
         return (
             is_outgoing(state, key.owner),
             affinity.depth(state, key),
             not request.is_down,
+            not request.is_down and task.revision != state.services[key.owner].revision,
             task.id,
         )
 
