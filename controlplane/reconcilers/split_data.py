@@ -11,7 +11,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import tasks_joining
 from controlplane.scheduler.data_nodes import data_nodes, kept_sidecars
 from controlplane.scheduler.split_volumes import why_it_waits
-from controlplane.state import colocation, last_uses
+from controlplane.state import colocation, last_uses, own_copies
 from controlplane.state.former_revisions import is_outgoing, own_name
 from controlplane.state.homes import data_home, has_local_data, home_of
 from controlplane.state.tables import Replica, State, Task
@@ -22,15 +22,16 @@ from orb.spec import Mount, TaskSpec
 def why_data_is_apart(survey: Survey, place: Place, revision: int, home: NodeName) -> str:
     """Which volume of *revision* has its data elsewhere than at *home*, or is shared with a replica
     that must run elsewhere, and what helps; empty if there is none. Volumes that a running task of
-    the replica has do not count."""
+    the replica has do not count, nor do its own copies at *home*."""
     state, spec = survey.state, survey.state.specs[place.service.key, revision]
     used = {_name(mount): None for task in place.wanted for mount in _own(state.spec_of(task))}
     if _joins_its_service(state, place, spec, home):
         return _why_it_would_wait(state, place, revision, home)
+    copies = {*own_copies.volumes_at(state, place.replica.key, spec, home)}
     for mount in _own(spec):
         if _name(mount) in used or _is_known_at(survey, place, mount, home):
             continue
-        if _is_shared_at(state, place.replica.key, mount, home):
+        if mount.source in copies or _is_shared_at(state, place.replica.key, mount, home):
             continue
         nodes = list(_nodes(survey, place, mount, revision))
         if nodes and home not in nodes:

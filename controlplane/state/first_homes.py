@@ -31,7 +31,7 @@ class _Copy(NamedTuple):
 
 def record(state: State) -> None:
     """Record the volumes of running tasks, those that only earlier releases have, and those of
-    which several services have their own copies."""
+    which replicas have their own copies on several nodes."""
     reported = {volume for node in state.nodes.values() for volume in node.facts.volumes}
     copies = [one for app in sorted(state.apps) for one in _copies(state, app, reported)]
     _record_left(state, (one for one in copies if one.is_former))
@@ -54,14 +54,14 @@ def _record_left(state: State, copies: Iterable[_Copy]) -> None:
 
 
 def _record_own(state: State, copies: Iterable[_Copy]) -> None:
-    """A service with a home did not move to a volume of another one: it made its own there."""
+    """A service with a home did not move to a volume of another one: it made its own there.
+    The replicas of one service keep theirs too if a later release shares the volume."""
     by_volume: dict[str, list[_Copy]] = {}
     for one in copies:
         by_volume.setdefault(one.volume, []).append(one)
     uses: dict[NodeName, list[Use]] = {}
     for same in by_volume.values():
-        services, nodes = {one.replica.service for one in same}, {one.home for one in same}
-        for one in same if len(services) > 1 and len(nodes) > 1 else ():
+        for one in same if len({one.home for one in same}) > 1 else ():
             for data in last_uses.named(one.replica, one.spec):
                 key = last_uses.own_key(data.key, one.replica.service)
                 uses.setdefault(one.home, []).append(Use(key=key))

@@ -158,6 +158,46 @@ def warnings(state: State, release: Release, earlier: AppSpec | None) -> Iterato
                 )
 
 
+def of_unused(state: State, release: Release, earlier: AppSpec | None) -> Iterator[str]:
+    """Warnings about volumes that return from another service, and are on more nodes than replicas
+    will use. The first release made such copies, and recorded nothing that tells which is meant."""
+    had = {one.name: one.task.local_volumes for one in earlier.services} if earlier else {}
+    new = [
+        (one, data)
+        for one in (release.spec.services if state.rules >= last_uses.LAST_USES_RULES else ())
+        for data in dict.fromkeys(last_uses.named(ReplicaKey(*release.app, one.name, 1), one.task))
+        if data.name not in had.get(one.name, ())
+    ]
+    former = _former_users(state, release) if new else {}
+    for declared, data in new:
+        if {declared.name} < former.get(data.name, set()):
+            users = [one.spec for one in _users(state, release, data)]
+            nodes = sorted(n.name for n in state.nodes.values() if data.reported in n.facts.volumes)
+            is_global = any(one.is_global for one in users)
+            if not is_global and 0 < max(one.replicas for one in users) < len(nodes):
+                yield (
+                    f"warning: {declared.name} gets {data.words} back, which has other data on "
+                    f"each of {', '.join(nodes)}. It cannot use all: check with `orbctl describe "
+                    f"{declared.name}` that it runs where the data that you need is"
+                )
+
+
+def _former_users(state: State, release: Release) -> dict[str, set[str]]:
+    """The services that have had each volume in the kept releases before this one."""
+    found: dict[str, set[str]] = {}
+    for one in state.releases[release.app].values():
+        for spec in one.spec.services if one.number < release.number else ():
+            for volume in spec.task.local_volumes:
+                found.setdefault(volume, set()).add(spec.name)
+    return found
+
+
+def _users(state: State, release: Release, data: Data) -> Iterator[Service]:
+    for one in release.spec.services:
+        if data.name in one.task.local_volumes:
+            yield state.services[ServiceKey(*release.app, one.name)]
+
+
 def _homes(state: State, service: Service) -> Iterator[NodeName]:
     """The nodes with the data of its replicas, also of those that are yet to return."""
     for number in range(1, service.spec.replicas + 1):

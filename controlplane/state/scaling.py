@@ -102,6 +102,7 @@ def about_replicas(state: State, release: Release, earlier: AppSpec | None) -> I
     yield from that_stay(state, release)
     yield from left_without(state, release, earlier)
     yield from own_copies.warnings(state, release, earlier)
+    yield from own_copies.of_unused(state, release, earlier)
 
 
 def that_stay(state: State, release: Release) -> Iterator[str]:

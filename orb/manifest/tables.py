@@ -221,6 +221,7 @@ _VOLUMES: Final = (
     "return to them after an `undo`, a rename or `down`. This includes replicas that were scaled",
     "away at the time: when they return, their copy of a new shared volume is empty. But they wait",
     "rather than start with an empty copy of a volume that the other service had before.",
+    "`apply` and `undo` warn if a volume that returns from another service is on too many nodes.",
     "",
     "Other services that share a volume or join each other's containers run on one node. A running",
     "service moves to the data of its sidecar only if the release changes it too. Otherwise the",

@@ -77,3 +77,35 @@ def test_a_service_returns_to_its_own_copy_of_a_volume_that_another_one_got(of_w
     disks.release(60, db=Version("x"), web=Version(of_web))
     assert [disks.cluster.where(one) for one in ("db/1", "web/1")] == [["n1"], ["n2"]]
     assert disks.cluster.release()[1:] == (ReleaseStatus.DONE, "")
+
+
+def test_replicas_return_to_their_copies_of_a_former_volume_that_a_new_service_shares() -> None:
+    disks = upgraded_after({"web": Version("z", 2)}, {"web": Version("y", 2)})
+    disks.release(60, db=Version("z"), web=Version("z", 2))
+    assert [disks.cluster.where(one) for one in ("web/1", "web/2")] == [["n1"], ["n2"]]
+    assert disks.cluster.release()[1:] == (ReleaseStatus.DONE, "")
+
+
+def test_a_service_returns_to_its_own_copy_of_a_volume_that_another_one_gives_up() -> None:
+    disks = upgraded_after(
+        {"api": Version("z", 2, avoids="n2"), "db": Version("xy", avoids="n1")},
+        {"api": Version("y", 2), "db": Version("xy")},
+        {"api": Version("y", 2), "db": Version("x")},
+    )
+    disks.release(60, api=Version("z", 2), db=Version("xy"))
+    assert disks.cluster.where("db/1") == ["n3"]
+    assert disks.cluster.release() == (4, ReleaseStatus.DONE, "")
+
+
+@pytest.mark.parametrize(("avoids", "warnings"), [("n1", 1), ("n2", 0)])
+def test_an_undo_warns_of_a_volume_that_returns_with_several_copies(
+    avoids: str, warnings: int
+) -> None:
+    web = Version("w", avoids=avoids)
+    disks = upgraded_after({"db": Version("x"), "web": web}, {"web": web._replace(volumes="x")})
+    warning = (
+        "warning: db gets volume x back, which has other data on each of n1, n2. It cannot use "
+        "all: check with `orbctl describe db` that it runs where the data that you need is"
+    )
+    told = disks.cluster.do(UNDO).details
+    assert [line for line in told if line.startswith("warning")] == [warning] * warnings
