@@ -40,6 +40,10 @@ _NAMES: Final = f"^({'|'.join(CLIENT_HEADERS)})$".replace("-", "[-_]")
 _IS_AGAIN: Final = "{ var(sess.held) -m found }"
 _KNOWN: Final = "{ var(txn.told) -m bool }"
 _NO_SCHEME: Final = "unless { req.hdr(X-Forwarded-Proto) -m found }"
+_IS_NAMED: Final = "{ req.hdr_ip(X-Forwarded-For,-1) -m found }"
+_HAS_LINES: Final = "{ req.fhdr_cnt(X-Forwarded-For) gt 1 }"
+"""HAProxy cannot change only the last of several lines, so the client stays in it."""
+_WITHOUT_PORT: Final = r"'^\[(.*)\](:[0-9]+)?$|^([0-9.]+):[0-9]+$' '\1\3'"
 
 
 def of_entrance(balancers: tuple[str, ...], scheme: str) -> Iterator[str]:
@@ -62,6 +66,8 @@ def of_backend(balancers: tuple[str, ...], network: str) -> Iterator[str]:
     yield f"    http-request set-var(txn.from) str(port) if {unknown}"
     yield from _believed(balancers, " { var(txn.from) -m str port }")
     keeps = "{ var(txn.from) -m str service } { req.hdr(X-Forwarded-For) -m found }"
+    if balancers:
+        keeps += f" || {_KNOWN} {_HAS_LINES}"
     yield (
         "    http-request add-header X-Forwarded-For %[src] "
         f"unless {{ var(txn.from) -m str again }} || {keeps}"
@@ -83,7 +89,9 @@ def _believed(balancers: tuple[str, ...], condition: str) -> Generator[str, None
     # the task.
     count, rest = "req.hdr_cnt(X-Forwarded-For)", "'^(.*),[^,]*$' '\\1'"
     by = f"if {_KNOWN}{condition}"
-    yield f"    http-request set-src req.hdr_ip(X-Forwarded-For) {by} {{ {count} gt 0 }}"
+    yield f"    http-request replace-value X-Forwarded-For {_WITHOUT_PORT} {by}"
+    by += f" {_IS_NAMED}"
+    yield f"    http-request set-src req.hdr_ip(X-Forwarded-For) {by}"
     yield f"    http-request del-header X-Forwarded-For {by} {{ {count} eq 1 }}"
-    yield f"    http-request replace-header X-Forwarded-For {rest} {by}"
+    yield f"    http-request replace-header X-Forwarded-For {rest} {by} !{_HAS_LINES}"
     return only

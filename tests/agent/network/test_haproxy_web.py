@@ -129,6 +129,41 @@ def test_a_balancer_in_front_of_a_published_port_is_believed(tmp_path: Path) -> 
     with_bench(tmp_path, story, Balancers(by_header=(HERE,)))
 
 
+@pytest.mark.parametrize("address", [HERE, pytest.param(ADDRESS, marks=needs_root)])
+def test_the_client_is_the_last_address_of_a_balancer_in_any_notation(
+    tmp_path: Path, address: str
+) -> None:
+    client, wide = "203.0.113.7", "2001:db8::7"
+    expected = {
+        (): [HERE],
+        (f"{client}:4711",): [client],
+        (wide,): [wide],
+        (f"[{wide}]",): [wide],
+        (f"[{wide}]:4711",): [wide],
+        (f"{FAKED}, [{wide}]:4711",): [FAKED, wide],
+        (FAKED, f"{client}:4711"): [FAKED, client],
+        (f"{FAKED}, 10.0.0.1", client): [f"{FAKED}, 10.0.0.1", client],
+        (FAKED, f"10.0.0.1, {client}"): [FAKED, f"10.0.0.1, {client}"],
+        (f"{FAKED}, unknown",): [f"{FAKED}, unknown", HERE],
+    }
+
+    async def story(bench: Bench) -> None:
+        async with a_web() as web:
+            target = a_target(1, web.port, address=HERE)
+            listens = [Listen(target=80, published=bench.port)]
+            rules = [Rule(host="a.example", target=80)] if address == ADDRESS else []
+            route = a_route("web", target, listens=listens, rules=rules)
+            await bench.proxy.put(layout_of(a_table(route), Machine(addresses=(address,))))
+            requests = (
+                a_request("/", *(f"X-Forwarded-For: {line}" for line in one)) for one in expected
+            )
+            await ask(80 if rules else bench.port, *requests, address=address)
+        found = [re.findall("x-forwarded-for: (.*)\r", head.decode()) for head in web.heads]
+        assert dict(zip(expected, found, strict=True)) == expected
+
+    with_bench(tmp_path, story, Balancers(by_header=(HERE,)))
+
+
 def test_what_one_service_tells_another_stays_as_it_is(tmp_path: Path) -> None:
     async def story(bench: Bench) -> None:
         async with a_web() as web:
