@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from agent.network.base import ProxyFailure
-from agent.network.layout import TCP_END, Place
+from agent.network.layout import TCP_END, Layout, Place
 from agent.network.parts import NOBODY
 from agent.network.proxy import dead_connections
 from agent.network.proxy.changes import Order, Worker
@@ -48,11 +48,13 @@ class Row(NamedTuple):
     retries: int
     """Retried connections since the start."""
     check: str
-    """The result of the last health check."""
+    """The result of the last health check; empty: it is not checked."""
     limit: int = 0
     """The most connections that it gets; 0 or NO_LIMIT: any number."""
     chances: int = 0
     """The number of further failed health checks after which HAProxy ends its requests."""
+    is_down: bool = False
+    """It gets no requests until a health check succeeds."""
 
 
 class BusyServers:
@@ -73,7 +75,9 @@ class BusyServers:
         self._limits: dict[Key, Limit] = {}
         self._due, self._count = 0.0, 0
 
-    async def spare(self, master: MasterSocket, workers: Mapping[int, Worker], now: float) -> None:
+    async def spare(
+        self, master: MasterSocket, workers: Mapping[int, Worker], layout: Layout, now: float
+    ) -> None:
         """Check the one of these *workers* that accepts connections, if a check is due."""
         if now < self._due or not workers:
             return
@@ -81,9 +85,9 @@ class BusyServers:
         with contextlib.suppress(ProxyFailure):
             for pid in (await master.processes()).workers:
                 if pid in workers:
-                    await self.look(master, pid, workers[pid])
+                    await self.look(master, pid, workers[pid], layout)
 
-    async def look(self, master: MasterSocket, pid: int, worker: Worker) -> None:
+    async def look(self, master: MasterSocket, pid: int, worker: Worker, layout: Layout) -> None:
         """Protect servers that have become busy, and release the others. Raises ProxyFailure."""
         self._count = len(worker.servers)
         if pid != self._worker:
@@ -93,9 +97,7 @@ class BusyServers:
             self._limits.clear()
         (answer,) = await master.ask([f"@!{pid} show stat -1 4 -1"])
         rows = read_rows(answer)
-        for key, row in rows.items():
-            if 0 < row.limit < NO_LIMIT and key not in self._spared:  # an earlier agent has set it
-                self._spared[key], self._limits[key] = LOOKS, Limit(row.limit, row.limit)
+        self._adopt(rows, layout)
         failing = {key for key, row in rows.items() if self._is_full(key, row)}
         suspects = [key for key in rows if key in self._spared or key in failing]
         self._retries = {key: row.retries for key, row in rows.items()}
@@ -114,12 +116,24 @@ class BusyServers:
         last = await self._give_up(pid, silent, rows)
         orders: list[Order] = []
         for key, place in places.items():
-            orders += self._orders(key, is_alive=place in alive, is_alone=key in alone)
+            is_up = not rows[key].is_down  # without checks it would stay down
+            orders += self._orders(
+                key, is_alive=is_up and place in alive, is_alone=is_up and key in alone
+            )
             # A retry alone shows no full backlog: the server may have closed without an answer.
             is_full = _TIMED_OUT in rows[key].check or (key in failing and place in awaited)
             orders += self._limited(key, rows[key], answered[place], is_full=is_full)
         if orders or last:
             await master.order(pid, [*orders, *last])
+
+    def _adopt(self, rows: Mapping[Key, Row], layout: Layout) -> None:
+        """Take over the limits and paused health checks that an earlier agent has left."""
+        is_first = not self._retries
+        for key, row in rows.items():
+            limit = row.limit if row.limit < NO_LIMIT else 0
+            is_paused = is_first and not row.check and _is_checked(key, layout)
+            if (limit or is_paused) and key not in self._spared:
+                self._spared[key], self._limits[key] = LOOKS, Limit(limit, limit)
 
     async def _give_up(
         self, pid: int, silent: Mapping[Key, Place], rows: Mapping[Key, Row]
@@ -169,6 +183,12 @@ class BusyServers:
             yield Order(f"set maxconn server {'/'.join(key)} {limit.value or NO_LIMIT}")
 
 
+def _is_checked(key: Key, layout: Layout) -> bool:
+    """Whether the server should have health checks."""
+    backend = layout.backends.get(key[0])
+    return backend is not None and key[1] in backend.servers and backend.servers[key[1]].is_checked
+
+
 def _alone(worker: Worker) -> frozenset[Key]:
     """Servers that are the only one of their backend."""
     wanted = [key for key, there in worker.servers.items() if not there.is_draining]
@@ -191,6 +211,7 @@ def read_rows(answer: str) -> Mapping[Key, Row]:
                 check=row["check_status"],
                 limit=int(row.get("slim") or 0),
                 chances=int(row.get("check_health") or 0),
+                is_down=row.get("status", "").startswith("DOWN"),
             )
     return found
 

@@ -183,9 +183,9 @@ class Haproxy:
                 if unanswered >= UNANSWERED_MAX:
                     await self._restart("it does not answer")
                     unanswered = 0
-            if not self._lock.locked():
+            if not self._lock.locked() and (layout := self._layout) is not None:
                 async with self._lock:
-                    await self._busy.spare(self._process.socket, self._workers.known, now)
+                    await self._busy.spare(self._process.socket, self._workers.known, layout, now)
             if now - looked_at >= LOOK_AGAIN_SECONDS:
                 looked_at = now
                 await self._look_again()

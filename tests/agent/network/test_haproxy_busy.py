@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 
 import pytest
 
-from agent.network.layout import Place
+from agent.network.layout import Layout, Place
 from agent.network.proxy.busy_servers import (
     CONNECTIONS,
     LOOKS,
@@ -58,7 +58,7 @@ class FakeMaster:
 def look(busy: BusyServers, master: FakeMaster, worker: Worker = WORKER) -> list[str]:
     """What the worker is told."""
     master.told = []
-    asyncio.run(busy.look(master, 7, worker))  # type: ignore[arg-type]  # what it uses of one
+    asyncio.run(busy.look(master, 7, worker, Layout()))  # type: ignore[arg-type]  # what it uses of one
     return master.told
 
 

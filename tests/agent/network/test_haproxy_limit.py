@@ -1,13 +1,14 @@
-"""The limit of a busy server ends in a real HAProxy."""
+"""The limit and the paused health checks of a busy server end in a real HAProxy."""
 
 import asyncio
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from agent.network.layout import Machine, layout_of
-from agent.network.proxy.busy_servers import BusyServers
+from agent.network.proxy.busy_servers import BusyServers, read_rows
 from agent.network.proxy.changes import Order, of_file
 from agent.network.proxy.connection_limit import CALM_LOOKS
 from agent.network.proxy.haproxy import Haproxy
@@ -59,11 +60,64 @@ async def test_requests_that_arrive_while_the_limit_ends_are_answered(
         asked.append(asyncio.ensure_future(bench.get()))
         await begun.wait()
         for _ in range(CALM_LOOKS):
-            await busy.look(master, pid, of_file(layout))
+            await busy.look(master, pid, of_file(layout), layout)
         may_answer.set()
         asked.append(asyncio.ensure_future(bench.get()))
         answered, _ = await asyncio.wait(asked, timeout=15)
         assert [one.result() for one in answered] == ["HTTP/1.1 200 OK"] * (burst + 2)
+    finally:
+        await bench.proxy.end()
+        server.close()
+
+
+async def test_the_next_agent_resumes_paused_checks_of_servers_that_should_have_them(
+    tmp_path: Path,
+) -> None:
+    bench = Bench(tmp_path, Haproxy(tmp_path, SystemClock()), free_port(), free_port())
+    layout = bench.layout(1, 2, 3)
+    try:
+        await bench.proxy.put(layout)
+        master, (pid,) = MasterSocket(tmp_path / SOCKET), await bench.workers()
+        await master.ask([f"@!{pid} disable health {BACKEND}/t{task}" for task in (1, 2, 3)])
+        servers = layout.backends[BACKEND].servers
+        wanted = {"t1": servers["t1"], "t2": replace(servers["t2"], is_checked=False)}
+        now = replace(layout, backends={BACKEND: replace(layout.backends[BACKEND], servers=wanted)})
+        await BusyServers().look(master, pid, of_file(layout), now)
+        rows = read_rows(*await master.ask([f"@!{pid} show stat {BACKEND} 4 -1"]))
+        assert [name for (_, name), row in rows.items() if row.check] == ["t1"]
+    finally:
+        await bench.proxy.end()
+
+
+async def test_a_server_that_is_down_is_checked_while_it_has_other_connections(
+    tmp_path: Path,
+) -> None:
+    begun = asyncio.Event()
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while said := await reader.read(10_000):
+            begun.set()
+            if said.startswith(b"GET"):
+                writer.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n")
+                return
+
+    server = await start_server(serve, HERE, 0)
+    target = server.sockets[0].getsockname()[1]
+    bench = Bench(tmp_path, Haproxy(tmp_path, SystemClock()), free_port(), target)
+    layout = bench.layout(1)
+    try:
+        await bench.proxy.put(layout)
+        master, (pid,) = MasterSocket(tmp_path / SOCKET), await bench.workers()
+        _, lasting = await asyncio.open_connection(HERE, bench.port)
+        lasting.write(b"\0x")
+        await begun.wait()
+        name = f"{BACKEND}/t1"
+        await master.ask(
+            [f"@!{pid} disable health {name}", f"@!{pid} set server {name} health down"]
+        )
+        await BusyServers().look(master, pid, of_file(layout), layout)
+        await patiently(bench.answers, 20)
+        lasting.close()
     finally:
         await bench.proxy.end()
         server.close()
