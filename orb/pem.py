@@ -204,7 +204,8 @@ def issue(authority: bytes, host: str, now: Millis, since: int = 0) -> tuple[byt
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_usage(signs=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
-        .add_extension(_alternative(host), critical=False)
+        # RFC 5280, 4.2.1.6: it is critical if the subject is empty.
+        .add_extension(_alternative(host), critical=not _name(host))
         .add_extension(
             x509.AuthorityKeyIdentifier.from_issuer_public_key(signer_key.public_key()),
             critical=False,

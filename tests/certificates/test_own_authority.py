@@ -13,7 +13,7 @@ from controlplane.exposition.server_tables import certificate_table
 from orb.certificates import DAY_MS
 from tests.api.looks import a_look
 from tests.certificates.scene import HOST
-from tests.certificates.test_keeper import Scene, play
+from tests.certificates.test_keeper import Scene, after, play
 
 YEAR_DAYS = 365
 
@@ -30,6 +30,16 @@ def verify(scene: Scene, trusted: x509.Certificate) -> None:
     policy = PolicyBuilder().store(Store([trusted])).time(now)
     shown = x509.load_pem_x509_certificate(scene.state.blobs[scene.of().digest])
     policy.build_server_verifier(x509.DNSName(HOST)).verify(shown, [])
+
+
+@pytest.mark.parametrize("length", [64, 65])
+def test_strict_clients_accept_the_certificate_of_a_long_name(length: int) -> None:
+    host = ".example.com".rjust(length, "a")
+    scene = after(Scene(), 5, host)
+    now = dt.datetime.fromtimestamp(scene.of(host).span.renew_at // 1000, dt.UTC)
+    shown = x509.load_pem_x509_certificate(scene.state.blobs[scene.of(host).digest])
+    policy = PolicyBuilder().store(Store([authority(scene)])).time(now)
+    assert policy.build_server_verifier(x509.DNSName(host)).verify(shown, [])[0] == shown
 
 
 def test_machines_need_no_new_file_when_the_authority_is_renewed() -> None:
