@@ -36,6 +36,7 @@ from orb.spec import (
     NAME_LENGTH_MAX,
     REPLICAS_MAX,
     AppSpec,
+    Protocol,
     ServiceSpec,
     VolumeSpec,
 )
@@ -273,12 +274,18 @@ def warn_of_shared_addresses(app: AppSpec, context: Context) -> None:
 
 
 def warn_of_unreachable(app: AppSpec, context: Context) -> None:
-    """Warn of an `ingress` that leads to a service without a network."""
+    """Warn of an `ingress` that leads to a service without a network or a TCP port."""
     for service in app.services:
+        is_udp = {port.protocol for port in service.task.ports} == {Protocol.UDP}
         if service.ingress and service.task.container.networking.mode == "none":
             place = context.place(("services", service.name, "x-orb", "ingress"))
             message = f"requests do not reach {service.name}: it has an `ingress`, but no network"
             context.problems.warn(place, message, "Remove `network_mode: none`, or the `ingress`.")
+        elif is_udp and not all(rule.port for rule in service.ingress):
+            place = context.place(("services", service.name, "x-orb", "ingress"))
+            why = "its `ingress` has no `port`, and all its ports are UDP"
+            message = f"requests do not reach {service.name}: {why}"
+            context.problems.warn(place, message, "Write the TCP `port` in the `ingress`.")
 
 
 def note_defaults(app: AppSpec, context: Context) -> None:

@@ -125,6 +125,19 @@ def test_an_ingress_of_a_service_without_a_network_gets_a_warning(tmp_path: Path
     ]
 
 
+@pytest.mark.parametrize(
+    ("ports", "port", "count"),
+    [("53/udp", "", 1), ("53/udp, 80", "", 0), ("53/udp", "port: 80", 0)],
+)
+def test_an_ingress_that_finds_only_udp_ports_gets_a_warning(
+    tmp_path: Path, ports: str, port: str, count: int
+) -> None:
+    ingress = f"x-orb: {{ingress: {{host: a.example, {port}}}}}"
+    found = loaded(tmp_path, f"services: {{dns: {{image: i, expose: [{ports}], {ingress}}}}}")
+    message = "requests do not reach dns: its `ingress` has no `port`, and all its ports are UDP"
+    assert [each.message for each in found.warnings] == [message] * count
+
+
 @pytest.mark.parametrize(("p99", "count"), [("10s", 0), ("10001ms", 1)])
 def test_a_gate_beyond_the_measured_times_gets_a_warning(
     tmp_path: Path, p99: str, count: int
