@@ -115,6 +115,8 @@ class Rule:
     """A client keeps the task that answered first."""
     strip: bool = False
     """*path* is removed before the request reaches the task."""
+    awaits_certificate: bool = False
+    """The cluster has not obtained its certificate yet: nodes keep the one that the host had."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

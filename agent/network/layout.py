@@ -175,9 +175,13 @@ def _backend(name: str, route: Route, ports: Ports, machine: Machine) -> Backend
 def shown_by(rule: Rule, machine: Machine) -> str:
     """The digest of the certificate for a rule's host; empty: the host is served without TLS,
     because it has no certificate or none has arrived."""
-    if not rule.certificate or rule.certificate in machine.certificates:
+    if not _wants_tls(rule) or rule.certificate in machine.certificates:
         return rule.certificate
     return machine.shown.get(rule.host, "")
+
+
+def _wants_tls(rule: Rule) -> bool:
+    return bool(rule.certificate) or rule.awaits_certificate
 
 
 def shown_in(layout: Layout) -> Mapping[str, str]:
@@ -204,7 +208,7 @@ def _entrances(table: Table, machine: Machine, taken: Taken) -> Iterator[Entranc
                 rule.host,
                 rule.path,
                 backend,
-                with_tls=bool(binds[HTTPS_PORT] and rule.certificate and digest)
+                with_tls=bool(binds[HTTPS_PORT] and _wants_tls(rule) and digest)
                 and any(map(names.__contains__, _covered_by(rule.host))),
                 stripped=rule.path.rstrip("/").count("/") if rule.strip else 0,
                 is_sticky=rule.sticky,

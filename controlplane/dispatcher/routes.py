@@ -289,6 +289,7 @@ def encoded(route: Route) -> types_pb2.Route:
                 challenge=one.challenge,
                 sticky=one.sticky,
                 strip=one.strip,
+                awaits_certificate=one.awaits_certificate,
             )
             for one in route.rules
         ],

@@ -268,16 +268,18 @@ def _rules_of(
     for one in ingress:
         target = one.port or first
         if target:
+            certificate = _certificate(state, spec, one)
             yield Rule(
                 host=one.host,
                 path=one.path,
                 target=target,
-                certificate=_certificate(state, spec, one),
+                certificate=certificate,
                 challenge=certificates.thumbprint_for(state, one.host)
                 if one.tls == TLS_AUTO
                 else "",
                 sticky=one.sticky,
                 strip=one.strip,
+                awaits_certificate=one.tls == TLS_AUTO and not certificate,
             )
 
 

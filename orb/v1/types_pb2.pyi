@@ -1134,7 +1134,7 @@ class Listen(_message.Message):
     def __init__(self, target: _Optional[int] = ..., protocol: _Optional[str] = ..., published: _Optional[int] = ..., host_ip: _Optional[str] = ..., application: _Optional[str] = ...) -> None: ...
 
 class Rule(_message.Message):
-    __slots__ = ("host", "path", "target", "certificate", "challenge", "sticky", "strip")
+    __slots__ = ("host", "path", "target", "certificate", "challenge", "sticky", "strip", "awaits_certificate")
     HOST_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
     TARGET_FIELD_NUMBER: _ClassVar[int]
@@ -1142,6 +1142,7 @@ class Rule(_message.Message):
     CHALLENGE_FIELD_NUMBER: _ClassVar[int]
     STICKY_FIELD_NUMBER: _ClassVar[int]
     STRIP_FIELD_NUMBER: _ClassVar[int]
+    AWAITS_CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
     host: str
     path: str
     target: int
@@ -1149,7 +1150,8 @@ class Rule(_message.Message):
     challenge: str
     sticky: bool
     strip: bool
-    def __init__(self, host: _Optional[str] = ..., path: _Optional[str] = ..., target: _Optional[int] = ..., certificate: _Optional[str] = ..., challenge: _Optional[str] = ..., sticky: _Optional[bool] = ..., strip: _Optional[bool] = ...) -> None: ...
+    awaits_certificate: bool
+    def __init__(self, host: _Optional[str] = ..., path: _Optional[str] = ..., target: _Optional[int] = ..., certificate: _Optional[str] = ..., challenge: _Optional[str] = ..., sticky: _Optional[bool] = ..., strip: _Optional[bool] = ..., awaits_certificate: _Optional[bool] = ...) -> None: ...
 
 class Route(_message.Message):
     __slots__ = ("service", "place", "names", "listens", "rules", "targets", "networks", "on_node", "on_demand", "counts_requests", "aliases")

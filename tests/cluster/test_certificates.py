@@ -8,6 +8,7 @@ import secrets
 import socket
 import ssl
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,9 @@ import pytest
 from cli.client import Client
 from cli.queries import Query
 from orb import pem
+from orb.clock import SystemClock
 from orb.cluster import CertificateView
+from orb.contents import SecretSpec, digest_of
 from orb.spec import AppSpec, ContainerSpec, Port, ServiceSpec, TaskSpec
 from orb.traffic import Ingress
 from tests.certificates.fake_acme import PREFIX, FakeDirectory, fetched_at, serve
@@ -202,6 +205,31 @@ async def test_a_directory_that_refuses_is_told_and_the_host_answers_without_tls
             await serving_plainly()
             _, described = await cluster.orbctl("describe", "shop.web")
             assert told in " ".join(described.split())
+            await deleted(client)
+
+
+async def test_a_change_from_a_secret_to_a_directory_keeps_https_meanwhile(
+    tmp_path: Path, directory: FakeDirectory
+) -> None:
+    directory.bad.refuse[HOST] = "the name is on a list"
+    bought, _ = pem.issue(directory.authority, HOST, SystemClock().now())
+    ca, auto = pem.certificates_of(directory.authority), shop(HOST)
+    web = replace(auto.services[0], ingress=(Ingress(host=HOST, tls="cert"),))
+    secret = SecretSpec(name="cert", digest=digest_of(bought))
+    named = replace(auto, services=(web,), secrets=(secret,))
+    with a_cluster(tmp_path, ("s1",)) as cluster:
+        start_agents(cluster)
+        async with cluster.client() as client:
+            await agreed_on_the_directory(client)
+            await patiently(lambda: client.apply("default", named, contents=[bought]))
+            before = await until_https("n1", ca)
+            await client.apply("default", auto)
+
+            async def answers_challenges() -> bool:
+                return (await asyncio.to_thread(plain, "n1", f"{PREFIX}token"))[0] == 200
+
+            await patiently(answers_challenges)
+            assert await asyncio.to_thread(https, "n1", ca) == (200, before)
             await deleted(client)
 
 

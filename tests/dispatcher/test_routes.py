@@ -162,7 +162,10 @@ def test_a_message_says_all_of_a_route() -> None:
         derived,
         names=("www",),
         listens=(Listen(target=80, published=8080, host_ip="10.0.0.1"), Listen(target=81)),
-        rules=(Rule(host="a.example", path="/x", target=80, certificate="c", challenge="t"),),
+        rules=(
+            Rule(host="a.example", path="/x", target=80, certificate="c", challenge="t"),
+            Rule(host="b.example", target=80, awaits_certificate=True),
+        ),
     )
     assert encoded(route) == to_message(route, types_pb2.Route)
     assert to_record(encoded(route), Route) == route

@@ -2,6 +2,9 @@
 
 from dataclasses import replace
 
+import pytest
+
+from agent.network.layout import Machine, layout_of, shown_in
 from controlplane.routing.derive import route_of
 from controlplane.state import indexes
 from controlplane.state.records import Rollout
@@ -16,6 +19,7 @@ from orb.routes import Alias, Listen, Route, Rule, Target
 from orb.spec import ContainerSpec, Port, Protocol, PublishMode, TaskSpec
 from orb.traffic import TLS_AUTO, TLS_OFF, Ingress, RolloutSpec
 from orb.work import BoundPort
+from tests.agent.network.builders import a_table
 from tests.factories import (
     a_node,
     a_replica_key,
@@ -237,7 +241,8 @@ def test_rules_name_their_port_and_their_certificate() -> None:
         Rule(host="a.example", target=80),
         Rule(host="c.example", target=80, certificate=digest_of(b"pem")),
     )
-    assert the_route(state).rules == (others[0], auto, others[1]), "there is none yet"
+    waits = replace(auto, awaits_certificate=True)
+    assert the_route(state).rules == (others[0], waits, others[1]), "there is none yet"
     state.certificates["b.example"] = Certificate(host="b.example", digest="d")
     assert the_route(state).rules == (others[0], replace(auto, certificate="d"), others[1])
     state.issuer = "https://ca.example/directory"
@@ -355,3 +360,14 @@ def test_a_named_certificate_is_that_of_all_services_at_its_host() -> None:
     state.releases[WEB.owner] = {1: named}
     (rule,) = the_route(state, api.key).rules
     assert rule.certificate == digest_of(b"pem")
+
+
+@pytest.mark.parametrize(("tls", "redirects"), [(TLS_AUTO, [True, True]), (TLS_OFF, [False])])
+def test_a_host_keeps_the_certificate_of_a_secret_until_it_has_a_requested_one(
+    tls: str, redirects: list[bool]
+) -> None:
+    route = the_route(a_state_with(web(ingress=(Ingress(host="a.example", tls=tls),))))
+    shown = {"a.example": digest_of(b"pem")}
+    layout = layout_of(a_table(route), Machine(addresses=("192.0.2.9",), shown=shown))
+    assert shown_in(layout) == (shown if tls == TLS_AUTO else {})
+    assert [choice.with_tls for one in layout.entrances for choice in one.choices] == redirects
