@@ -1,5 +1,7 @@
 """Builds images with Docker's command-line program, on this machine's engine."""
 
+import csv
+import io
 import os
 import shutil
 import subprocess
@@ -7,6 +9,7 @@ import sys
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from enum import Enum
 from pathlib import Path
 from threading import Event
@@ -103,7 +106,23 @@ def build_all(work: Sequence[Job], at: str, given_up: Event | None = None) -> Ma
     images = {job.service: job.image for job in work}
     command = (program, *program_options(at))
     until = given_up or Event()
-    return {job.image: _build_image(command, job, images, builder, until) for job in work}
+    identities = [_build_image(command, job, images, builder, until) for job in work]
+    for warning in overwritten(work, identities):
+        note(warning)
+    return dict(zip((job.image for job in work), identities, strict=True))
+
+
+def overwritten(work: Sequence[Job], identities: Sequence[str]) -> Iterator[str]:
+    """Warnings for the jobs whose image has lost its name to a later, different build."""
+    built = list(zip(work, identities, strict=True))
+    last = {with_tag(job.image): (job, identity) for job, identity in built}
+    for job, identity in built:
+        other, final = last[with_tag(job.image)]
+        if identity != final and replace(job.build, place=other.build.place) != other.build:
+            yield (
+                f"warning: {job.build.place}: {job.service} runs the build of {other.service}, "
+                f"because both are named {job.image}; give each its own `image`"
+            )
 
 
 def to_push(loaded: Loaded, work: Sequence[Job]) -> list[Job]:
@@ -268,7 +287,9 @@ def _values(job: Job) -> Iterator[str]:
 
 def _secret(secret: BuildSecret) -> str:
     source = f"src={secret.path}" if secret.path else f"env={secret.variable}"
-    return f"id={secret.name},{source}"
+    fields = io.StringIO()  # the builder reads them as CSV, and a path may contain a comma
+    csv.writer(fields, lineterminator="").writerow((f"id={secret.name}", source))
+    return fields.getvalue()
 
 
 def _check_folder(job: Job) -> None:

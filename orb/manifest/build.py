@@ -14,7 +14,7 @@ from orb.manifest.context import Context
 from orb.manifest.diagnostics import excerpt
 from orb.manifest.dotted_names import plain_name
 from orb.manifest.kernel import read_ulimits
-from orb.manifest.nodes import Entry, MapNode, Node, Scalar, is_null, pairs
+from orb.manifest.nodes import Entry, ListNode, MapNode, Node, Scalar, is_null, pairs
 from orb.manifest.other_keys import BUILD, BUILD_SECRET
 from orb.manifest.variables import check_pairs, read_labels
 
@@ -140,8 +140,9 @@ def _secret(item: Node, context: Context) -> BuildSecret | None:
     return None
 
 
-def _named(keys: Entries, key: str, context: Context) -> tuple[str, ...]:
-    """A list of words, or a map, whose entries become `name=value`."""
+def _named(keys: Entries, key: str, context: Context, *, lists: bool = False) -> tuple[str, ...]:
+    """A list of words, or a map, whose entries become `name=value`; with *lists* also
+    `name=value,value`."""
     if key not in keys:
         return ()
     node = keys[key].node
@@ -149,7 +150,9 @@ def _named(keys: Entries, key: str, context: Context) -> tuple[str, ...]:
         return tuple(text for text, _ in context.values.texts(node, f"`{key}`"))
     found = []
     for name, _, value in pairs(node):
-        text = "" if is_null(value) else context.values.text(value, f"`{name}`")
+        items = value.items if lists and isinstance(value, ListNode) else (value,)
+        texts = (context.values.text(item, f"`{name}`") for item in items if not is_null(item))
+        text = ",".join(filter(None, texts))
         found.append(f"{name}={text}" if text else name)
     return tuple(found)
 
@@ -162,13 +165,11 @@ def _ssh_key(word: str, context: Context) -> str:
 
 
 def _hosts(keys: Entries, context: Context) -> tuple[str, ...]:
-    """`name=address` for each entry, in any notation."""
+    """`name=address` for each address, in any notation."""
     found = []
-    for word in _named(keys, "extra_hosts", context):
-        name, separator, address = word.partition("=")
-        if not separator:
-            name, _, address = word.partition(":")
-        found.append(f"{name}={address}")
+    for word in _named(keys, "extra_hosts", context, lists=True):
+        name, _, addresses = word.partition("=" if "=" in word else ":")
+        found += [f"{name}={address.strip(' []')}" for address in addresses.split(",")]
     return tuple(found)
 
 
