@@ -1,5 +1,6 @@
 """`orbctl cordon, uncordon, drain, label, forget`: commands for nodes."""
 
+import shlex
 from typing import TYPE_CHECKING
 
 import click
@@ -182,6 +183,12 @@ def _forget_node(scope: Scope, node: str, *, yes: bool) -> None:
         )
     else:
         click.echo(f"{node} is removed. It can join again, because some servers are outdated.")
+    if found and (labels := found[0].labels):
+        words = plain(shlex.join(f"{key}={value}" for key, value in labels.items()))
+        note(
+            f"{node} had the labels {words}. If it joins again, it has only those that its agent "
+            f"sets: give it the others with `orbctl label {node}`"
+        )
 
 
 def _confirm_removal(view: NodeView, *, yes: bool) -> None:

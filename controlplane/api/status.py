@@ -8,6 +8,7 @@ from typing import Final
 
 from controlplane.api import agreement, capacity, certificates, mesh, registries
 from controlplane.api.look import Filter, Look, amounts, reported
+from controlplane.api.misplaced_replicas import why_misplaced
 from controlplane.api.nodes import listed, natural, obstacles
 from controlplane.api.rollouts import under_way
 from controlplane.api.services import is_in_trouble, services
@@ -207,6 +208,8 @@ def _of_service(look: Look, view: ServiceView) -> Iterator[str]:
         yield f"{_name(view)}: {view.message}"
     elif again := _fails_repeatedly(look, view):
         yield f"{_name(view)}: {again}"
+    if misplaced := why_misplaced(look, key):
+        yield f"{_name(view)}: {misplaced}"
 
 
 def _fails_repeatedly(look: Look, view: ServiceView) -> str:
@@ -246,8 +249,8 @@ def _of_refused_agents(look: Look) -> Iterator[str]:
     for twins in look.twins:
         yield (
             f"two machines use the certificate of {twins.node}: {twins.first} keeps the "
-            f"name, and {twins.refused} is refused; create a certificate for that one with "
-            "`orbctl init --node NAME`"
+            f"name, and {twins.refused} is refused; stop the agent of the one without the node's "
+            "data, and create a certificate for it with `orbctl init --node NAME`"
         )
 
 

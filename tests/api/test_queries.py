@@ -674,6 +674,7 @@ def test_two_machines_with_one_certificate_are_both_named() -> None:
     (problem,) = status(replace(a_look(State()), twins=[twins]), Filter()).problems
     assert problem == (
         "two machines use the certificate of n1: 10.0.0.5 (machine a-1) keeps the name, "
-        "and 10.0.0.7 (machine b-1) is refused; create a certificate for that one with "
+        "and 10.0.0.7 (machine b-1) is refused; stop the agent of the one without the node's "
+        "data, and create a certificate for it with "
         "`orbctl init --node NAME`"
     )

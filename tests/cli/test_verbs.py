@@ -412,6 +412,14 @@ def test_a_label_that_the_agent_sets_stays_and_a_node_is_named_once(
     assert orbctl("drain", "n1", "n1", "-y").stdout.splitlines()[-1].startswith("done: n1 empty")
 
 
+def test_forget_names_the_labels_that_are_lost(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.nodes = [a_node_view("n1", state="down", labels={"db": "yes"})]
+    assert orbctl("forget", "n1", "-y").stderr == (
+        "n1 had the labels db=yes. If it joins again, it has only those that its agent sets: give "
+        "it the others with `orbctl label n1`\n"
+    )
+
+
 def test_a_node_that_answers_is_not_forgotten(orbctl: Orbctl, cluster: FakeCluster) -> None:
     cluster.nodes = [a_node_view("n1")]
     assert orbctl("forget", "n1", "-y").exit_code == 1

@@ -1,0 +1,65 @@
+"""`status` names a replica that would not start again because the labels of its node changed."""
+
+import pytest
+
+from controlplane.api.look import Filter
+from controlplane.api.status import status
+from controlplane.state.commands import SetLabels
+from orb.ids import NodeName
+from orb.spec import Placement, ServiceSpec
+from tests.api.looks import a_look
+from tests.factories import a_service_spec, a_volume
+from tests.reconcilers.test_joiners import Real
+
+ON_SSD = Placement(constraints=("node.platform.os==linux", "node.labels.disk==ssd"))
+WITH_DATA = a_service_spec("db", replicas=1, mounts=(a_volume(),), placement=ON_SSD)
+WITHOUT_DATA = a_service_spec("db", replicas=1, placement=ON_SSD)
+NAMED = (
+    "shop.db: db/1 cannot move, and would stay down after a crash or restart: n1 no longer meets "
+    "the constraint 'node.labels.disk==ssd'; correct the labels with `orbctl label`, or the "
+    "constraint"
+)
+
+
+def label(cluster: Real, node: str, disk: str) -> None:
+    cluster.do(SetLabels(node=NodeName(node), labels={"disk": disk}))
+
+
+def problems(cluster: Real) -> tuple[str, ...]:
+    return status(a_look(cluster.state), Filter()).problems
+
+
+def on_first_node(spec: ServiceSpec) -> Real:
+    cluster = Real(nodes=2)
+    label(cluster, "n1", "ssd")
+    cluster.apply_app(spec)
+    cluster.run(10, 2_000)
+    return cluster
+
+
+@pytest.mark.parametrize(
+    ("spec", "other", "named"),
+    [
+        pytest.param(WITH_DATA, "ssd", (NAMED,), id="its data is there"),
+        pytest.param(WITHOUT_DATA, "hdd", (NAMED,), id="no other node suits"),
+        pytest.param(WITHOUT_DATA, "ssd", (), id="it is about to move"),
+    ],
+)
+def test_a_replica_that_cannot_leave_is_named_until_the_label_returns(
+    spec: ServiceSpec, other: str, named: tuple[str, ...]
+) -> None:
+    cluster = on_first_node(spec)
+    label(cluster, "n2", other)
+
+    label(cluster, "n1", "hdd")
+    assert problems(cluster) == named
+
+    label(cluster, "n1", "ssd")
+    assert problems(cluster) == ()
+
+
+def test_other_constraints_of_a_release_are_left_to_that_release() -> None:
+    cluster = on_first_node(WITHOUT_DATA)
+    elsewhere = Placement(constraints=("node.labels.disk==nvme",))
+    cluster.apply_app(a_service_spec("db", replicas=1, placement=elsewhere))
+    assert problems(cluster) == ()
