@@ -15,6 +15,9 @@ ALIVE_S: Final = 2.5
 """An agent heard within this time, in seconds, is alive: it reports every second."""
 GONE_S: Final = 5.0
 """After this silence, in seconds, another machine may take the name."""
+CLONE_WAITS_S: Final = 600.0
+"""The same for a machine that has run beside the one with the name: a restart of that one, or of
+its agent, must not give the name to a clone without its data."""
 REMEMBERED_S: Final = 60.0
 """How long a refused machine is listed, in seconds; its agent retries much sooner."""
 NODES_MAX: Final = 10_000
@@ -42,12 +45,18 @@ class NodeNames:
         self._began_s = 0.0
         self._holders: dict[NodeName, Session] = {}
         self._refused: dict[NodeName, Twins] = {}
+        self._first_refused_s: dict[tuple[NodeName, str], float] = {}
+        """When each machine was first refused for a node."""
+        self._originals: dict[NodeName, Claim] = {}
+        """The machine that had the name when another one was first refused."""
 
     def begin(self) -> None:
         """Start a term as leader: every node counts as heard now."""
         self._began_s = self._clock.monotonic()
         self._holders.clear()
         self._refused.clear()
+        self._first_refused_s.clear()
+        self._originals.clear()
 
     @property
     def twins(self) -> tuple[Twins, ...]:
@@ -68,12 +77,27 @@ class NodeNames:
         first, heard_s = self._holder(node)
         if first is not None and _keeps(first, session.claim, now - heard_s, is_connected):
             self._refuse(Twins(node, first, session.claim, now))
+        if first is not None and self._waits_as_clone(session, first, heard_s):
+            self._refuse(Twins(node, first, session.claim, now), waits=True)
         self._refused.pop(node, None)
+        self._first_refused_s.pop((node, session.claim.machine), None)
         if len(self._holders) > 2 * len(self._state.nodes) + NODES_MAX:
             self._holders = {
                 name: one for name, one in self._holders.items() if name in self._state.nodes
             }
         self._holders[node] = session
+
+    def _waits_as_clone(self, session: Session, first: Claim, heard_s: float) -> bool:
+        """Whether it is another machine that has run beside the *first*, which may still return."""
+        claim = session.claim
+        refused_s = self._first_refused_s.get((session.node, claim.machine))
+        if refused_s is None or refused_s >= heard_s or session.node not in self._state.nodes:
+            return False
+        original = self._originals.get(session.node, first)
+        if claim.address == original.address and not claim.has_other_folder(original):
+            return False  # a clone has taken its name, and was stopped
+        is_other = first.differs(claim) and not first.has_booted_with(claim)
+        return is_other and self._clock.monotonic() - heard_s < CLONE_WAITS_S
 
     def _holder(self, node: NodeName) -> tuple[Claim | None, float]:
         """The machine that has the name, and when it was last heard."""
@@ -85,7 +109,7 @@ class NodeNames:
             return None, 0.0
         return Claim(known.facts.machine, known.facts.address), self._began_s
 
-    def _refuse(self, twins: Twins) -> None:
+    def _refuse(self, twins: Twins, *, waits: bool = False) -> None:
         if twins.node not in self._refused:
             log.warning(
                 "two machines use the certificate of one node: the first one keeps the name",
@@ -96,11 +120,22 @@ class NodeNames:
             if len(self._refused) >= NODES_MAX:
                 del self._refused[next(iter(self._refused))]
         self._refused[twins.node] = twins
+        self._first_refused_s.setdefault((twins.node, twins.refused.machine), twins.at_s)
+        if len(self._first_refused_s) > NODES_MAX:
+            del self._first_refused_s[next(iter(self._first_refused_s))]
+        self._originals.setdefault(twins.node, twins.first)
+        if len(self._originals) > NODES_MAX:
+            del self._originals[next(iter(self._originals))]
+        until = (
+            f". It gets the name once the other has been silent for {CLONE_WAITS_S / 60:.0f} "
+            "minutes, or after a reboot of this one"
+        )
         raise Denied(
-            f"another machine is {twins.node}: {twins.first}; this one is {twins.refused}",
+            f"another machine is {twins.node}: {twins.first}; this one is {twins.refused}"
+            + (until if waits else ""),
             remedy=(
-                "create a certificate with its own name for this machine with `orbctl init "
-                "--node NAME`, and empty its data folder"
+                "if this machine is the clone, create a certificate with its own name with `orbctl "
+                "init --node NAME`, and empty its data folder; else stop the agent of the other"
             ),
         )
 

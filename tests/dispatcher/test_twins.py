@@ -89,6 +89,67 @@ def test_a_new_machine_takes_the_name_of_one_that_is_gone() -> None:
     in_a_scene(story)
 
 
+async def silent_beside(scene: Scene, *clones: Claim) -> None:
+    """The first machine answers while the *clones* are refused, and then no longer."""
+    first = await connect(scene, FIRST)
+    for clone in clones:
+        with pytest.raises(Denied):
+            await connect(scene, clone)
+    await live(scene, first, 1)
+    scene.dispatcher.sessions.leave(first)
+
+
+@pytest.mark.parametrize(
+    "again", [FIRST, replace(FIRST, machine="cccc-1111")], ids=["its agent", "the machine"]
+)
+def test_no_clone_takes_the_name_while_the_first_starts_again(again: Claim) -> None:
+    clones = CLONE, Claim("dddd-1111", "10.0.0.8")
+
+    async def story(scene: Scene) -> None:
+        await silent_beside(scene, *clones)
+        for _ in range(5):
+            await LoopClock().sleep(60)
+            for clone in clones:
+                with pytest.raises(Denied, match="once the other has been silent for 10 minutes"):
+                    await connect(scene, clone)
+        assert (await connect(scene, again)).ended is None
+
+    in_a_scene(story, a_state_with(a_node("n1")))
+
+
+@pytest.mark.parametrize(
+    ("silent_s", "successor"),
+    [(600, CLONE), (5, replace(CLONE, machine="eeee-1111"))],
+    ids=["later", "after its reboot"],
+)
+def test_a_successor_that_was_started_too_early_gets_the_name(
+    silent_s: float, successor: Claim
+) -> None:
+    async def story(scene: Scene) -> None:
+        await silent_beside(scene, CLONE)
+        await LoopClock().sleep(silent_s)
+        assert (await connect(scene, successor)).ended is None
+
+    in_a_scene(story, a_state_with(a_node("n1")))
+
+
+def test_the_first_machine_gets_its_name_back_soon_after_the_clone_is_stopped() -> None:
+    rebooted = replace(FIRST, machine="cccc-1111")
+
+    async def story(scene: Scene) -> None:
+        await silent_beside(scene, CLONE)
+        await LoopClock().sleep(600)
+        clone = await connect(scene, CLONE)
+        with pytest.raises(Denied):
+            await connect(scene, rebooted)
+        await live(scene, clone, 1)
+        scene.dispatcher.sessions.leave(clone)
+        await LoopClock().sleep(5)
+        assert (await connect(scene, rebooted)).ended is None
+
+    in_a_scene(story, a_state_with(a_node("n1")))
+
+
 def test_an_agent_with_a_new_data_folder_is_of_the_same_machine() -> None:
     async def story(scene: Scene) -> None:
         scene.dispatcher.sessions.leave(await connect(scene, FIRST))
