@@ -126,9 +126,9 @@ def serve(
 class Agent:
     """An agent that a test speaks for."""
 
-    def __init__(self, served: Serving, name: str = "n1", runtime: str = "") -> None:
+    def __init__(self, served: Serving, name: str = "n1", runtime: str = "", **facts: Any) -> None:
         self.name = name
-        self._facts = replace(some_facts(name), runtime=runtime)
+        self._facts = replace(some_facts(name), runtime=runtime, **facts)
         self.stub = served.agents(f"node:{name}")
         self.call: Any = None
         self.desired: dict[int, Desired] = {}

@@ -169,6 +169,8 @@ class Dispatcher:
         self._collector.leave_blocks(facts.name, unknown_blocks(self.state, facts.name, blocks))
         ended = ended_tasks(self.state, facts.name, claim, reports)
         self.facts(session, facts)
+        if session.is_first_release:
+            self.mesh.withdraw(facts.name)
         await self._collector.report(facts.name, ended)
         return session
 

@@ -28,6 +28,7 @@ PEERS_MAX: Final = 5_000
 """Peers whose last handshake a node reports."""
 NAME_CHARACTERS_MAX: Final = 512
 TROUBLE_CHARACTERS_MAX: Final = 300
+FIRST_RELEASE: Final = "the agent runs Orb 0.1, so proxies forward connections: upgrade it"
 
 
 @dataclass(slots=True)
@@ -154,6 +155,13 @@ class Mesh:
         self._note_machine(node, old, part)
         self._note_networks(node, known, old, part)
         return self.version != before
+
+    def withdraw(self, node: NodeName) -> None:
+        """Replace the report of a node whose agent is of the first release and sends none. If it
+        has blocks, a newer agent ran there, whose report the other nodes would keep for ever."""
+        stored = self._state.nodes.get(node)
+        if stored is not None and stored.blocks:
+            self.heard(node, pb.MeshPart(trouble=FIRST_RELEASE))
 
     def _keep_early(self, node: NodeName, part: pb.MeshPart) -> None:
         if not part.same:

@@ -207,7 +207,7 @@ class _SessionStream:
         if kind == "seen":
             newest = dispatcher.traffic.routes.version
             seen = checked_seen(to_record(message.seen, Seen, kind), newest)
-            dispatcher.traffic.seen(session.node, seen)
+            dispatcher.traffic.seen(session.node, seen, is_first_release=session.is_first_release)
         elif kind == "traffic":
             rows = checked_size(message.traffic.traffic)
             counts = [checked_counts(to_record(row, Traffic, kind)) for row in rows]

@@ -18,6 +18,7 @@ from controlplane.dispatcher.assignments import (
 from controlplane.dispatcher.mesh import Mesh, Told
 from controlplane.dispatcher.messages import NEEDS_MAX, Encoder, answers
 from controlplane.dispatcher.traffic import Traffic
+from controlplane.raft.log import FIRST_RELEASE
 from controlplane.state.forgotten import is_forgotten
 from controlplane.state.tables import State, Task
 from orb.address_blocks import OFF
@@ -121,6 +122,11 @@ class Session:
         if self.ended is None:
             self.ended = error
             self.wake.set()
+
+    @property
+    def is_first_release(self) -> bool:
+        """Whether the agent runs Orb 0.1, which ignores the messages and fields added since."""
+        return self.facts is not None and self.facts.agent_version == FIRST_RELEASE.version
 
     def command(self, message: pb.ServerMessage) -> None:
         """Queue a start or stop of a stream. Raises Unavailable if the queue is full."""
@@ -303,13 +309,16 @@ class Sessions:
             self._on_leave(session.node)
 
     def tell(self, node: NodeName, message: pb.ServerMessage) -> None:
-        """Send a command to the agent of *node*. Raises Unavailable if it is not connected."""
+        """Send a command to the agent of *node*. Raises Unavailable if it is not connected, or
+        would ignore the command."""
         session = self._of_node.get(node)
         if session is None:
             raise Unavailable(
                 f"the agent of {node} is not connected to the leader",
                 remedy=f"look at the node with `orbctl describe {node}`",
             )
+        if message.HasField("start_search") and session.is_first_release:
+            raise Unavailable("its agent runs Orb 0.1, which cannot search: upgrade it")
         session.command(message)
 
     def end_all(self, error: OrbError) -> None:

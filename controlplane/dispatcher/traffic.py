@@ -2,7 +2,8 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import islice
 from typing import Final, Protocol
 
 from controlplane.dispatcher.background import keep_running
@@ -13,7 +14,7 @@ from controlplane.state.tables import State, Task
 from orb.clock import Clock
 from orb.ids import Millis, NodeName
 from orb.lifecycle import NodeStatus
-from orb.routes import Seen, Trouble
+from orb.routes import Route, Seen, Trouble
 
 LOOK_EVERY_S: Final = 0.1
 """How often waiting tasks are checked, in seconds."""
@@ -22,6 +23,8 @@ ENDED: Final = "traffic.well"
 PAUSE_PER_NODE_S: Final = 0.0003
 """The minimum pause between two versions of the routes per node with a proxy, in seconds: about the
 time it takes to send them and receive the acknowledgements. Changes meanwhile are batched."""
+IGNORED_MAX: Final = 10
+"""Services that are named because an older agent ignores their options; the rest are left out."""
 PAUSE_PER_LOOK: Final = 2
 """The pause between two checks as a multiple of the last one's duration."""
 
@@ -53,6 +56,8 @@ class Traffic:
         self.troubles: dict[NodeName, tuple[Trouble, ...]] = {}
         """Problems that the proxies of connected nodes report."""
         self._said: dict[NodeName, tuple[Trouble, ...]] = {}
+        self._ignored: tuple[int, tuple[Trouble, ...]] = (-1, ())
+        """What agents of the first release ignore, for one version of the routes."""
         self._state, self._clock = state, clock
         self._sessions, self._tell = sessions, tell
         self._due, self._moved = asyncio.Event(), asyncio.Event()
@@ -134,14 +139,21 @@ class Traffic:
         self._said.pop(node, None)
         self._due.set()
 
-    def seen(self, node: NodeName, seen: Seen) -> None:
+    def seen(self, node: NodeName, seen: Seen, *, is_first_release: bool = False) -> None:
         """Process a proxy's report: the routes that it has applied, and its problems."""
         self.handover.heard(node, seen)
         if self.handover.leaving:
             self._due.set()
-        if seen.troubles != self._said.get(node, ()):
-            self._said[node] = seen.troubles
+        troubles = seen.troubles + (self._ignored_now() if is_first_release else ())
+        if troubles != self._said.get(node, ()):
+            self._said[node] = troubles
             self._weigh()
+
+    def _ignored_now(self) -> tuple[Trouble, ...]:
+        if self._ignored[0] != self.routes.version:
+            found = islice(_ignored_options(self.routes.of.values()), IGNORED_MAX)
+            self._ignored = (self.routes.version, tuple(found))
+        return self._ignored[1]
 
     def sweep(self) -> None:
         """Drop data of removed objects, and report which proxies became late or caught up."""
@@ -214,6 +226,18 @@ class Traffic:
     def _now(self) -> Millis:
         """The time on the monotonic clock."""
         return Millis(int(self._clock.monotonic() * 1000))
+
+
+def _ignored_options(routes: Iterable[Route]) -> Iterator[Trouble]:
+    """The options of an ingress that an agent of the first release drops without a word."""
+    for route in routes:
+        used = {
+            "`sticky`": any(rule.sticky for rule in route.rules),
+            "`strip`": any(rule.strip for rule in route.rules),
+        }
+        if options := " and ".join(name for name, is_used in used.items() if is_used):
+            message = f"the agent runs Orb 0.1 and ignores {options} of the ingress: upgrade it"
+            yield Trouble(service=route.service, message=message)
 
 
 def _overdue(task: Task) -> Happened:

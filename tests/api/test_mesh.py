@@ -1,6 +1,7 @@
 """What people are told of nodes that take no part in the container network."""
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -10,6 +11,7 @@ from orb.ids import NodeName
 from orb.v1 import agent_pb2 as pb
 from tests.api.looks import a_look
 from tests.factories import a_node, a_state_with
+from tests.serving import Agent, Serving, serve, until
 
 LACKING = "`nft` is missing: install the package nftables"
 
@@ -41,3 +43,29 @@ def test_nodes_are_named_if_others_can_or_if_it_is_asked_for(
     assert list(problems(look)) == told
     views = [mesh_of(look, state.nodes[name]) for name in names]
     assert [view and view.way for view in views] == ["wireguard"] * len(names)
+
+
+@pytest.mark.parametrize(
+    ("blocks", "version", "endpoint"),
+    [(1, "0.1.0", ""), (1, "0.2.0", "10.0.0.1"), (0, "0.1.0", None)],
+    ids=["returned to the first release", "restarted", "never upgraded"],
+)
+def test_an_agent_of_the_first_release_takes_its_node_out_of_the_network(
+    tmp_path: Path, blocks: int, version: str, endpoint: str | None
+) -> None:
+    n1 = NodeName("n1")
+
+    async def story(served: Serving) -> str | None:
+        mesh, before = served.server._dispatcher.mesh, Agent(served, blocks=blocks)
+        await before.connect()
+        await until(lambda: n1 in served.state.nodes)
+        if blocks:
+            await until(lambda: bool(served.state.nodes[n1].blocks))
+            mesh.heard(n1, pb.MeshPart(endpoint="10.0.0.1", key="key"))
+        before.call.cancel()
+        await until(lambda: n1 not in served.server._dispatcher.sessions)
+        await Agent(served, agent_version=version).connect()
+        part = mesh.part_of(n1)
+        return None if part is None else part.endpoint
+
+    assert serve(tmp_path, story) == endpoint

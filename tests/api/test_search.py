@@ -11,9 +11,9 @@ from tests.api.test_service import apply_request
 from tests.serving import Agent, Serving, serve
 
 
-async def running(served: Serving) -> Agent:
+async def running(served: Serving, **facts: Any) -> Agent:
     """A node that runs two replicas of shop.web."""
-    agent = Agent(served)
+    agent = Agent(served, **facts)
     await agent.connect()
     await served.control().Apply(apply_request(), timeout=10)
     while len(agent.desired) < 2:
@@ -92,3 +92,13 @@ def test_an_answer_that_is_too_large_has_no_gap_and_says_that_it_is_cut(tmp_path
     *lines, last = serve(tmp_path, story)
     assert [line.time for line in lines] == list(range(7, 71))
     assert last.text == "only the newest lines are shown; there may be more"
+
+
+def test_a_node_whose_agent_cannot_search_is_named_at_once(tmp_path: Path) -> None:
+    async def story(served: Serving) -> list[Any]:
+        await running(served, agent_version="0.1.0")
+        return await lines_of(served, pattern="line")
+
+    assert [line.text for line in serve(tmp_path, story)] == [
+        "n1: its agent runs Orb 0.1, which cannot search: upgrade it"
+    ]

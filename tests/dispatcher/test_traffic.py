@@ -13,12 +13,12 @@ from controlplane.state.view import Measured
 from orb.ids import TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.routes import LATENCY_BOUNDS_MS, NO_REVISION, Seen, Traffic, Trouble
-from orb.spec import Port
+from orb.spec import Ingress, Port
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import control_pb2, types_pb2
 from orb.wire import to_message
 from orb.work import BoundPort, Report
-from tests.factories import a_service_key, a_service_spec, a_task_spec, an_app_spec, some_facts
+from tests.factories import a_service_key, a_service_spec, a_task_spec, an_app_spec
 from tests.serving import Agent, Serving, serve, until
 
 WEB = a_service_key("web")
@@ -29,7 +29,7 @@ class Proxied(Agent):
 
     async def connect(self, *reports: Report) -> pb.Assignments:
         self.call = self.stub.Session()
-        facts = replace(some_facts(self.name), proxy="haproxy 2.6.12")
+        facts = replace(self._facts, proxy="haproxy 2.6.12")
         hello = pb.Hello(
             facts=to_message(facts, types_pb2.NodeFacts),
             reports=[to_message(report, types_pb2.Report) for report in reports],
@@ -180,6 +180,41 @@ def test_troubles_of_a_proxy_are_told_when_they_begin_and_end(tmp_path: Path) ->
         await until(lambda: traffic.troubles == {})
 
     serve(tmp_path, story)
+
+
+@pytest.mark.parametrize(
+    ("version", "options", "ignored"),
+    [
+        ("0.1.0", {"strip": True}, ["`strip`"]),
+        ("0.1.0", {"strip": True, "sticky": True}, ["`sticky` and `strip`"]),
+        ("0.1.0", {}, []),
+        ("0.2.0", {"strip": True, "sticky": True}, []),
+    ],
+)
+def test_options_that_an_older_agent_ignores_are_troubles_of_its_proxy(
+    tmp_path: Path, version: str, options: dict[str, Any], ignored: list[str]
+) -> None:
+    ingress = Ingress(host="shop.test", path="/api", port=80, tls="off", **options)
+    spec = replace(a_service_spec(task=a_task_spec(ports=(Port(target=80),))), ingress=(ingress,))
+    taken = Trouble(service=WEB, message="port 80 is taken")
+
+    async def story(served: Serving) -> list[str]:
+        message = to_message(an_app_spec(spec), types_pb2.AppSpec)
+        await served.control().Apply(control_pb2.ApplyRequest(spec=message), timeout=10)
+        agent = Proxied(served, agent_version=version)
+        await agent.connect()
+        await agent.see((await behind(agent, 0)).version, taken)
+        troubles = served.server._dispatcher.traffic.troubles
+        await until(lambda: bool(troubles))
+        return [one.message for one in troubles["n1"]]
+
+    assert serve(tmp_path, story) == [
+        taken.message,
+        *(
+            f"the agent runs Orb 0.1 and ignores {one} of the ingress: upgrade it"
+            for one in ignored
+        ),
+    ]
 
 
 def test_a_trouble_that_people_know_is_not_told_again(tmp_path: Path) -> None:
