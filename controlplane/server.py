@@ -36,6 +36,7 @@ from controlplane.leader import Leader
 from controlplane.metrics.copying import ask_with
 from controlplane.metrics.recorder import Recorder
 from controlplane.metrics.store import Store
+from controlplane.open_calls import OpenCalls
 from controlplane.own_certificate import OwnCertificate, Shown, check_owner
 from controlplane.proposer import Proposer
 from controlplane.raft.local import LocalLog
@@ -51,7 +52,7 @@ from controlplane.state.vocabulary import SINCE
 from orb import telemetry
 from orb.certificates import digest_of_directory
 from orb.clock import Clock
-from orb.concurrency import first_error
+from orb.concurrency import first_error, run_to_its_end
 from orb.errors import InvalidInput, OrbError, StorageDamaged
 from orb.ids import ServerName
 from orb.logs import Logger
@@ -63,8 +64,6 @@ from orb.v1.control_pb2_grpc import add_ControlServicer_to_server
 from orb.v1.server_pb2_grpc import add_ServersServicer_to_server
 from orb.version import VERSION
 
-GRACE_S: Final = 1.0
-"""The grace period for calls when the server stops, in seconds."""
 HALTED_EVERY_S: Final = 1.0
 """How often to check whether the state machine can still apply the log, in seconds."""
 LAG_EVERY_S: Final = 0.25
@@ -249,7 +248,8 @@ class Server:
 
     async def _serve(self) -> None:
         """Serve clients and agents until stopped; then transfer leadership and end calls."""
-        service = grpc.aio.server(options=_OPTIONS, interceptors=(self._interceptor,))
+        calls = OpenCalls()
+        service = grpc.aio.server(options=_OPTIONS, interceptors=(calls, self._interceptor))
         add_ControlServicer_to_server(self._control, service)  # type: ignore[no-untyped-call]  # generated
         add_AgentsServicer_to_server(self._agents, service)  # type: ignore[no-untyped-call]  # generated
         add_ServersServicer_to_server(self._copies, service)  # type: ignore[no-untyped-call]  # generated
@@ -265,7 +265,7 @@ class Server:
             await self._hand_over()
             self._dispatcher.stop_serving()
         finally:
-            await service.stop(GRACE_S)
+            await run_to_its_end(calls.stop(service))  # also if another part fails meanwhile
 
     async def _hand_over(self) -> None:
         """Transfer leadership before stopping, which avoids an election."""

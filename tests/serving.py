@@ -32,6 +32,7 @@ class Serving:
 
     def __init__(self, server: Server, port: int, authority: Authority, folder: Path) -> None:
         self.server = server
+        self.running = asyncio.ensure_future(server.run())
         self.port = port
         self._authority = authority
         self._folder = folder
@@ -94,14 +95,13 @@ async def serving(folder: Path, data: Path | None = None, *options: str) -> Asyn
     arguments = ["--name=s1", store, f"--servers=s1=127.0.0.1:{port}:{port + 1}"]
     config = read_config([*arguments, *options, f"--certs={folder / 'server'}"], {})
     server = Server(config, {}, SystemClock(), random.SystemRandom())
-    running = asyncio.ensure_future(server.run())
     served = Serving(server, port, authority, folder)
     try:
         yield served
     finally:
         await served.close()
         server.stop()
-        await running
+        await served.running
 
 
 def free_port() -> int:
