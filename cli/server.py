@@ -229,7 +229,10 @@ async def _take_next_step(client: "Client", new: New, leaves: str) -> tuple[str,
         return f"has a vote; {_may_fail(view, 0)}", True
     _check_version(found)
     if not found.healthy or found.behind is None:
-        return f"waiting for it at {new.place.peer}: start it there with `join`", False
+        return (
+            f"waiting for it at {new.place.peer}: start it with an empty folder and `join`",
+            False,
+        )
     if found.behind > BEHIND_MAX:
         return f"catching up: {found.behind:,} entries behind", False
     return await _give_vote(client, view, new, leaves)

@@ -141,6 +141,8 @@ class Core(ABC):
         """The last entry that this server found at its start and had agreed on alone."""
         self.terms_skipped = 0
         """How many terms the next election of this server skips."""
+        self.first_terms_skipped = 0
+        """The same for an election with an empty log, which founds a cluster."""
         self.lacks_room = False
         """Whether there is no room for the snapshot that the leader sends."""
         self.removed = False

@@ -4,6 +4,7 @@ from typing import Final
 
 from controlplane.raft.core import Core, RaftState
 from controlplane.raft.messages import PreVote, PreVoteReply, RequestVote, TimeoutNow, Vote
+from controlplane.raft.storage import FIRST_INDEX
 from orb.errors import Conflict, NotLeader
 
 STALL_S: Final = 0.05
@@ -115,7 +116,9 @@ class Elections(Core):
         self.leader = None
         self.reset_election_timer()
         self.set_state(RaftState.CANDIDATE)
-        self.set_term(self.term + 1 + self.terms_skipped, self.name)
+        is_first = self.journal.last_index == FIRST_INDEX
+        skipped = self.first_terms_skipped if is_first else self.terms_skipped
+        self.set_term(self.term + 1 + skipped, self.name)
         self.terms_skipped = 0
         self._campaign_at = self.around.clock()
         ask = RequestVote(self.term, self.journal.last_index, self.journal.last_term, transfer)

@@ -30,8 +30,9 @@ LISTEN_S: Final = 5.0
 in seconds. A leader tries to connect every second, or after a lost packet every three."""
 
 TERMS_SKIPPED_MAX: Final = 2**20
-"""A server that continues alone skips a random number of terms, less than this. Otherwise it and
-the others could use one term for different entries, and would take their logs for equal."""
+"""A server that founds a cluster or continues alone skips a random number of terms, less than this.
+Otherwise two clusters could use one term for different entries, and would take their logs for
+equal when a data folder of one is added to the other."""
 
 RECOVERED: Final = "recovered"
 """An empty file that `recover` leaves in the data folder: nodes may be ahead of that data."""
@@ -68,6 +69,10 @@ class Founding(Core):
     def may_found(self) -> bool:
         """Whether a server with an empty log may become leader, as far as this one knows."""
         return not (self.is_founding() and self.founders_missing())
+
+    def choose_first_term(self) -> None:
+        """If this server founds a cluster, let it begin with a term that no other cluster has."""
+        self.first_terms_skipped = self.around.rng.randrange(TERMS_SKIPPED_MAX)
 
     def listen_first(self) -> None:
         """Before this server leads alone, let the leader of a larger cluster reach it.

@@ -80,6 +80,7 @@ class ClusterLog:
             server.config[name].identity if name in server.config else ""
         )
         transport.receive = self._receive
+        server.choose_first_term()
         if len(transport.configured) > 1:
             server.listen_first()
         transport.changed = self.wake

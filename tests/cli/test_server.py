@@ -88,7 +88,9 @@ def test_a_server_that_is_not_there_is_asked_for(orbctl: Orbctl, cluster: FakeCl
     cluster.status = a_status(servers=(a_server("s1", "leader"), silent))
     result = orbctl("server", "add", S4, "--timeout", "1s")
     assert result.exit_code == 3
-    assert result.stdout == ("s4  waiting for it at 10.0.0.4:7401: start it there with `join`\n")
+    assert result.stdout == (
+        "s4  waiting for it at 10.0.0.4:7401: start it with an empty folder and `join`\n"
+    )
 
 
 def test_a_replaced_server_goes_only_when_the_new_one_has_everything(

@@ -1,7 +1,9 @@
-"""The first server of a cluster that has grown loses its folder; its file names only itself."""
+"""A server founds a second cluster by mistake, because its file names only itself."""
 
 import asyncio
 import shutil
+from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -62,3 +64,32 @@ async def test_a_cluster_in_use_continues_and_reports_the_other_one(tmp_path: Pa
         cluster.start("s1")
         await patiently(lambda: problems_of_s1(cluster))
         assert cluster.terminate("s1") == 0
+
+
+async def test_a_new_server_that_was_first_started_without_join_must_empty_its_folder(
+    tmp_path: Path,
+) -> None:
+    """With that folder it would keep the entries of its own cluster in place of the leader's."""
+    cluster = Cluster(tmp_path, ("s1", "s2"))
+    both = ",".join(f"{name}={cluster.place(name)}" for name in cluster.names)
+
+    def start(name: str, *options: str) -> None:
+        cluster._run(
+            name, "controlplane", [f"--name={name}", f"--data={tmp_path / name}", *options]
+        )
+
+    with closing(cluster):
+        for name in cluster.names:
+            start(name, f"--servers={name}={cluster.place(name)}")
+            async with cluster.client(name) as client:
+                await patiently(partial(client.apply, "default", an_app(f"of-{name}")))
+        cluster.terminate("s2")
+        async with cluster.client("s1") as client:
+            await patiently(client.status)
+            await client.add_server("s2", *(f"127.0.0.1:{port}" for port in cluster.ports["s2"]))
+
+        start("s2", "--join", f"--servers={both}")
+
+        code = await asyncio.to_thread(cluster.processes["s2"].wait, PATIENCE_SECONDS)
+        assert code == EXIT_NOT_MEMBER, cluster.log("s2")
+        assert "empty the folder of s2, start it with `join`" in cluster.log("s2")
