@@ -59,11 +59,11 @@ class Latency:
         """The sum of the responses in all slices."""
         self._fresh = list(_NONE)
         """Responses that are not in a slice yet."""
-        self._replicas = 0
+        self._tasks = 0
         self._new = 0
-        """The number of replicas that were added last."""
+        """The number of tasks that were added last."""
         self._since = Millis(0)
-        """When the number of replicas last changed."""
+        """When the number of tasks last changed."""
         self._too_much: tuple[Millis, float] | None = None
         """The time and the requests per second of each replica when responses were too slow."""
         self._target_ms = 0
@@ -77,15 +77,17 @@ class Latency:
         """Add responses, counted by `LATENCY_BOUNDS_MS`."""
         self._fresh = [*map(add, self._fresh, counts)]
 
-    def needed(self, now: Millis, target_ms: int, replicas: int, rate: float) -> float | None:
-        """How many replicas are needed; None if unknown. Measurements with another number of
-        replicas do not count."""
+    def needed(
+        self, now: Millis, target_ms: int, replicas: int, rate: float, surge: int = 0
+    ) -> float | None:
+        """How many replicas are needed; None if unknown. *surge* more tasks than *replicas* serve,
+        as in a rollout. Measurements with another number of tasks do not count."""
         if target_ms > self._target_ms:
             self._too_much = None  # what was too slow may be fast enough now
         self._target_ms = target_ms
-        if replicas != self._replicas:
-            self._new = max(0, replicas - self._replicas) if self._replicas else 0
-            self._replicas, self._since = replicas, now
+        if (tasks := replicas + surge) != self._tasks:
+            self._new = max(0, tasks - self._tasks) if self._tasks else 0
+            self._tasks, self._since = tasks, now
             self._slices.clear()
             self._sums, self._fresh = list(_NONE), list(_NONE)
             return None

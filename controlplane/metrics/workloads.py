@@ -20,7 +20,7 @@ from controlplane.state.homes import absent_numbers
 from controlplane.state.tables import Service, State, Task
 from controlplane.state.view import View
 from orb.autoscale import Autoscale, Lag
-from orb.ids import Millis, NodeName, ServiceKey
+from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import NodeStatus
 from orb.routes import NO_REVISION, Traffic
 
@@ -255,29 +255,31 @@ def _take_requests(
         _foresee_cpu(record, autoscale, now, rate)
     record.rates.append(rate)
     if autoscale.requests is not None or autoscale.latency_ms is not None:
-        ready = sum(task.ready and task.wanted for task in _tasks(state, service.key))
-        replicas = (ready, service.spec.replicas)
-        _take_answers(record, autoscale, replicas, now, rate, is_whole=is_whole)
+        tasks = _ready_tasks(state, service.key)
+        ready = len({task.replica for task in tasks})
+        counts = (len(tasks), ready, service.spec.replicas)
+        _take_answers(record, autoscale, counts, now, rate, is_whole=is_whole)
 
 
 def _take_answers(
     record: _Record,
     autoscale: Autoscale,
-    replicas: tuple[int, int],
+    counts: tuple[int, int, int],
     now: Millis,
     rate: float,
     *,
     is_whole: bool,
 ) -> None:
-    """Sample the request rate and response times. *replicas*: how many are ready, and wanted."""
-    ready, wanted = replicas
+    """Sample the request rate and response times. *counts*: ready tasks, ready replicas, and
+    wanted replicas."""
+    tasks, ready, wanted = counts
     if wanted and not ready:
         is_whole = False  # refused requests are not part of the rate
     if autoscale.requests is not None:
         chance = max(1.0, rate) * 1000 / REPORT_MS
         _add(record.workload, Metric.REQUESTS, now, (rate, chance), autoscale, is_whole=is_whole)
     if autoscale.latency_ms is not None:
-        needed = record.latency.needed(now, autoscale.latency_ms, ready, rate)
+        needed = record.latency.needed(now, autoscale.latency_ms, ready, rate, tasks - ready)
         record.workload.p99_ms = record.latency.p99_ms
         if needed is None:
             record.workload.loads.setdefault(Metric.LATENCY, Load()).interrupt()
@@ -309,8 +311,9 @@ def _note_idle(workload: Workload, now: Millis, *, is_idle: bool) -> None:
 def _take_usage(
     workload: Workload, view: View, service: Service, autoscale: Autoscale, now: Millis
 ) -> None:
-    """Sample the usage of replicas that have been ready for a while: a start costs more."""
-    tasks = [task for task in _tasks(view.state, service.key) if task.ready and task.wanted]
+    """Sample the usage of replicas that have been ready for a while: a start costs more. Two tasks
+    of a replica, as in a rollout, share its work, but each needs the whole memory."""
+    tasks = _ready_tasks(view.state, service.key)
     workload.start_s = _start_s(tasks)
     serving = [
         task
@@ -318,24 +321,26 @@ def _take_usage(
         if task.ready_since is not None and now - task.ready_since > 2 * USAGE_MS
     ]
     reserved = service.spec.task.reservations
-    known = [view.usage[task.id] for task in serving if task.id in view.usage]
+    count = len({task.replica for task in serving})
+    known = [task for task in serving if task.id in view.usage]
+    cpu: dict[ReplicaKey, int] = {}
+    memory: dict[ReplicaKey, int] = {}
+    for task in known:
+        key, used = task.replica, view.usage[task.id]
+        cpu[key] = cpu.get(key, 0) + used.cpu_millis
+        memory[key] = max(memory.get(key, 0), used.memory_bytes)
     for metric, share, whole, amounts in (
-        (Metric.CPU, autoscale.cpu, reserved.milli_cpus, [each.cpu_millis for each in known]),
-        (
-            Metric.MEMORY,
-            autoscale.memory,
-            reserved.memory_bytes,
-            [each.memory_bytes for each in known],
-        ),
+        (Metric.CPU, autoscale.cpu, reserved.milli_cpus, cpu.values()),
+        (Metric.MEMORY, autoscale.memory, reserved.memory_bytes, memory.values()),
     ):
         if share is None:
             continue
         if amounts:
-            total = sum(amounts) / len(amounts) * len(serving)
+            total = sum(amounts) / len(amounts) * count
             chance = (total * _STEADY) ** 2
             # If the few ready replicas are overloaded, the load of the others is unknown.
-            hides = len(serving) < service.spec.replicas and total > share * whole * len(serving)
-            is_whole = len(amounts) == len(serving) and not hides
+            hides = count < service.spec.replicas and total > share * whole * count
+            is_whole = len(known) == len(serving) and not hides
             _add(workload, metric, now, (total, chance), autoscale, is_whole=is_whole)
         elif metric in workload.loads:
             workload.loads[metric].interrupt()
@@ -356,8 +361,9 @@ def _add(
         load.interrupt()
 
 
-def _tasks(state: State, key: ServiceKey) -> Sequence[Task]:
-    return [task for replica in state.replicas_in(key) for task in state.tasks_in(replica.key)]
+def _ready_tasks(state: State, key: ServiceKey) -> Sequence[Task]:
+    tasks = (task for replica in state.replicas_in(key) for task in state.tasks_in(replica.key))
+    return [task for task in tasks if task.ready and task.wanted]
 
 
 def _start_s(tasks: Sequence[Task]) -> float:
