@@ -176,7 +176,8 @@ def _down(course: Course) -> Iterator[str]:
     yield from _displaced(course)
     for service_key, names in services.items():
         service = course.after.services[service_key]
-        yield f"{_listed(names)}: {_why_down(service, len(names))}"
+        pace = _pace(len(names), course.down_at_once.get(service_key, 1))
+        yield f"{_listed(names)}: {_why_down(service, pace)}"
     now = set(course.after.services_of_app.get(course.app, ()))
     for name in course.before.services_of_app.get(course.app, ()):
         if name not in now:
@@ -216,12 +217,20 @@ def _successors(course: Course, gone: ServiceKey) -> str:
     return ", ".join(key.service for key in dict.fromkeys(now) if key not in before.services)
 
 
-def _why_down(service: Service, count: int) -> str:
-    each = "" if count == 1 else "one after the other, "
+def _pace(count: int, at_once: int) -> str:
+    """How many of *count* replicas are down together, as the start of a sentence."""
+    if count == 1:
+        return ""
+    if at_once == 1:
+        return "one after the other, "
+    return "all at once, " if at_once >= count else f"{at_once} at a time, "
+
+
+def _why_down(service: Service, pace: str) -> str:
     if service.is_stateful:
-        return f"{each}the old task stops before the new one starts: {_ONE}"
+        return f"{pace}the old task stops before the new one starts: {_ONE}"
     if service.stops_first:
-        return f"{each}the old task stops before the new one starts: `order: stop-first`"
+        return f"{pace}the old task stops before the new one starts: `order: stop-first`"
     return "not served for a while"
 
 

@@ -4,6 +4,7 @@ Every task starts, becomes ready and stops at once, no node joins or fails, and 
 needed. So the result only has the effects of the change itself.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from typing import Final
@@ -65,6 +66,8 @@ class Course:
     """Why each task without a node still waits at the end."""
     unserved: dict[ReplicaKey, None] = field(default_factory=dict)
     """Replicas that were ready and are wanted at the end, but were not ready in between."""
+    down_at_once: dict[ServiceKey, int] = field(default_factory=dict)
+    """The largest number of them at one time, for each service."""
     held_back: Mapping[ReplicaKey, str] = field(default_factory=dict)
     """Replicas whose old tasks stay because no node has room for the new ones, with the reason."""
     outgoing: tuple[str, ...] = ()
@@ -88,6 +91,7 @@ def play(state: State, command: Single, app: AppKey, now: Millis) -> Course:
     if app in copy.apps:
         first = copy.apps[app].successors
         course.outgoing = tuple(name for name in copy.apps[app].outgoing if name not in first)
+    declared = _services(copy, app)
     _shorten_waits(course)
     served = [key for key in _replicas(state, app) if _is_served(state, key)]
     scheduler, idle, leap, passes, did = Scheduler(), 0, LEAP_MS, 0, True
@@ -102,6 +106,7 @@ def play(state: State, command: Single, app: AppKey, now: Millis) -> Course:
     course.is_cut = passes >= PASSES_MAX
     course.held_back = dict(_held_back(course, now))
     _clean(course)
+    _count_as_declared(course, declared)
     return course
 
 
@@ -210,9 +215,10 @@ def _is_over(course: Course) -> bool:
 def _watch(course: Course, served: Sequence[ReplicaKey]) -> None:
     """Record replicas that are not ready now, and the resources of the app."""
     state = course.after
-    for key in served:
-        if key in state.replicas and not _is_served(state, key):
-            course.unserved[key] = None
+    down = [key for key in served if key in state.replicas and not _is_served(state, key)]
+    course.unserved |= dict.fromkeys(down)
+    for service, count in Counter(key.owner for key in down if _is_wanted(state, key)).items():
+        course.down_at_once[service] = max(count, course.down_at_once.get(service, 0))
     tasks, held = 0, Resources()
     for replica in _replicas(state, course.app):
         for task in state.tasks_in(replica):
@@ -229,6 +235,14 @@ def _clean(course: Course) -> None:
     course.outgoing = tuple(name for name in course.outgoing if name not in gone)
     wanted = {key: None for key in course.unserved if _is_wanted(course.after, key)}
     course.unserved = wanted
+
+
+def _count_as_declared(course: Course, declared: Iterable[Service]) -> None:
+    """Do not count replicas as down together only because the simulation took more at a time."""
+    for service in declared:
+        real, count = service.spec.update.parallelism, course.down_at_once.get(service.key, 0)
+        if 0 < real < count <= service.spec.replicas // ROUNDS_MAX:
+            course.down_at_once[service.key] = real
 
 
 def _is_wanted(state: State, key: ReplicaKey) -> bool:

@@ -208,6 +208,27 @@ def test_data_and_stop_first_go_down_and_it_is_said_why() -> None:
     )
 
 
+@pytest.mark.parametrize(
+    ("old", "new", "parallelism", "told"),
+    [
+        (3, 3, 0, "web/1, web/2, web/3: all at once"),
+        (2, 2, 2, "web/1, web/2: all at once"),
+        (3, 3, 2, "web/1, web/2, web/3: 2 at a time"),
+        (4, 2, 1, "web/1, web/2: one after the other"),
+        (80, 80, 1, "web/1, web/2, web/3, web/4, web/5 and 75 more: one after the other"),
+    ],
+)
+def test_how_many_replicas_are_down_together_is_said(
+    old: int, new: int, parallelism: int, told: str
+) -> None:
+    order = UpdateConfig(order=UpdateOrder.STOP_FIRST, parallelism=parallelism)
+    toy = a_toy(a_service_spec(replicas=old, update=order))
+    plan = planned(toy, applied(a_service_spec(replicas=new, update=order, image="app:v2")))
+    assert plan.down == (
+        f"{told}, the old task stops before the new one starts: `order: stop-first`",
+    )
+
+
 def test_a_service_that_left_the_file_is_gone_and_that_is_said() -> None:
     toy = a_toy(a_service_spec(replicas=1), a_service_spec("db", replicas=1))
     plan = planned(toy, applied(a_service_spec(replicas=1)))
