@@ -50,6 +50,9 @@ async def have_card(plan: Plan, port: Port, commands: Commands) -> str:
         make = _make_vxlan(plan, card, commands) if plan.way is Way.VXLAN else None
         await (make or wireguard.make_card(card, commands))
         there = await shown(card, commands)
+    own = hardware_address(plan.address)
+    if plan.way is Way.VXLAN and there.get("address") != own:  # the machine has a new address
+        await commands.run("ip", "link", "set", card, "address", own)
     mtu = mtu_of(plan)
     if there.get("mtu") == mtu and "UP" in there.get("flags", ()):
         return card
