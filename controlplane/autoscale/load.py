@@ -15,6 +15,8 @@ _TRACE: Final = 1e-6
 """The smallest load that counts as more than zero."""
 GAP_S: Final = 60.0
 """A longer gap between two samples interrupts the series."""
+INTERVAL_S: Final = 10.0
+"""The longest usual time between two samples; the newest one stands for that time."""
 SPARE_S: Final = 2.5
 """The backlog, in seconds of work, that replicas may build up before more are added. It keeps small
 or short excesses of load from adding replicas."""
@@ -81,7 +83,9 @@ class Load:
         """The highest lasting load since then; None if samples are missing in that time."""
         if self.known_since is None or self.known_since > since_s:
             return None
-        return next((value for until, value in self._peaks if until >= since_s), None)
+        found = next((value for until, value in self._peaks if until >= since_s), None)
+        until, newest = self._peaks[-1]
+        return newest if found is None and since_s - until < INTERVAL_S else found
 
     def _remember(self, at_s: float, value: float, keep_s: float) -> None:
         peaks = self._peaks

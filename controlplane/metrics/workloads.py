@@ -69,6 +69,8 @@ class _Record:
     """The queue that the measurements of waiting work are of."""
     sampled_at: Millis = Millis(0)
     is_by_latency: bool = False
+    replicas: int = 0
+    """The wanted replicas when response times were last sampled."""
     keep_s: float = 0.0
     """How long peaks are remembered, in seconds."""
     bounds_of: tuple[int, Autoscale] | None = None
@@ -256,7 +258,7 @@ def _take_requests(
     record.rates.append(rate)
     if autoscale.requests is not None or autoscale.latency_ms is not None:
         tasks = _ready_tasks(state, service.key)
-        ready = len({task.replica for task in tasks})
+        ready = min(service.spec.replicas, len({task.replica for task in tasks}))
         counts = (len(tasks), ready, service.spec.replicas)
         _take_answers(record, autoscale, counts, now, rate, is_whole=is_whole)
 
@@ -279,6 +281,9 @@ def _take_answers(
         chance = max(1.0, rate) * 1000 / REPORT_MS
         _add(record.workload, Metric.REQUESTS, now, (rate, chance), autoscale, is_whole=is_whole)
     if autoscale.latency_ms is not None:
+        if wanted < record.replicas:  # the samples follow from the former number
+            record.workload.loads.pop(Metric.LATENCY, None)
+        record.replicas = wanted
         needed = record.latency.needed(now, autoscale.latency_ms, ready, rate, tasks - ready)
         record.workload.p99_ms = record.latency.p99_ms
         if needed is None:

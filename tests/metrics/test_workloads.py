@@ -280,6 +280,14 @@ def test_fast_answers_let_replicas_go_down_to_the_last_but_one(replicas: int) ->
     assert [command.new for command in world.decided()] == [replicas - 1]
 
 
+def test_fast_answers_do_not_bring_back_replicas_that_a_person_has_removed() -> None:
+    world = World(BY_LATENCY, replicas=10)
+    world.answer(60, requests=300, within_ms=10)
+    world.want(2)
+    world.answer(2, requests=300, within_ms=10)
+    assert world.decided() == []
+
+
 BY_LAG = Autoscale(least=3, most=100, lag=Lag(target=10, command=("count",)))
 
 
@@ -298,6 +306,16 @@ def test_more_replicas_than_are_of_use_never_run_whatever_min_says() -> None:
     assert world.decided() == [
         ChooseReplicas(service=WEB, old=5, new=2, metric="lag", amount=1_000, target=10, useful=2)
     ]
+
+
+def test_replicas_go_although_down_after_is_shorter_than_the_time_between_measurements() -> None:
+    world = World(replace(BY_LAG, down_after_ms=Millis(0)), replicas=5)
+    world.workloads.waiting(WEB, 0, None, world.now)
+    world.serve(2, each=0)
+    assert [command.new for command in world.decided()] == [3]
+
+    world.serve(10, each=0)  # the next measurement is late
+    assert world.decided() == []
 
 
 def test_until_all_servers_know_better_min_counts_more_than_what_is_of_use() -> None:
