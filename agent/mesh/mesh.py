@@ -75,6 +75,8 @@ class Mesh:
         """The plan whose firewall rules are in force."""
         self._cleaned: Plan | None = None
         """The plan for which connections to former tasks were ended last."""
+        self._checked_at = clock.monotonic()
+        """When all of the network was last compared with the plan."""
         self._key = ""
         self._port = Port(clock)
         self._reach = Reach(clock, self._peers_changed)
@@ -187,9 +189,9 @@ class Mesh:
 
     async def _look(self, plan: Plan, changed: Changed) -> None:
         """Check for changes. A container that starts or ends changes a dozen interfaces: then only
-        the bridges are checked."""
-        card = self.state.card
-        if changed is Changed.CARDS and self._is_whole(plan):
+        the bridges are checked, unless a complete check is due."""
+        card, is_due = self.state.card, self._clock.monotonic() - self._checked_at >= LOOK_SECONDS
+        if changed is Changed.CARDS and self._is_whole(plan) and not is_due:
             there = await shown(card, self._commands) if card else {}
             if not card or "UP" in there.get("flags", ()):
                 with contextlib.suppress(MeshFailure):  # the next check is a complete one
@@ -221,6 +223,7 @@ class Mesh:
             if only_rules:
                 self.state = replace(self.state, version=plan.version)
                 return
+            self._checked_at = self._clock.monotonic()
             await self._set_up(plan)
         except MeshFailure as failure:
             await self._failed(plan, failure, self.state.version)
