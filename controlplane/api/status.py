@@ -129,6 +129,7 @@ def _of_expired(look: Look) -> Iterator[str]:
     if late:
         kinds = {who.partition(" ")[0] for who in late}
         remedy = RENEW if kinds <= {"node", "user"} else LATE_REMEDY
+        remedy = remedy.replace(RENEW, RENEW + _restarts(look, late))
         yield f"{_dated(late, 'expired', 'expired')}, so new connections are refused: {remedy}"
 
 
@@ -136,10 +137,21 @@ def _of_identities(look: Look) -> Iterator[str]:
     """Certificates of nodes, people and servers that expire soon and would prevent connections."""
     late = {who: at for who, at in _ends(look).items() if at > look.now and ends_soon(at, look.now)}
     if late:
-        old = [str(one.name) for one in look.agreement.members if one.software == FIRST_RELEASE]
-        old = [name for name in old if f"server {name}" in late]
-        remedy = f"{RENEW}, then restart {listed(old)} (Orb {FIRST_RELEASE.version})"
-        yield f"{_dated(late, 'ends', 'end')}: {remedy if old else REMEDY}"
+        restarts = _restarts(look, late)
+        yield f"{_dated(late, 'ends', 'end')}: {RENEW + restarts if restarts else REMEDY}"
+
+
+def _restarts(look: Look, late: dict[str, Millis]) -> str:
+    """The end of a remedy for programs of the first release: they keep their former certificate
+    until they restart. Empty if none is among the *late* ones."""
+    version = FIRST_RELEASE.version
+    servers = [one.name for one in look.agreement.members if one.software == FIRST_RELEASE]
+    nodes = [one.name for one in look.state.nodes.values() if one.facts.agent_version == version]
+    old = [
+        *(str(name) for name in servers if f"server {name}" in late),
+        *(f"the agent of {name}" for name in sorted(nodes, key=natural) if f"node {name}" in late),
+    ]
+    return f", then restart {listed(old)} (Orb {version})" if old else ""
 
 
 def _ends(look: Look) -> dict[str, Millis]:

@@ -669,6 +669,22 @@ def test_the_remedy_for_a_certificate_says_when_a_restart_is_needed(
     assert problems == [f"the certificate of {who} {told}"]
 
 
+@pytest.mark.parametrize(
+    ("days", "told"),
+    [(1, "ends on 2023-11-15"), (-1, "expired on 2023-11-13, so new connections are refused")],
+)
+def test_an_agent_of_the_first_release_needs_a_restart_for_a_new_certificate(
+    days: int, told: str
+) -> None:
+    node = a_node("n1")
+    look = a_look(a_state_with(replace(node, facts=replace(node.facts, agent_version="0.1.0"))))
+    look = replace(look, ends={"node n1": Millis(look.now + days * 86_400_000)})
+    problems = [one for one in status(look, Filter()).problems if "certificate" in one]
+    assert problems == [
+        f"the certificate of node n1 {told}: {RENEW}, then restart the agent of n1 (Orb 0.1.0)"
+    ]
+
+
 def test_two_machines_with_one_certificate_are_both_named() -> None:
     twins = Twins(NodeName("n1"), Claim("a-1", "10.0.0.5"), Claim("b-1", "10.0.0.7"), 0.0)
     (problem,) = status(replace(a_look(State()), twins=[twins]), Filter()).problems
