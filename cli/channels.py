@@ -215,7 +215,9 @@ class Channels:
             reply: pb.GetReply = await ask(request, timeout=WHY_S)
         except grpc.aio.AioRpcError:
             return ""
-        return f": {reply.status.problems[0]}" if reply.status.problems else ""
+        status = reply.status  # problems of the servers come first; the others are no reason
+        is_of_servers = not status.leader or not all(one.healthy for one in status.servers)
+        return f": {status.problems[0]}" if is_of_servers and status.problems else ""
 
     async def _forget(self, address: str, error: grpc.aio.AioRpcError) -> None:
         """Close a broken connection; keep one over which a server answered."""

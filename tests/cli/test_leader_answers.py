@@ -15,7 +15,7 @@ from orb.clock import SystemClock
 from orb.errors import Unavailable
 from orb.tls import Credentials
 from orb.v1 import control_pb2 as pb
-from tests.cli.fake_control import FakeCluster, Loopback, Refusal
+from tests.cli.fake_control import FakeCluster, Loopback, Refusal, a_status
 
 NO_LEADER = Refusal(error="NotLeader")
 
@@ -157,6 +157,34 @@ async def test_an_upload_does_not_use_the_connection_whose_pings_must_be_quick(
 
     assert list(channels._open) == [address, f"{address} for uploads"]
     await channels.close()
+
+
+@pytest.mark.usefixtures("patience")
+@pytest.mark.parametrize(
+    ("leader", "problem", "end"),
+    [
+        ("", "server s2 does not answer", ": server s2 does not answer"),
+        ("s1", "the certificate of node n3 expired", ""),
+    ],
+)
+def test_only_a_problem_of_the_servers_is_a_reason_for_having_no_leader(
+    cluster: FakeCluster,
+    server: Loopback,
+    certificates: dict[str, Credentials],
+    *,
+    leader: str,
+    problem: str,
+    end: str,
+) -> None:
+    cluster.status = a_status(leader=leader, problems=(problem,))
+    cluster.refusals.extend([NO_LEADER, NO_LEADER])
+    context = Context(
+        name="c", servers=(server.address,), certificates=certificates["user"].ca.parent
+    )
+
+    with pytest.raises(Unavailable) as raised:
+        asyncio.run(scale(Channels(context, OverAfterOnePause())))
+    assert raised.value.message == f"the servers have no leader{end}"
 
 
 async def scale(channels: Channels) -> None:
