@@ -43,6 +43,8 @@ _NO_SCHEME: Final = "unless { req.hdr(X-Forwarded-Proto) -m found }"
 _IS_NAMED: Final = "{ req.hdr_ip(X-Forwarded-For,-1) -m found }"
 _HAS_LINES: Final = "{ req.fhdr_cnt(X-Forwarded-For) gt 1 }"
 """HAProxy cannot change only the last of several lines, so the client stays in it."""
+_AFTER_QUOTES: Final = r"""'^.*"[^,"]*, *(.*)$' '\1'"""
+"""For HAProxy, a client's open quotation mark would hide the address that a balancer appends."""
 _WITHOUT_PORT: Final = r"'^\[(.*)\](:[0-9]+)?$|^([0-9.]+):[0-9]+$' '\1\3'"
 
 
@@ -67,7 +69,7 @@ def of_backend(balancers: tuple[str, ...], network: str) -> Iterator[str]:
     yield from _believed(balancers, " { var(txn.from) -m str port }")
     keeps = "{ var(txn.from) -m str service } { req.hdr(X-Forwarded-For) -m found }"
     if balancers:
-        keeps += f" || {_KNOWN} {_HAS_LINES}"
+        keeps += f" || {_KNOWN} {_HAS_LINES} {_IS_NAMED}"
     yield (
         "    http-request add-header X-Forwarded-For %[src] "
         f"unless {{ var(txn.from) -m str again }} || {keeps}"
@@ -89,6 +91,7 @@ def _believed(balancers: tuple[str, ...], condition: str) -> Generator[str, None
     # the task.
     count, rest = "req.hdr_cnt(X-Forwarded-For)", "'^(.*),[^,]*$' '\\1'"
     by = f"if {_KNOWN}{condition}"
+    yield f"    http-request replace-header X-Forwarded-For {_AFTER_QUOTES} {by}"
     yield f"    http-request replace-value X-Forwarded-For {_WITHOUT_PORT} {by}"
     by += f" {_IS_NAMED}"
     yield f"    http-request set-src req.hdr_ip(X-Forwarded-For) {by}"

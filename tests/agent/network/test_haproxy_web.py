@@ -145,6 +145,11 @@ def test_the_client_is_the_last_address_of_a_balancer_in_any_notation(
         (f"{FAKED}, 10.0.0.1", client): [f"{FAKED}, 10.0.0.1", client],
         (FAKED, f"10.0.0.1, {client}"): [FAKED, f"10.0.0.1, {client}"],
         (f"{FAKED}, unknown",): [f"{FAKED}, unknown", HERE],
+        (FAKED, "unknown"): [FAKED, "unknown", HERE],
+        (f'", {client}',): [client],
+        (f'{FAKED}, "a", "b, 10.0.0.1, {client}',): ["10.0.0.1", client],
+        (f'["{FAKED}, [{wide}]:4711',): [wide],
+        (FAKED, f'", {client}'): [FAKED, client],
     }
 
     async def story(bench: Bench) -> None:
