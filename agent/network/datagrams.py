@@ -6,6 +6,7 @@ target leaves, its pending answers still reach the client, and the next datagram
 
 import asyncio
 import contextlib
+import errno
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -32,6 +33,9 @@ free descriptors the agent could reach neither its servers nor the engine."""
 IDLE_SECONDS: Final = 120.0
 """A client without traffic in either direction for this long may get another target."""
 SWEEP_SECONDS: Final = 5.0
+_ONLY_LOST: Final = frozenset({errno.EAGAIN, errno.EMSGSIZE})
+"""Errors that say nothing against a target: a buffer is full or empty, or a datagram was too large
+for its way. If a router has said so, the kernel sends the next ones in fragments."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -231,11 +235,10 @@ class _Conversation:
         """Forward a client's datagram; return whether the target listens."""
         try:
             self._socket.send(data)
-        except BlockingIOError:
-            pass  # the buffer is full: datagrams may be lost
-        except OSError:
-            self._all.ended(self)
-            return False
+        except OSError as error:
+            if error.errno not in _ONLY_LOST:
+                self._all.ended(self)
+                return False
         self._all.spoke(self)
         return True
 
@@ -249,10 +252,9 @@ class _Conversation:
         for _ in range(DATAGRAMS_PER_TURN):
             try:
                 data = self._socket.recv(BYTES_MAX)
-            except BlockingIOError:
-                return
-            except OSError:
-                self._all.ended(self)
+            except OSError as error:
+                if error.errno not in _ONLY_LOST:
+                    self._all.ended(self)
                 return
             self._all.spoke(self)
             self._listener.answer(data, self._client)

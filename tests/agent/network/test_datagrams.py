@@ -141,6 +141,17 @@ def test_a_target_that_does_not_listen_is_left() -> None:
     asyncio.run(story())
 
 
+async def test_a_datagram_that_is_too_large_for_its_way_does_not_change_the_target() -> None:
+    async with relayed("a", "b", "c") as (datagrams, _, narrow, echoes):
+        place = Place("::1", narrow.port)
+        assert datagrams.put({place: a_way(*echoes)}) == {}
+        with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as client:
+            client.settimeout(0)
+            assert await ask(client, place, "1") == "a 1"
+            client.sendto(bytes(65_520), (place.address, place.port))  # more than IPv4 carries
+            assert await ask(client, place, "2") == "a 2"
+
+
 def test_a_port_that_is_taken_is_told_and_had_once_it_is_free() -> None:
     async def story() -> None:
         async with relayed("a") as (datagrams, _, place, echoes):
