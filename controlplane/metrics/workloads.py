@@ -239,7 +239,7 @@ def _take_time(record: _Record, autoscale: Autoscale, now: Millis) -> None:
         record.bounds_of = bounds_of
         record.workload.least, record.workload.most = bounds_at(autoscale, now)
     elif not autoscale.schedule:
-        record.workload.least = record.workload.most = None
+        record.workload.least = record.workload.most = record.bounds_of = None
 
 
 def _take_requests(

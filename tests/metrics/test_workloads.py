@@ -253,6 +253,18 @@ def test_a_schedule_sets_other_bounds() -> None:
     assert world.decided() == [ChooseReplicas(service=WEB, old=2, new=4)]
 
 
+def test_a_schedule_applies_again_when_it_returns_within_a_minute() -> None:
+    world = World(replace(BY_REQUESTS, schedule=(Bounds(cron="0 22 * * *", least=4),)))
+    service = world.state.services[WEB]
+    world.state.services[WEB] = replace(service, spec=replace(service.spec, autoscale=BY_REQUESTS))
+    world.serve(2, each=1)
+    assert world.decided() == []
+
+    world.state.services[WEB] = service
+    world.serve(2, each=1)
+    assert world.decided() == [ChooseReplicas(service=WEB, old=2, new=4)]
+
+
 def test_slow_answers_decide_and_say_how_slow_they_were() -> None:
     world = World(BY_LATENCY)
     world.answer(8, requests=300, within_ms=500)
