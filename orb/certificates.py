@@ -113,13 +113,13 @@ def issuer_words(source: str) -> str:
 def can_acme(host: str) -> bool:
     """Whether an ACME directory can check the name over HTTP. It cannot for wildcards, names
     without dots, and addresses."""
-    return "." in host and not host.startswith("*") and not host[-1].isdigit()
+    return "." in host and not host.startswith("*") and not host.rpartition(".")[2].isdigit()
 
 
 def is_private(host: str) -> bool:
     """Whether the name is valid only inside a network, so that no public directory issues
-    certificates for it."""
-    return host.rpartition(".")[2] in PRIVATE_ENDINGS
+    certificates for it. No public top-level domain ends in a digit."""
+    return host.rpartition(".")[2] in PRIVATE_ENDINGS or (can_acme(host) and host[-1].isdigit())
 
 
 def digest_of_directory(directory: str) -> str:

@@ -129,13 +129,14 @@ def test_it_is_kept_when_a_certificate_took_the_place_of_another_directorys() ->
     assert replaced == [0, 0, 0, third, third, third]
 
 
-def test_an_apply_says_that_a_directory_may_refuse_a_private_name() -> None:
+@pytest.mark.parametrize("host", ["app.internal", "db.site1"])
+def test_an_apply_says_that_a_directory_may_refuse_a_private_name(host: str) -> None:
     state = State()
     do(state, SetIssuer(directory=DIRECTORY))
-    answer = do(state, ApplyApp(environment="default", spec=shop("app.internal")))
+    answer = do(state, ApplyApp(environment="default", spec=shop(host)))
     assert isinstance(answer, Applied)
     assert answer.details[-1] == (
-        f"app.internal: certificate by {DIRECTORY}, or by the cluster's own authority if that one "
+        f"{host}: certificate by {DIRECTORY}, or by the cluster's own authority if that one "
         "refuses such a name"
     )
 
@@ -244,6 +245,8 @@ def test_another_issuer_is_tried_at_once() -> None:
     assert certificates.source_of(state, HOST) == DIRECTORY
     assert certificates.source_of(state, "*.example.com") == ""
     assert certificates.source_of(state, "localhost") == ""
+    assert certificates.source_of(state, "192.0.2.1") == ""
+    assert certificates.source_of(state, "db.site1") == DIRECTORY
     assert do(state, SetIssuer(directory="ftp://x")) == Refused(
         "'ftp://x' is no address of an ACME directory"
     )
