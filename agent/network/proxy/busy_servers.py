@@ -97,7 +97,8 @@ class BusyServers:
             self._limits.clear()
         (answer,) = await master.ask([f"@!{pid} show stat -1 4 -1"])
         rows = read_rows(answer)
-        self._adopt(rows, layout)
+        if resumed := self._adopt(rows, layout):
+            await master.order(pid, resumed)
         failing = {key for key, row in rows.items() if self._is_full(key, row)}
         suspects = [key for key in rows if key in self._spared or key in failing]
         self._retries = {key: row.retries for key, row in rows.items()}
@@ -126,14 +127,18 @@ class BusyServers:
         if orders or last:
             await master.order(pid, [*orders, *last])
 
-    def _adopt(self, rows: Mapping[Key, Row], layout: Layout) -> None:
-        """Take over the limits and paused health checks that an earlier agent has left."""
-        is_first = not self._retries
+    def _adopt(self, rows: Mapping[Key, Row], layout: Layout) -> list[Order]:
+        """Take over the limits that an earlier agent has left. Returns the commands that resume
+        other paused health checks. Those servers are not protected, which could end their
+        connections: they may never have had checks."""
         for key, row in rows.items():
-            limit = row.limit if row.limit < NO_LIMIT else 0
-            is_paused = is_first and not row.check and _is_checked(key, layout)
-            if (limit or is_paused) and key not in self._spared:
-                self._spared[key], self._limits[key] = LOOKS, Limit(limit, limit)
+            if 0 < row.limit < NO_LIMIT and key not in self._spared:
+                self._spared[key], self._limits[key] = LOOKS, Limit(row.limit, row.limit)
+        if self._retries:  # not the first look
+            return []
+        paused = (key for key, row in rows.items() if not row.check and key not in self._spared)
+        names = ("/".join(key) for key in paused if _is_checked(key, layout))
+        return [Order(f"enable health {name}", any_answer=True) for name in names]
 
     async def _give_up(
         self, pid: int, silent: Mapping[Key, Place], rows: Mapping[Key, Row]

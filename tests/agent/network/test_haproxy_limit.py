@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.network.layout import Machine, layout_of
+from agent.network.layout import Layout, Machine, Place, layout_of
 from agent.network.proxy.busy_servers import BusyServers, read_rows
 from agent.network.proxy.changes import Order, of_file
 from agent.network.proxy.connection_limit import CALM_LOOKS
@@ -118,6 +118,43 @@ async def test_a_server_that_is_down_is_checked_while_it_has_other_connections(
         await BusyServers().look(master, pid, of_file(layout), layout)
         await patiently(bench.answers, 20)
         lasting.close()
+    finally:
+        await bench.proxy.end()
+        server.close()
+
+
+def with_server(layout: Layout, name: str, place: Place, *, is_checked: bool) -> Layout:
+    backends = {}
+    for key, backend in layout.backends.items():
+        server = replace(backend.servers[name], place=place, is_checked=is_checked)
+        backends[key] = replace(backend, servers={**backend.servers, name: server})
+    return replace(layout, backends=backends)
+
+
+async def test_the_next_agent_keeps_connections_of_a_server_that_never_had_checks(
+    tmp_path: Path,
+) -> None:
+    async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while said := await reader.read(100):
+            writer.write(said)
+
+    server = await start_server(echo, HERE, 0)
+    target = server.sockets[0].getsockname()[1]
+    bench = Bench(tmp_path, Haproxy(tmp_path, SystemClock()), free_port(), target)
+    direct = with_server(bench.layout(1), "t1", Place(HERE, target), is_checked=False)
+    by_node = with_server(bench.layout(1, 2), "t1", Place("127.0.0.2", target), is_checked=True)
+    by_node = with_server(by_node, "t2", Place("127.0.0.3", target), is_checked=True)
+    try:
+        await bench.proxy.put(direct)
+        reader, writer = await asyncio.open_connection(HERE, bench.port)
+        writer.write(b"\0a")
+        assert await reader.read(2) == b"\0a"
+        await bench.proxy.put(by_node)
+        master, (pid,) = MasterSocket(tmp_path / SOCKET), await bench.workers()
+        await BusyServers().look(master, pid, of_file(by_node), by_node)
+        writer.write(b"b")
+        assert await reader.read(1) == b"b"
+        writer.close()
     finally:
         await bench.proxy.end()
         server.close()
