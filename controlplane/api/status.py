@@ -13,6 +13,7 @@ from controlplane.api.nodes import listed, natural, obstacles
 from controlplane.api.rollouts import under_way
 from controlplane.api.services import is_in_trouble, services
 from controlplane.api.traffic import problems, refusal, unanswered
+from controlplane.dispatcher.cloned_machines import CLONE_WAITS_S, Twins
 from controlplane.raft.log import FIRST_RELEASE
 from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
 from controlplane.state.forgotten import how_to_return
@@ -258,12 +259,22 @@ def _of_refused_agents(look: Look) -> Iterator[str]:
             "it, or add the node again with a new certificate by "
             f"{how_to_return(look.state, node, look.now)}"
         )
-    for twins in look.twins:
-        yield (
-            f"two machines use the certificate of {twins.node}: {twins.first} keeps the "
-            f"name, and {twins.refused} is refused; stop the agent of the one without the node's "
-            "data, and create a certificate for it with `orbctl init --node NAME`"
+    yield from map(_of_twins, look.twins)
+
+
+def _of_twins(twins: Twins) -> str:
+    start = f"two machines use the certificate of {twins.node}"
+    if twins.waits:
+        return (
+            f"{start}: {twins.refused} gets the name once {twins.first} has been silent for "
+            f"{CLONE_WAITS_S / 60:.0f} minutes; if the one that waits has the node's data, reboot "
+            "it to end the wait, else stop its agent"
         )
+    return (
+        f"{start}: {twins.first} keeps the name, and {twins.refused} is refused; stop the agent "
+        "of the one without the node's data, and create a certificate for it with `orbctl init "
+        "--node NAME`"
+    )
 
 
 def _of_nodes(look: Look) -> Iterator[str]:

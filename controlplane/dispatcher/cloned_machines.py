@@ -34,6 +34,8 @@ class Twins:
     first: Claim
     refused: Claim
     at_s: float
+    waits: bool = False
+    """Whether the first one is silent, and keeps the name only for CLONE_WAITS_S."""
 
 
 class NodeNames:
@@ -48,7 +50,9 @@ class NodeNames:
         self._first_refused_s: dict[tuple[NodeName, str], float] = {}
         """When each machine was first refused for a node."""
         self._originals: dict[NodeName, Claim] = {}
-        """The machine that had the name when another one was first refused."""
+        """The machine that had the name when another one was first refused, or shortly before."""
+        self._displaced: dict[NodeName, tuple[Claim, float]] = {}
+        """The machine that last lost the name to another one, and when."""
 
     def begin(self) -> None:
         """Start a term as leader: every node counts as heard now."""
@@ -57,17 +61,18 @@ class NodeNames:
         self._refused.clear()
         self._first_refused_s.clear()
         self._originals.clear()
+        self._displaced.clear()
 
     @property
     def twins(self) -> tuple[Twins, ...]:
-        """Recently refused machines, if the machine that has the name was heard since then."""
+        """Recently refused machines, if they wait, or the one with the name was heard since."""
         since = self._clock.monotonic() - REMEMBERED_S
         return tuple(
             one
             for node, one in self._refused.items()
             if one.at_s >= since
             and node in self._holders
-            and self._holders[node].heard_s > one.at_s
+            and (one.waits or self._holders[node].heard_s > one.at_s)
         )
 
     def take(self, session: Session, *, is_connected: bool) -> None:
@@ -78,7 +83,11 @@ class NodeNames:
         if first is not None and _keeps(first, session.claim, now - heard_s, is_connected):
             self._refuse(Twins(node, first, session.claim, now))
         if first is not None and self._waits_as_clone(session, first, heard_s):
-            self._refuse(Twins(node, first, session.claim, now), waits=True)
+            self._refuse(Twins(node, first, session.claim, now, waits=True))
+        if first is not None and not _may_be_one(first, session.claim):
+            self._displaced[node] = (first, now)
+            if len(self._displaced) > NODES_MAX:
+                del self._displaced[next(iter(self._displaced))]
         self._refused.pop(node, None)
         self._first_refused_s.pop((node, session.claim.machine), None)
         if len(self._holders) > 2 * len(self._state.nodes) + NODES_MAX:
@@ -94,7 +103,7 @@ class NodeNames:
         if refused_s is None or refused_s >= heard_s or session.node not in self._state.nodes:
             return False
         original = self._originals.get(session.node, first)
-        if claim.address == original.address and not claim.has_other_folder(original):
+        if _may_be_one(claim, original) and not _may_be_one(first, original):
             return False  # a clone has taken its name, and was stopped
         is_other = first.differs(claim) and not first.has_booted_with(claim)
         return is_other and self._clock.monotonic() - heard_s < CLONE_WAITS_S
@@ -109,7 +118,14 @@ class NodeNames:
             return None, 0.0
         return Claim(known.facts.machine, known.facts.address), self._began_s
 
-    def _refuse(self, twins: Twins, *, waits: bool = False) -> None:
+    def _original(self, twins: Twins) -> Claim:
+        """The machine that the name belongs to. A clone may have started just before it; one that
+        returns much later was replaced."""
+        former, lost_s = self._displaced.get(twins.node, (twins.first, 0.0))
+        is_back = _may_be_one(former, twins.refused) and twins.at_s - lost_s < CLONE_WAITS_S
+        return former if is_back else twins.first
+
+    def _refuse(self, twins: Twins) -> None:
         if twins.node not in self._refused:
             log.warning(
                 "two machines use the certificate of one node: the first one keeps the name",
@@ -123,7 +139,7 @@ class NodeNames:
         self._first_refused_s.setdefault((twins.node, twins.refused.machine), twins.at_s)
         if len(self._first_refused_s) > NODES_MAX:
             del self._first_refused_s[next(iter(self._first_refused_s))]
-        self._originals.setdefault(twins.node, twins.first)
+        self._originals.setdefault(twins.node, self._original(twins))
         if len(self._originals) > NODES_MAX:
             del self._originals[next(iter(self._originals))]
         until = (
@@ -132,12 +148,17 @@ class NodeNames:
         )
         raise Denied(
             f"another machine is {twins.node}: {twins.first}; this one is {twins.refused}"
-            + (until if waits else ""),
+            + (until if twins.waits else ""),
             remedy=(
                 "if this machine is the clone, create a certificate with its own name with `orbctl "
                 "init --node NAME`, and empty its data folder; else stop the agent of the other"
             ),
         )
+
+
+def _may_be_one(one: Claim, other: Claim) -> bool:
+    """Whether both may be one machine, before and after a reboot."""
+    return one.address == other.address and not one.has_other_folder(other)
 
 
 def _keeps(first: Claim, other: Claim, silent_s: float, is_connected: bool) -> bool:  # noqa: FBT001 - a fact

@@ -694,3 +694,15 @@ def test_two_machines_with_one_certificate_are_both_named() -> None:
         "data, and create a certificate for it with "
         "`orbctl init --node NAME`"
     )
+
+
+def test_a_machine_that_waits_for_the_name_of_a_silent_one_is_named() -> None:
+    first, other = Claim("a-1", "10.0.0.5"), Claim("b-1", "10.0.0.7")
+    twins = Twins(NodeName("n1"), first, other, 0.0, waits=True)
+    assert status(replace(a_look(State()), twins=[twins]), Filter()).problems == (
+        (
+            "two machines use the certificate of n1: 10.0.0.7 (machine b-1) gets the name once "
+            "10.0.0.5 (machine a-1) has been silent for 10 minutes; if the one that waits has the "
+            "node's data, reboot it to end the wait, else stop its agent"
+        ),
+    )

@@ -150,6 +150,55 @@ def test_the_first_machine_gets_its_name_back_soon_after_the_clone_is_stopped() 
     in_a_scene(story, a_state_with(a_node("n1")))
 
 
+async def refused_after_clone(scene: Scene, back: Claim, later_s: float) -> None:
+    """The clone starts while the first machine is off, which is *back* later. Then it stops."""
+    scene.dispatcher.sessions.leave(await connect(scene, FIRST))
+    await LoopClock().sleep(3_600)
+    clone = await connect(scene, CLONE)
+    await live(scene, clone, later_s)
+    with pytest.raises(Denied):
+        await connect(scene, back)
+    await live(scene, clone, 1)
+    scene.dispatcher.sessions.leave(clone)
+    await LoopClock().sleep(5)
+
+
+def test_a_machine_whose_clone_has_started_just_before_it_gets_its_name_back_soon() -> None:
+    rebooted = replace(FIRST, machine="cccc-1111")
+
+    async def story(scene: Scene) -> None:
+        await refused_after_clone(scene, rebooted, 30)
+        assert (await connect(scene, rebooted)).ended is None
+
+    in_a_scene(story, a_state_with(a_node("n1")))
+
+
+def test_a_machine_that_was_replaced_long_ago_waits_and_is_named() -> None:
+    rebooted = replace(FIRST, machine="cccc-1111")
+
+    async def story(scene: Scene) -> None:
+        await refused_after_clone(scene, rebooted, 601)
+        with pytest.raises(Denied):
+            await connect(scene, rebooted)
+        (twins,) = scene.dispatcher.names.twins
+        assert (twins.first, twins.refused, twins.waits) == (CLONE, rebooted, True)
+
+    in_a_scene(story, a_state_with(a_node("n1")))
+
+
+def test_a_clone_behind_the_same_nat_waits_too() -> None:
+    clone = replace(CLONE, address=FIRST.address)
+
+    async def story(scene: Scene) -> None:
+        await silent_beside(scene, clone)
+        await LoopClock().sleep(60)
+        with pytest.raises(Denied):
+            await connect(scene, clone)
+        assert (await connect(scene, replace(FIRST, machine="cccc-1111"))).ended is None
+
+    in_a_scene(story, a_state_with(a_node("n1")))
+
+
 def test_an_agent_with_a_new_data_folder_is_of_the_same_machine() -> None:
     async def story(scene: Scene) -> None:
         scene.dispatcher.sessions.leave(await connect(scene, FIRST))
