@@ -25,6 +25,11 @@ from orb.config_kinds import CLIENT_PORT, NAME, parse_server
 from orb.errors import Conflict, InvalidInput
 from orb.tls import Identity, cluster_mark
 
+FORGOTTEN_TOO = (
+    "Renewed certificates also work for people, nodes and servers that you have removed: delete "
+    "their folders before you copy the files."
+)
+
 
 @click.command()
 @click.argument("directory", type=ManifestPath(path_type=Path), default=Path("orb-certs"))
@@ -83,6 +88,7 @@ def init(
         wanted |= {Identity("user", user): [] for user in people}
     if renew and not servers and not nodes and _is_default("users"):
         wanted = present(directory) or wanted
+        note(FORGOTTEN_TOO)
     certificates = folder_of(directory, Identity("user", (people or users)[0])).absolute()
     known = _known(name, certificates, directory / "ca" / "ca.pem") if places else None
     if known is not None and _is_default("users"):

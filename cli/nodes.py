@@ -16,6 +16,7 @@ from orb.cluster import NodeView
 from orb.constraints import check_label
 from orb.errors import Conflict, InvalidInput, NotFound
 from orb.lifecycle import Availability
+from orb.spec import DEFAULT_ENVIRONMENT
 
 if TYPE_CHECKING:
     from cli.client import Client
@@ -85,13 +86,16 @@ def drain(
 
     Each new task is ready before the old one stops, unless its service stops first. Running jobs
     are not interrupted: they finish first, or stop after --job-timeout. If only replicas are left
-    whose volumes lie there, it fails and names them.
+    whose volumes lie there, it fails and names them. Global services do not move: they stop there
+    until `orbctl uncordon`, and their volumes stay.
     """
     import asyncio
 
     suggest_environment(None)
     limit = None if job_timeout is None else round(job_timeout * 1000)
-    confirm(scope.run(lambda client: _consequence(client, nodes)), yes=yes)
+    consequence = scope.run(lambda client: _consequence(client, nodes))
+    scope.run(lambda client: _name_global_services(client, nodes))
+    confirm(consequence, yes=yes)
 
     async def work(client: "Client") -> None:
         if limit is not None:
@@ -163,13 +167,18 @@ def _forget_user(scope: Scope, user: str, *, yes: bool) -> None:
     is_known = scope.run(lambda client: client.forget_user(name))
     click.echo(
         f"{plain(name)} has no access from now on. `orbctl init --renew --user {plain(name)}` "
-        "creates a certificate that works again."
+        f"creates a certificate that works again. {_renewed_with_all(f'users/{plain(name)}')}"
     )
     if not is_known:
         note(
             "warning: the leading server has seen no certificate with this name since it started: "
             "check the name, which is that in `certs/users`"
         )
+
+
+def _renewed_with_all(folder: str) -> str:
+    """`orbctl init` asks no server, so it cannot know who was forgotten."""
+    return f"So does a renewal of all certificates, unless you delete `certs/{folder}`."
 
 
 def _forget_node(scope: Scope, node: str, *, yes: bool) -> None:
@@ -179,7 +188,8 @@ def _forget_node(scope: Scope, node: str, *, yes: bool) -> None:
     if scope.run(lambda client: client.remove_node(node)):
         click.echo(
             f"{node} is removed, and its certificate is refused from now on. `orbctl init --renew "
-            f"--node {node}` creates a new one, with which it can join again."
+            f"--node {node}` creates a new one, with which it can join again. "
+            + _renewed_with_all(f"nodes/{node}")
         )
     else:
         click.echo(f"{node} is removed. It can join again, because some servers are outdated.")
@@ -244,6 +254,23 @@ async def _consequence(client: "Client", nodes: tuple[str, ...]) -> str:
     if not others:
         return f"{start}, but no other node is ready: the tasks wait for one."
     return f"{start} to {count(len(others), 'other ready node')}."
+
+
+async def _name_global_services(client: "Client", nodes: tuple[str, ...]) -> None:
+    """Name the global services that run on the nodes: a drain stops them, with or without data."""
+    found = []
+    for view in await client.services(Query(kind="services")):
+        if view.mode != "global":
+            continue
+        own = Query(kind="replicas", environment=view.environment, app=view.app, service=view.name)
+        if any(one.node in nodes and one.state == "running" for one in await client.replicas(own)):
+            where = "" if view.environment == DEFAULT_ENVIRONMENT else f" in {view.environment}"
+            found.append(f"{view.app}.{view.name}{where}")
+    if found:
+        note(
+            f"these global services stop on {', '.join(nodes)} until `orbctl uncordon`, and any "
+            f"data in their volumes stays there: {plain(', '.join(found))}"
+        )
 
 
 async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:

@@ -278,6 +278,7 @@ def test_all_certificates_of_a_folder_are_renewed_with_their_addresses(home: Pat
     before = {path: path.read_bytes() for path in folder.glob("*/*/cert.pem")}
     told = CliRunner().invoke(main, ["init", "certs", "--renew"], catch_exceptions=False)
     assert "4 certificates created" in told.stdout
+    assert "also work for people, nodes and servers that you have removed" in told.stderr
     assert all(path.read_bytes() != old for path, old in before.items())
     found = {
         name: addresses_of(folder / "servers" / name / "cert.pem", Identity("server", name))

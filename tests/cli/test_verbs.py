@@ -336,6 +336,19 @@ def test_a_drain_without_a_terminal_is_refused_and_says_what_it_would_do(
     assert cluster.asked("SetAvailability") == []
 
 
+def test_a_drain_names_the_global_services_that_it_stops(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.nodes = [a_node_view("n1"), a_node_view("n2")]
+    cluster.services = [a_service_view(), a_service_view("store", mode="global")]
+    cluster.replicas = [a_replica_view(service="store", name="store/1", node="n1")]
+    assert orbctl("drain", "n1", "-y", "-d").stderr == (
+        "these global services stop on n1 until `orbctl uncordon`, and any data in their volumes "
+        "stays there: shop.store\n"
+    )
+    assert orbctl("drain", "n2", "-y", "-d").stderr == ""
+
+
 def test_a_drain_stays_until_the_node_is_empty(orbctl: Orbctl, cluster: FakeCluster) -> None:
     cluster.nodes = [a_node_view("n1", tasks=0)]
     result = orbctl("drain", "n1", "-y")
@@ -438,6 +451,7 @@ def test_the_access_of_a_person_is_withdrawn_by_name(orbctl: Orbctl, cluster: Fa
     good, unknown = (orbctl("forget", "-y", "--user", name) for name in ("user:ann", "anne"))
     assert [request.user for request in cluster.asked("ForgetUser")] == ["ann", "anne"]
     assert good.stdout.startswith("ann has no access from now on. `orbctl init --renew --user ann`")
+    assert good.stdout.endswith("all certificates, unless you delete `certs/users/ann`.\n")
     assert (good.stderr, "check the name" in unknown.stderr) == ("", True)
 
 
