@@ -79,6 +79,23 @@ def test_a_new_cluster_begins_when_its_last_server_has_been_started() -> None:
     assert write(world) == 5
 
 
+@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("servers", [2, 3, 5])
+def test_founders_that_chose_different_first_terms_agree_on_one(servers: int, seed: int) -> None:
+    world = World(seed, servers)
+    for host in world.hosts.values():
+        assert host.server is not None
+        host.server.choose_first_term()
+        host.slow = 60.0  # so that several of them are candidates at once
+    world.run(5.0)
+    write(world)
+    world.run(1.0)
+
+    terms = {host.server.term if host.server else 0 for host in world.hosts.values()}
+    assert (len(terms), world.counts["acknowledged"]) == (1, 5)
+    assert min(terms) > servers
+
+
 def test_once_begun_a_cluster_goes_on_without_a_server_that_has_nothing_yet() -> None:
     world = World(3, 3)
     world.run(0.2)
