@@ -181,7 +181,10 @@ class Install(Membership):
     def _send_piece(self, peer: str, progress: Progress) -> None:
         info, offset = progress.snapshot, progress.offset
         progress.chunk_after = self.around.clock() + self.settings.election_max_s
-        if info is None or not self.around.connected(peer):
+        # Heartbeats ask first who is there. An empty server that waits to replace the member would
+        # find the member's folder in the snapshot, and stop.
+        answers = peer in self.heard_recently(self.settings.election_max_s)
+        if info is None or not answers or not self.around.connected(peer):
             return
         term, size = self.term, self.settings.snapshot_chunk_bytes
 

@@ -8,6 +8,7 @@ from controlplane.raft.messages import (
     Message,
     PreVoteReply,
     Removed,
+    SnapshotReply,
     Stranger,
     Vote,
 )
@@ -123,7 +124,7 @@ class Membership(Core):
             return True
         if self.state == RaftState.LEADER:
             self.send(peer, Stranger(self.term, identity))
-        return not isinstance(message, Vote | PreVoteReply | AppendReply)
+        return not isinstance(message, Vote | PreVoteReply | AppendReply | SnapshotReply)
 
     def has_lost_folder(self, name: str) -> bool:
         """Whether a member answers with another folder than its known one."""
