@@ -11,8 +11,9 @@ from typing import NamedTuple
 from controlplane.state import homes, indexes, last_uses
 from controlplane.state.records import Use
 from controlplane.state.tables import State
-from controlplane.state.used_volumes import volume_of, with_volumes
+from controlplane.state.used_volumes import volume_of
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
+from orb.lifecycle import ReleaseStatus
 from orb.spec import Mount, ServiceSpec, TaskSpec
 
 
@@ -73,18 +74,46 @@ def _copies(state: State, app: AppKey, reported: Collection[str]) -> Iterator[_C
     """The newest comes last. A volume that only other nodes have *reported* is from before the
     replica got its home, as when its service was removed and added again."""
     names = state.services_of_app.get(app, ())
-    services = {name: state.services[ServiceKey(*app, name)] for name in names}
-    now = {volume_of(m) for one in services.values() for m in one.spec.task.container.mounts}
+    services = (state.services[ServiceKey(*app, name)] for name in names)
+    now = {volume_of(m) for one in services for m in one.spec.task.container.mounts}
+    former = dict(_former_homes(state, app))
     for spec, mount in _declared(state, app):
-        service = services.get(spec.name)
-        if service is None or service.spec.is_global:
-            continue
-        task = with_volumes(replace(service, spec=spec), mount.__eq__).spec.task
-        volume = f"{app.environment}.{app.app}.{mount.source}"
-        for replica in state.replicas_in(service.key)[: spec.replicas]:
+        key, volume = ServiceKey(*app, spec.name), f"{app.environment}.{app.app}.{mount.source}"
+        task = replace(spec.task, container=replace(spec.task.container, mounts=(mount,)))
+        there = {ReplicaKey(*key, 1): former.get((key, volume))}
+        is_replicated = key in state.services and not state.services[key].spec.is_global
+        for replica in state.replicas_in(key)[: spec.replicas] if is_replicated else ():
             node = None if replica.home is None else state.nodes.get(replica.home)
             if node is not None and (volume in node.facts.volumes or volume not in reported):
-                yield _Copy(replica.key, node.name, volume, task, volume_of(mount) not in now)
+                there[replica.key] = node.name
+        for one, home in there.items():
+            if home is not None:
+                yield _Copy(one, home, volume, task, volume_of(mount) not in now)
+
+
+def _former_homes(
+    state: State, app: AppKey
+) -> Iterator[tuple[tuple[ServiceKey, str], NodeName | None]]:
+    """Each removed service and volume, with the home that its first replica had. That is known if
+    only one node has all its volumes."""
+    for key, volumes in _removed(state, app):
+        nodes = [one.name for one in state.nodes.values() if volumes <= {*one.facts.volumes}]
+        for volume in sorted(volumes):
+            yield (key, volume), nodes[0] if len(nodes) == 1 else None
+
+
+def _removed(state: State, app: AppKey) -> Iterator[tuple[ServiceKey, set[str]]]:
+    """The services that the kept releases have removed, oldest first, each with the volumes that
+    it has had since it was added."""
+    had: dict[ServiceKey, set[str]] = {}
+    for _, release in sorted(state.releases[app].items()):
+        specs = {ServiceKey(*app, one.name): one for one in release.spec.services}
+        for key in [one for one in had if one not in specs]:
+            yield key, had.pop(key)
+        for key, spec in specs.items() if release.status is ReleaseStatus.DONE else ():
+            runs = spec.replicas > 0 and not spec.is_global
+            for data in last_uses.named(ReplicaKey(*key, 1), spec.task) if runs else ():
+                had.setdefault(key, set()).add(data.reported)
 
 
 def _declared(state: State, app: AppKey) -> Iterable[tuple[ServiceSpec, Mount]]:

@@ -3,7 +3,15 @@
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import colocation, finishing, homes, indexes, last_uses, taken_over
+from controlplane.state import (
+    colocation,
+    finishing,
+    homes,
+    indexes,
+    last_uses,
+    own_copies,
+    taken_over,
+)
 from controlplane.state.commands import (
     TASKS_PER_COMMAND_MAX,
     Answer,
@@ -62,7 +70,8 @@ def occupy(state: State, key: ReplicaKey, home: NodeName | None, *, is_restart: 
         taken = taken_over.node_of(state, key, newest) if old is None else None
         replica = replace(replica, home=taken or colocation.shared_home(state, key))
     if replica.home is None and old is None and not _shares_new_data(state, key):
-        replica = replace(replica, home=homes.from_before(state, key) or home)
+        former = homes.from_before(state, key)
+        replica = replace(replica, home=own_copies.node_of(state, key, newest) or former or home)
     if replica.home is None and old is not None and state.rules >= FOLLOWS_OTHER_APPS_RULES:
         replica = replace(replica, home=home)
     if replica.home is None and (found := last_uses.node_of(state, key, newest)) is not None:

@@ -109,3 +109,48 @@ def test_an_undo_warns_of_a_volume_that_returns_with_several_copies(
     )
     told = disks.cluster.do(UNDO).details
     assert [line for line in told if line.startswith("warning")] == [warning] * warnings
+
+
+def test_a_removed_service_returns_to_the_only_node_with_all_its_volumes() -> None:
+    api, db = Version("z", avoids="n2"), Version("xy", avoids="n1")
+    disks = upgraded_after(
+        {"api": api, "db": db},
+        {"db": db._replace(volumes="x"), "web": Version("")},
+        {"api": api._replace(volumes="x", avoids="n2")},
+        {"api": api},
+    )
+    disks.empty_starts.clear()
+    disks.release(60, api=api, db=Version("xy"))
+    assert (disks.cluster.where("db/1"), disks.empty_starts) == (["n2"], [])
+
+
+def test_a_removed_service_that_replaces_another_one_waits_for_its_second_volume() -> None:
+    disks = upgraded_after(
+        {"db": Version("xy", avoids="n1")},
+        {"api": Version("z", avoids="n2")},
+        {"api": Version("x")},
+    )
+    disks.empty_starts.clear()
+    disks.release(60, db=Version("xy"))
+    assert (disks.cluster.living(), disks.empty_starts) == (["db/1@None r4 NEW"], [])
+    disks.release(60, db=Version("wy"))
+    assert (disks.cluster.where("db/1"), disks.empty_starts) == (["n2"], [])
+
+
+def test_a_service_goes_to_the_volume_of_a_removed_one() -> None:
+    web = Version("w", avoids="n2")
+    disks = upgraded_after({"db": Version("y", avoids="n1"), "web": web}, {"web": web})
+    disks.release(60, web=Version("yz"))
+    assert (disks.cluster.where("web/1"), disks.empty_starts) == (["n2"], [])
+
+
+def test_a_service_that_was_added_again_elsewhere_does_not_get_its_first_volume_empty() -> None:
+    web = Version("")
+    disks = upgraded_after(
+        {"db": Version("y", avoids="n1"), "web": web},
+        {"web": web},
+        {"db": Version("z", avoids="n2"), "web": web},
+    )
+    disks.release(60, db=Version("yz"), web=web)
+    running = ["db/1@n1 r3 RUNNING", "web/1@n2 r1 RUNNING"]
+    assert (disks.cluster.living(), disks.empty_starts) == (running, [])
