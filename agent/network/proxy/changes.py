@@ -167,11 +167,21 @@ def _changed(backend: str, server: Server, there: Known) -> Iterator[Order]:
     if there.place != server.place:
         where = f"{server.place.address} port {server.place.port}"
         yield Order(f"set server {name} addr {where}", any_answer=True)
-        word = "enable" if server.is_checked else "disable"
-        yield Order(f"{word} health {name}", any_answer=True)
+        if server.is_checked:
+            yield Order(f"enable health {name}", any_answer=True)
+        else:
+            yield from _without_checks(name)
     if there.weight != server.weight:
         yield Order(f"set server {name} weight {server.weight}")
     if there.is_off or there.is_draining:
         if server.is_checked:
             yield Order(f"enable health {name}")
+        else:
+            yield from _without_checks(name)
         yield Order(f"set server {name} state ready")
+
+
+def _without_checks(name: str) -> Iterator[Order]:
+    """End the health checks of a server that is in use. If they have failed, it would stay down."""
+    yield Order(f"disable health {name}", any_answer=True)
+    yield Order(f"set server {name} health up", any_answer=True)

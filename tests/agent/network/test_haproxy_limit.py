@@ -158,3 +158,38 @@ async def test_the_next_agent_keeps_connections_of_a_server_that_never_had_check
     finally:
         await bench.proxy.end()
         server.close()
+
+
+@pytest.mark.parametrize("has_left", [False, True], ids=["by another way", "after it had left"])
+async def test_a_server_that_was_down_is_used_again_when_its_checks_end(
+    tmp_path: Path, *, has_left: bool
+) -> None:
+    """The ports of its node may be closed, so it is down while it is not reached directly."""
+
+    async def greet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.read(100)
+        writer.write(b"hello")
+
+    async def is_down() -> bool:
+        rows = read_rows(*await bench.process.socket.ask([f"@!{pid} show stat -1 4 -1"]))
+        return all(row.is_down for row in rows.values())
+
+    target = free_port()
+    bench = Bench(tmp_path, Haproxy(tmp_path, SystemClock()), free_port(), target)
+    closed = Place(HERE if has_left else "127.0.0.2", target)
+    direct = with_server(bench.layout(1), "t1", Place(HERE, target), is_checked=False)
+    try:
+        await bench.proxy.put(with_server(bench.layout(1), "t1", closed, is_checked=True))
+        (pid,) = await bench.workers()
+        await patiently(is_down)
+        if has_left:
+            await bench.proxy.put(bench.layout())
+            await bench.proxy.busy()
+        await bench.proxy.put(direct)
+        async with await start_server(greet, HERE, target):
+            reader, writer = await asyncio.open_connection(HERE, bench.port)
+            writer.write(b"\0a")
+            assert await reader.read() == b"hello"
+            writer.close()
+    finally:
+        await bench.proxy.end()
