@@ -70,7 +70,7 @@ class _Record:
     sampled_at: Millis = Millis(0)
     is_by_latency: bool = False
     replicas: int = 0
-    """The wanted replicas when response times were last sampled."""
+    """The wanted replicas at the last sample."""
     keep_s: float = 0.0
     """How long peaks are remembered, in seconds."""
     bounds_of: tuple[int, Autoscale] | None = None
@@ -88,6 +88,15 @@ class _Record:
             self.workload.useful, self.backlog = None, Backlog()
             self.workload.loads.pop(Metric.LAG, None)
         self.lag = lag
+
+    def note_replicas(self, service: Service) -> None:
+        """Drop samples that follow from a higher number of replicas. Those of memory are not too
+        high for a number that autoscaling has chosen."""
+        if service.spec.replicas < self.replicas:
+            self.workload.loads.pop(Metric.LATENCY, None)
+            if service.choice is not None and service.choice.author:
+                self.workload.loads.pop(Metric.MEMORY, None)
+        self.replicas = service.spec.replicas
 
     def note_cpu(self, now: Millis) -> None:
         """Record the request rate during the last measurement of CPU."""
@@ -202,6 +211,7 @@ def _sample(record: _Record, view: View, key: ServiceKey, now: Millis, *, is_who
     record.is_by_latency = autoscale.latency_ms is not None
     lag = autoscale.lag
     record.note_lag(lag)
+    record.note_replicas(service)
     record.wanted = None if lag is None else (_able_to_run(view.state, service), lag.target)
     _take_time(record, autoscale, now)
     _take_requests(record, view.state, service, now, is_whole=is_whole)
@@ -281,9 +291,6 @@ def _take_answers(
         chance = max(1.0, rate) * 1000 / REPORT_MS
         _add(record.workload, Metric.REQUESTS, now, (rate, chance), autoscale, is_whole=is_whole)
     if autoscale.latency_ms is not None:
-        if wanted < record.replicas:  # the samples follow from the former number
-            record.workload.loads.pop(Metric.LATENCY, None)
-        record.replicas = wanted
         needed = record.latency.needed(now, autoscale.latency_ms, ready, rate, tasks - ready)
         record.workload.p99_ms = record.latency.p99_ms
         if needed is None:
@@ -341,7 +348,9 @@ def _take_usage(
         if share is None:
             continue
         if amounts:
-            total = sum(amounts) / len(amounts) * count
+            # Replicas that are about to go leave their work to the others, but not their memory.
+            counted = count if metric is Metric.CPU else min(count, service.spec.replicas)
+            total = sum(amounts) / len(amounts) * counted
             chance = (total * _STEADY) ** 2
             # If the few ready replicas are overloaded, the load of the others is unknown.
             hides = count < service.spec.replicas and total > share * whole * count
