@@ -17,7 +17,8 @@ GONE_S: Final = 5.0
 """After this silence, in seconds, another machine may take the name."""
 CLONE_WAITS_S: Final = 600.0
 """The same for a machine that has run beside the one with the name: a restart of that one, or of
-its agent, must not give the name to a clone without its data."""
+its agent, must not give the name to a clone without its data. A machine that had the name before
+waits too: one whose clone has started first looks the same as one that was replaced."""
 REMEMBERED_S: Final = 60.0
 """How long a refused machine is listed, in seconds; its agent retries much sooner."""
 NODES_MAX: Final = 10_000
@@ -49,10 +50,6 @@ class NodeNames:
         self._refused: dict[NodeName, Twins] = {}
         self._first_refused_s: dict[tuple[NodeName, str], float] = {}
         """When each machine was first refused for a node."""
-        self._originals: dict[NodeName, Claim] = {}
-        """The machine that had the name when another one was first refused, or shortly before."""
-        self._displaced: dict[NodeName, tuple[Claim, float]] = {}
-        """The machine that last lost the name to another one, and when."""
 
     def begin(self) -> None:
         """Start a term as leader: every node counts as heard now."""
@@ -60,8 +57,6 @@ class NodeNames:
         self._holders.clear()
         self._refused.clear()
         self._first_refused_s.clear()
-        self._originals.clear()
-        self._displaced.clear()
 
     @property
     def twins(self) -> tuple[Twins, ...]:
@@ -84,10 +79,6 @@ class NodeNames:
             self._refuse(Twins(node, first, session.claim, now))
         if first is not None and self._waits_as_clone(session, first, heard_s):
             self._refuse(Twins(node, first, session.claim, now, waits=True))
-        if first is not None and not _may_be_one(first, session.claim):
-            self._displaced[node] = (first, now)
-            if len(self._displaced) > NODES_MAX:
-                del self._displaced[next(iter(self._displaced))]
         self._refused.pop(node, None)
         self._first_refused_s.pop((node, session.claim.machine), None)
         if len(self._holders) > 2 * len(self._state.nodes) + NODES_MAX:
@@ -102,9 +93,6 @@ class NodeNames:
         refused_s = self._first_refused_s.get((session.node, claim.machine))
         if refused_s is None or refused_s >= heard_s or session.node not in self._state.nodes:
             return False
-        original = self._originals.get(session.node, first)
-        if _may_be_one(claim, original) and not _may_be_one(first, original):
-            return False  # a clone has taken its name, and was stopped
         is_other = first.differs(claim) and not first.has_booted_with(claim)
         return is_other and self._clock.monotonic() - heard_s < CLONE_WAITS_S
 
@@ -117,13 +105,6 @@ class NodeNames:
         if known is None or known.status is NodeStatus.DOWN:
             return None, 0.0
         return Claim(known.facts.machine, known.facts.address), self._began_s
-
-    def _original(self, twins: Twins) -> Claim:
-        """The machine that the name belongs to. A clone may have started just before it; one that
-        returns much later was replaced."""
-        former, lost_s = self._displaced.get(twins.node, (twins.first, 0.0))
-        is_back = _may_be_one(former, twins.refused) and twins.at_s - lost_s < CLONE_WAITS_S
-        return former if is_back else twins.first
 
     def _refuse(self, twins: Twins) -> None:
         if twins.node not in self._refused:
@@ -139,9 +120,6 @@ class NodeNames:
         self._first_refused_s.setdefault((twins.node, twins.refused.machine), twins.at_s)
         if len(self._first_refused_s) > NODES_MAX:
             del self._first_refused_s[next(iter(self._first_refused_s))]
-        self._originals.setdefault(twins.node, self._original(twins))
-        if len(self._originals) > NODES_MAX:
-            del self._originals[next(iter(self._originals))]
         until = (
             f". It gets the name once the other has been silent for {CLONE_WAITS_S / 60:.0f} "
             "minutes, or after a reboot of this one"
@@ -154,11 +132,6 @@ class NodeNames:
                 "init --node NAME`, and empty its data folder; else stop the agent of the other"
             ),
         )
-
-
-def _may_be_one(one: Claim, other: Claim) -> bool:
-    """Whether both may be one machine, before and after a reboot."""
-    return one.address == other.address and not one.has_other_folder(other)
 
 
 def _keeps(first: Claim, other: Claim, silent_s: float, is_connected: bool) -> bool:  # noqa: FBT001 - a fact

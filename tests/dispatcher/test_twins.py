@@ -133,27 +133,26 @@ def test_a_successor_that_was_started_too_early_gets_the_name(
     in_a_scene(story, a_state_with(a_node("n1")))
 
 
-def test_the_first_machine_gets_its_name_back_soon_after_the_clone_is_stopped() -> None:
-    rebooted = replace(FIRST, machine="cccc-1111")
+@pytest.mark.parametrize("back_after_s", [30, 3_600])
+@pytest.mark.parametrize("is_early", [True, False], ids=["started too early", "started in time"])
+def test_a_replaced_machine_does_not_take_the_name_while_its_successor_starts_again(
+    back_after_s: float, *, is_early: bool
+) -> None:
+    replaced = replace(FIRST, machine="cccc-1111")
 
     async def story(scene: Scene) -> None:
-        await silent_beside(scene, CLONE)
+        await silent_beside(scene, *([CLONE] if is_early else []))
         await LoopClock().sleep(600)
-        clone = await connect(scene, CLONE)
+        await silent_after_refusal(scene, replaced, back_after_s)
         with pytest.raises(Denied):
-            await connect(scene, rebooted)
-        await live(scene, clone, 1)
-        scene.dispatcher.sessions.leave(clone)
-        await LoopClock().sleep(5)
-        assert (await connect(scene, rebooted)).ended is None
+            await connect(scene, replaced)
+        assert (await connect(scene, CLONE)).ended is None
 
     in_a_scene(story, a_state_with(a_node("n1")))
 
 
-async def refused_after_clone(scene: Scene, back: Claim, later_s: float) -> None:
-    """The clone starts while the first machine is off, which is *back* later. Then it stops."""
-    scene.dispatcher.sessions.leave(await connect(scene, FIRST))
-    await LoopClock().sleep(3_600)
+async def silent_after_refusal(scene: Scene, back: Claim, later_s: float) -> None:
+    """The clone has the name when the first machine is *back* later. Then it falls silent."""
     clone = await connect(scene, CLONE)
     await live(scene, clone, later_s)
     with pytest.raises(Denied):
@@ -163,25 +162,24 @@ async def refused_after_clone(scene: Scene, back: Claim, later_s: float) -> None
     await LoopClock().sleep(5)
 
 
-def test_a_machine_whose_clone_has_started_just_before_it_gets_its_name_back_soon() -> None:
-    rebooted = replace(FIRST, machine="cccc-1111")
+@pytest.mark.parametrize(
+    ("later_s", "machine"), [(595, "cccc-1111"), (0, "eeee-1111")], ids=["waits", "reboots"]
+)
+def test_a_machine_whose_clone_has_started_first_is_named_and_gets_its_name_back(
+    later_s: float, machine: str
+) -> None:
+    back = replace(FIRST, machine="cccc-1111")
 
     async def story(scene: Scene) -> None:
-        await refused_after_clone(scene, rebooted, 30)
-        assert (await connect(scene, rebooted)).ended is None
-
-    in_a_scene(story, a_state_with(a_node("n1")))
-
-
-def test_a_machine_that_was_replaced_long_ago_waits_and_is_named() -> None:
-    rebooted = replace(FIRST, machine="cccc-1111")
-
-    async def story(scene: Scene) -> None:
-        await refused_after_clone(scene, rebooted, 601)
-        with pytest.raises(Denied):
-            await connect(scene, rebooted)
+        await silent_beside(scene)
+        await LoopClock().sleep(3_600)
+        await silent_after_refusal(scene, back, 30)
+        with pytest.raises(Denied, match="or after a reboot of this one"):
+            await connect(scene, back)
         (twins,) = scene.dispatcher.names.twins
-        assert (twins.first, twins.refused, twins.waits) == (CLONE, rebooted, True)
+        assert (twins.first, twins.refused, twins.waits) == (CLONE, back, True)
+        await LoopClock().sleep(later_s)
+        assert (await connect(scene, replace(back, machine=machine))).ended is None
 
     in_a_scene(story, a_state_with(a_node("n1")))
 
