@@ -86,9 +86,9 @@ def init(
     if not _is_default("users") or not (people or (renew and wanted)):
         people = [_checked_name(user) for user in users]
         wanted |= {Identity("user", user): [] for user in people}
-    if renew and not servers and not nodes and _is_default("users"):
+    renews_all = renew and not servers and not nodes and _is_default("users")
+    if renews_all:
         wanted = present(directory) or wanted
-        note(FORGOTTEN_TOO)
     certificates = folder_of(directory, Identity("user", (people or users)[0])).absolute()
     known = _known(name, certificates, directory / "ca" / "ca.pem") if places else None
     if known is not None and _is_default("users"):
@@ -96,12 +96,9 @@ def init(
     authority, state_of_ca = authority_in(directory, name, renew=renew)
     made = ensure(directory, authority, wanted, renew=renew)
     click.echo(f"CA of {cluster}: {directory / 'ca'} ({state_of_ca})")
-    for identity in wanted:
-        state = "made" if identity in made else "kept"
-        click.echo(f"  {str(identity).ljust(20)} {folder_of(directory, identity)} ({state})")
-    click.echo(
-        f"{count(len(made), 'certificate')} created. Keep {directory / 'ca'} safe and offline."
-    )
+    _list_certificates(directory, list(wanted), made)
+    if renews_all:
+        note(FORGOTTEN_TOO)
     if state_of_ca == "new" and not places:
         note(
             f"warning: {directory / 'ca'} is the CA of a new cluster, whose servers are missing\n"
@@ -110,6 +107,15 @@ def init(
     _warn_of_other_name(cluster, name)
     if places:
         _write_context(name, [address for _, address in places], certificates, known)
+
+
+def _list_certificates(directory: Path, wanted: list[Identity], made: list[Identity]) -> None:
+    for identity in wanted:
+        state = "made" if identity in made else "kept"
+        click.echo(f"  {str(identity).ljust(20)} {folder_of(directory, identity)} ({state})")
+    click.echo(
+        f"{count(len(made), 'certificate')} created. Keep {directory / 'ca'} safe and offline."
+    )
 
 
 def _warn_of_other_name(cluster: str, name: str) -> None:

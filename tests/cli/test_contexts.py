@@ -271,6 +271,11 @@ def test_a_damaged_context_holds_up_no_other_one(
         load("bad", environ)
 
 
+def test_a_renewal_that_fails_speaks_of_no_renewed_certificates(home: Path) -> None:
+    told = CliRunner().invoke(main, ["init", str(home / "empty"), "--renew"])
+    assert (told.exit_code, "Renewed certificates" in told.stderr) == (1, False)
+
+
 def test_all_certificates_of_a_folder_are_renewed_with_their_addresses(home: Path) -> None:
     arguments = ["init", "certs", "--server", "s1=10.0.0.1", "--server", "s2=db.example.com"]
     CliRunner().invoke(main, [*arguments, "--node", "n1"], catch_exceptions=False)
