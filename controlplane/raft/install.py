@@ -15,6 +15,9 @@ log = Logger("snapshots")
 RETRY_S_MAX: Final = 10.0
 """The longest pause before a failed snapshot is repeated, in seconds."""
 
+SILENT_S_MAX: Final = 30.0
+"""How long an older snapshot is kept for a server that does not answer, in seconds."""
+
 SNAPSHOT_BYTES_MAX: Final = 16 * 1024 * 1024 * 1024
 """The largest snapshot that is accepted from a leader; a larger one is ignored."""
 
@@ -44,8 +47,8 @@ class Install(Membership):
     def compact(self, now: float) -> None:
         """Create a snapshot if enough was applied since the last one. Delete older ones that other
         servers have received meanwhile, because they may contain deleted secrets."""
-        if self.storage.snapshots.keep and self._keep_sent():
-            self.around.bulk.submit(self.storage.snapshots.drop_older, self._dropped)
+        if self.storage.snapshots.keep:
+            self._keep_sent()
         if self._incoming and self._incoming[2] <= self.commit_index and not self._receiving:
             self._incoming = None  # entries have arrived instead, so no further piece is accepted
             self.around.bulk.submit(self.storage.snapshots.drop_received, self._dropped)
@@ -156,24 +159,25 @@ class Install(Membership):
         self._keep_sent()
         self._send_piece(peer, progress)
 
-    def _keep_sent(self) -> bool:
-        """Keep a snapshot while it is being sent, even if there is a newer one. Returns whether the
-        kept files changed."""
+    def _keep_sent(self) -> None:
+        """Keep a snapshot while it is being sent, even if there is a newer one, and no longer."""
         before = self.storage.snapshots.keep
         self.storage.snapshots.keep = frozenset(
             one.snapshot.name
             for one in self.progress.values()
             if one.phase is Phase.SNAPSHOT and one.snapshot is not None
         )
-        return self.storage.snapshots.keep != before
+        if before - self.storage.snapshots.keep:
+            self.around.bulk.submit(self.storage.snapshots.drop_older, self._dropped)
 
     def resend_pieces(self, now: float) -> None:
         """Repeat unanswered pieces. Replace a snapshot by the newest one if the log no longer
-        continues from it."""
+        continues from it, or if the server cannot take it: it may contain deleted secrets."""
         for peer, progress in self.progress.items():
             if progress.phase is Phase.SNAPSHOT and now >= progress.chunk_after:
                 old = progress.snapshot
-                if old is None or self.journal.term_at(old.index) is None:
+                stalled = progress.disk_full or now - progress.heard_at > SILENT_S_MAX
+                if old is None or stalled or self.journal.term_at(old.index) is None:
                     self.start_snapshot_to(peer, progress)
                 else:
                     self._send_piece(peer, progress)

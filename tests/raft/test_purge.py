@@ -4,9 +4,13 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TypeVar
 
+import pytest
+
 from controlplane.raft.messages import Append, SnapshotChunk
 from controlplane.raft.storage import Storage
 from tests.raft.lone import Lone
+from tests.raft.test_founding import write
+from tests.raft.world import World
 
 T = TypeVar("T")
 
@@ -95,3 +99,30 @@ class Slow:
     def submit(self, work: Callable[[], T], done: Callable[[T | Exception], None]) -> None:
         del work, done
         self.jobs += 1
+
+
+@pytest.mark.parametrize("trouble", ["is off", "waits to be replaced", "has no room"])
+def test_no_older_snapshot_is_kept_for_a_server_that_cannot_take_it(trouble: str) -> None:
+    world = World(1, 3)
+    world.run(5.0)
+    write(world)
+    leader = world.leader()
+    assert leader is not None
+    assert leader.server is not None
+    away = next(host for host in world.hosts.values() if host is not leader)
+    away.crash()
+    write(world, 300)
+    if trouble == "waits to be replaced":
+        world.newcomer(away.name)
+    elif trouble == "has no room":
+        away.start()
+        away.disk.full = True
+    write(world, 2)
+
+    leader.machine.forgotten_at = leader.server.last_applied
+    world.run(40.0)
+
+    assert leader.server.snapshot is not None
+    assert leader.server.snapshot.index == leader.machine.forgotten_at
+    snapshots = [name for name in leader.disk.names() if name.startswith("snapshot")]
+    assert snapshots == [leader.server.snapshot.name]
