@@ -57,7 +57,23 @@ def has_data_elsewhere(state: State, service: Service, task: Task, home: NodeNam
         found = [left] if left else [*bound, _where_used(state, task.replica, volume)]
         if any(nodes and home not in nodes for nodes in found):
             return True
+        if _sharer_has_it_elsewhere(state, task.replica, volume, home):
+            return True
     return False
+
+
+def _sharer_has_it_elsewhere(state: State, key: ReplicaKey, volume: str, home: NodeName) -> bool:
+    """Whether *home* lacks the volume, and a replica that must share it there has its data on
+    another node. A task that was lost before it started counts as having left data, too."""
+    name = f"{key.environment}.{key.app}.{volume}"
+    nodes = [node for node in state.nodes.values() if name in node.facts.volumes]
+    return all(node.name != home for node in nodes) and any(
+        f"{name}/{other.number}" in node.left
+        for other in colocation.sharing(state, key)
+        if other in state.replicas and state.replicas[other].home == home
+        if volume in state.services[other.owner].spec.task.local_volumes
+        for node in nodes
+    )
 
 
 def returns_to_data_on(state: State, service: Service, task: Task, name: NodeName) -> bool:
