@@ -4,7 +4,7 @@ Under those, a replica kept its home whichever volumes a release gave it, so an 
 former ones without a record. Now such a release changes the home, and only records lead back.
 """
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -28,14 +28,20 @@ class _Copy(NamedTuple):
     """A spec with only this volume."""
     is_former: bool
     """Whether no service of the app has it now."""
+    is_only_own: bool
+    """Whether its service was removed, like another one whose home may be any of several nodes
+    with the volume. That one must not be sent to this copy."""
 
 
 def record(state: State) -> None:
     """Record the volumes of running tasks, those that only earlier releases have, and those of
     which replicas have their own copies on several nodes."""
-    reported = {volume for node in state.nodes.values() for volume in node.facts.volumes}
+    reported: dict[str, set[NodeName]] = {}
+    for node in state.nodes.values():
+        for volume in node.facts.volumes:
+            reported.setdefault(volume, set()).add(node.name)
     copies = [one for app in sorted(state.apps) for one in _copies(state, app, reported)]
-    _record_left(state, (one for one in copies if one.is_former))
+    _record_left(state, (one for one in copies if one.is_former and not one.is_only_own))
     _record_own(state, copies)
     last_uses.note_running(state, [state.services[key] for key in sorted(state.services)])
 
@@ -62,7 +68,8 @@ def _record_own(state: State, copies: Iterable[_Copy]) -> None:
         by_volume.setdefault(one.volume, []).append(one)
     uses: dict[NodeName, list[Use]] = {}
     for same in by_volume.values():
-        for one in same if len({one.home for one in same}) > 1 else ():
+        is_apart = len({one.home for one in same}) > 1
+        for one in (one for one in same if is_apart or one.is_only_own):
             for data in last_uses.named(one.replica, one.spec):
                 key = last_uses.own_key(data.key, one.replica.service)
                 uses.setdefault(one.home, []).append(Use(key=key))
@@ -70,36 +77,37 @@ def _record_own(state: State, copies: Iterable[_Copy]) -> None:
         last_uses.record(state, home, there)
 
 
-def _copies(state: State, app: AppKey, reported: Collection[str]) -> Iterator[_Copy]:
+def _copies(state: State, app: AppKey, reported: Mapping[str, set[NodeName]]) -> Iterator[_Copy]:
     """The newest comes last. A volume that only other nodes have *reported* is from before the
     replica got its home, as when its service was removed and added again."""
     names = state.services_of_app.get(app, ())
     services = (state.services[ServiceKey(*app, name)] for name in names)
     now = {volume_of(m) for one in services for m in one.spec.task.container.mounts}
-    former = dict(_former_homes(state, app))
+    former = dict(_former_homes(state, app, reported))
+    unclear = {volume for (_, volume), nodes in former.items() if len(nodes) > 1}
     for spec, mount in _declared(state, app):
         key, volume = ServiceKey(*app, spec.name), f"{app.environment}.{app.app}.{mount.source}"
         task = replace(spec.task, container=replace(spec.task.container, mounts=(mount,)))
-        there = {ReplicaKey(*key, 1): former.get((key, volume))}
+        nodes = former.get((key, volume), ())
+        there = {ReplicaKey(*key, 1): (one, volume in unclear) for one in nodes if len(nodes) == 1}
         is_replicated = key in state.services and not state.services[key].spec.is_global
         for replica in state.replicas_in(key)[: spec.replicas] if is_replicated else ():
             node = None if replica.home is None else state.nodes.get(replica.home)
             if node is not None and (volume in node.facts.volumes or volume not in reported):
-                there[replica.key] = node.name
-        for one, home in there.items():
-            if home is not None:
-                yield _Copy(one, home, volume, task, volume_of(mount) not in now)
+                there[replica.key] = (node.name, False)
+        for one, (home, is_only_own) in there.items():
+            yield _Copy(one, home, volume, task, volume_of(mount) not in now, is_only_own)
 
 
 def _former_homes(
-    state: State, app: AppKey
-) -> Iterator[tuple[tuple[ServiceKey, str], NodeName | None]]:
-    """Each removed service and volume, with the home that its first replica had. That is known if
-    only one node has all its volumes."""
+    state: State, app: AppKey, reported: Mapping[str, set[NodeName]]
+) -> Iterator[tuple[tuple[ServiceKey, str], set[NodeName]]]:
+    """Each removed service and volume, with the nodes that may have been the home of its first
+    replica: those that have all its volumes."""
     for key, volumes in _removed(state, app):
-        nodes = [one.name for one in state.nodes.values() if volumes <= {*one.facts.volumes}]
+        nodes = set.intersection(*(reported.get(volume, set()) for volume in volumes))
         for volume in sorted(volumes):
-            yield (key, volume), nodes[0] if len(nodes) == 1 else None
+            yield (key, volume), nodes
 
 
 def _removed(state: State, app: AppKey) -> Iterator[tuple[ServiceKey, set[str]]]:

@@ -8,6 +8,7 @@ homes: by a release that gives them other volumes, or by a deletion.
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from typing import Final
 
 from controlplane.state import indexes, last_uses
 from controlplane.state.former_revisions import is_outgoing
@@ -16,6 +17,9 @@ from controlplane.state.records import Use
 from controlplane.state.tables import Release, Service, State
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.spec import AppSpec, TaskSpec
+
+NODES_NAMED_MAX: Final = 5
+"""Nodes that a warning names; it counts the others."""
 
 
 def note(state: State, services: Sequence[Service]) -> None:
@@ -175,9 +179,11 @@ def of_unused(state: State, release: Release, earlier: AppSpec | None) -> Iterat
             nodes = sorted(n.name for n in state.nodes.values() if data.reported in n.facts.volumes)
             is_global = any(one.is_global for one in users)
             if not is_global and 0 < max(one.replicas for one in users) < len(nodes):
+                named, more = ", ".join(nodes[:NODES_NAMED_MAX]), len(nodes) - NODES_NAMED_MAX
+                named += f" and {more} more" if more > 0 else ""
                 yield (
                     f"warning: {declared.name} gets {data.words} back, which has other data on "
-                    f"each of {', '.join(nodes)}. It cannot use all: check with `orbctl describe "
+                    f"each of {named}. It cannot use all: check with `orbctl describe "
                     f"{declared.name}` that it runs where the data that you need is"
                 )
 

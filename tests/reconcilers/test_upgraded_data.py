@@ -154,3 +154,53 @@ def test_a_service_that_was_added_again_elsewhere_does_not_get_its_first_volume_
     disks.release(60, db=Version("yz"), web=web)
     running = ["db/1@n1 r3 RUNNING", "web/1@n2 r1 RUNNING"]
     assert (disks.cluster.living(), disks.empty_starts) == (running, [])
+
+
+def upgraded_without(*releases: dict[str, Version]) -> Disks:
+    """An upgraded cluster that has finished these releases, and then removed their services."""
+    disks = Disks(Real(nodes=3, state=State(rules=FIRST_RELEASE)))
+    for services in (*releases, {}):
+        disks.release(60, web=Version(""), **services)
+    disks.cluster.do(SetRules(rules=RULES))
+    return disks
+
+
+@pytest.mark.parametrize(
+    ("name", "version", "node"),
+    [
+        ("api", Version("x", avoids="n2"), "n1"),
+        ("db", Version("x"), "n2"),
+        ("db", Version("xy"), "n2"),
+    ],
+)
+def test_removed_services_return_to_their_own_copies_if_only_one_home_is_known(
+    name: str, version: Version, node: str
+) -> None:
+    api, db = Version("x", avoids="n2"), Version("xy", avoids="n1")
+    disks = upgraded_without({"api": api}, {}, {"db": db})
+    disks.release(60, **{name: version})
+    assert disks.cluster.living() == [f"{name}/1@{node} r5 RUNNING"]
+
+
+def test_removed_replicas_do_not_exchange_their_data_because_of_another_removed_service() -> None:
+    api, db = Version("x", 2), Version("y", avoids="n1")
+    disks = upgraded_without(
+        {"api": api}, {"api": api, "db": db}, {"api": api, "db": db._replace(volumes="xy")}
+    )
+    disks.release(60, api=api)
+    assert disks.cluster.living() == ["api/1@n1 r5 RUNNING", "api/2@n2 r5 RUNNING"]
+
+
+@pytest.mark.parametrize(
+    ("count", "nodes"), [(5, "n1, n2, n3, n4, n5"), (7, "n1, n2, n3, n4, n5 and 2 more")]
+)
+def test_a_warning_names_only_some_of_many_copies(count: int, nodes: str) -> None:
+    disks = Disks(Real(nodes=count))
+    disks.release(20, db=Version("x"))
+    disks.release(60, web=Version("x", count))
+    warning = (
+        f"warning: db gets volume x back, which has other data on each of {nodes}. It cannot use "
+        "all: check with `orbctl describe db` that it runs where the data that you need is"
+    )
+    told = disks.cluster.do(UNDO).details
+    assert [line for line in told if line.startswith("warning")] == [warning]
