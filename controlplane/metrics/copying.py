@@ -90,7 +90,11 @@ def wish(held: Iterable[Moment], now: int, dropped_until: int) -> pb.CopyMetrics
 
 
 def lacking(request: pb.CopyMetricsRequest, mine: Iterable[Moment]) -> list[Moment]:
-    """The moments of *mine* that the requester lacks, up to the limit of one answer."""
+    """The moments of *mine* that the requester lacks, newest first, up to the limit of one answer.
+
+    An average comes before the moments in it: a leader that had only some of these would calculate
+    a wrong one.
+    """
     wanted = {one.step_s: (one.since_s, frozenset(one.numbers)) for one in request.held}
     found = []
     for moment in mine:
@@ -98,6 +102,7 @@ def lacking(request: pb.CopyMetricsRequest, mine: Iterable[Moment]) -> list[Mome
             since, held = wanted[moment.step]
             if moment.at >= since and moment.at // moment.step not in held:
                 found.append(moment)
+    found.sort(key=lambda one: (one.at + one.step, one.step), reverse=True)
     return found[:MOMENTS_PER_CALL]
 
 

@@ -96,9 +96,10 @@ class Recorder:
         self._addresses, self._ask = others
         self._failures = 0
         """Consecutive attempts in which no server answered."""
-        self._term = 0
+        self._asked_in = (0, 0)
+        """The term in which *_to_ask* was filled, and the number of files replaced by then."""
         self._to_ask: list[ServerName] = []
-        """Servers that may have moments that this one lacks, while it leads in *_term*."""
+        """Servers that may have moments that this one lacks, while it leads."""
 
     async def run(self) -> None:
         """Record the history until cancelled; then close it. Errors never end it."""
@@ -130,10 +131,11 @@ class Recorder:
             await self._store.record(at, lambda: sample(known))
 
     async def _ask_others(self, status: LogStatus) -> None:
-        """At the start of its term, copy missing moments from other servers."""
-        if status.term != self._term:
+        """At the start of its term, and after its file was damaged, copy missing moments from other
+        servers."""
+        if (current := (status.term, self._store.replaced)) != self._asked_in:
             others = [one.name for one in status.members if one.role is not Role.LEADER]
-            self._term, self._to_ask = status.term, others
+            self._asked_in, self._to_ask = current, others
         if self._to_ask and not await self._copy(self._to_ask[0], status):
             del self._to_ask[0]
 

@@ -69,7 +69,8 @@ class Store:
         self._too_new = ""
         self._is_off = False
         """Whether the last write failed; the failure was logged."""
-        self._was_damaged = False
+        self.replaced = 0
+        """How often a damaged file was replaced with an empty one."""
         self._forgot_at = 0
 
     async def close(self) -> None:
@@ -172,9 +173,9 @@ class Store:
         if self._directory is not None:
             for suffix in SUFFIXES:
                 (self._directory / f"{FILE}{suffix}").unlink(missing_ok=True)
-        if not self._was_damaged:
+        if not self.replaced:
             log.warning("the history of metrics was damaged: a new one is started", why=why)
-        self._was_damaged = True
+        self.replaced += 1
 
     def _do(self, work: Callable[[], T]) -> T:
         """Run *work*; run it again if the file was damaged."""

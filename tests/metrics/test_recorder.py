@@ -9,11 +9,11 @@ from typing import TypeVar
 import pytest
 
 from controlplane.metrics.copying import MOMENTS_PER_CALL, lacking, sent
-from controlplane.metrics.database import COARSE_S, FINE_S
+from controlplane.metrics.database import COARSE_S, FINE_S, Moment, Table
 from controlplane.metrics.latest import Latest, Reported
 from controlplane.metrics.packing import unpack, unpack_names
 from controlplane.metrics.recorder import SLICES, Known, Recorder, sample
-from controlplane.metrics.store import Store
+from controlplane.metrics.store import FILE, Store
 from controlplane.raft.log import LogStatus, Member, Role
 from controlplane.routing.traffic import Slice, Window
 from controlplane.state.view import View
@@ -154,7 +154,7 @@ def test_a_server_that_was_away_gets_everything_in_pieces(tmp_path: Path) -> Non
         await cluster.run_for(3_000)
         cluster.silent.clear()
         await cluster.run_for(15)
-        some = await cluster.moments("s3")
+        some = [*await cluster.moments("s3"), *await cluster.moments("s3", COARSE_S)]
         await cluster.run_for(60)
         everything = [await cluster.moments(name) for name in ("s1", "s3")]
         return some, *everything, await cluster.moments("s3", COARSE_S)
@@ -243,3 +243,32 @@ def test_a_moment_has_the_sums_of_each_service() -> None:
         "p50": 50.0,
         "p99": 50.0,
     }
+
+
+def test_a_leader_replaces_its_damaged_file_with_the_data_of_the_others(tmp_path: Path) -> None:
+    async def story() -> tuple[list[int], list[int]]:
+        cluster = Cluster(tmp_path)
+        await cluster.run_for(305)
+        (tmp_path / "s1" / FILE).write_bytes(b"this is no database" * 1_000)
+        await cluster.run_for(60)
+        return await cluster.moments("s1"), await cluster.moments("s2")
+
+    mine, of_others = run(story())
+    assert mine == of_others
+    assert len(mine) > 30
+
+
+def test_a_leader_does_not_average_a_step_that_it_has_copied_in_part(tmp_path: Path) -> None:
+    async def story() -> list[list[Table]]:
+        cluster = Cluster(tmp_path)
+        start = cluster.clock.now() // 1000 // COARSE_S * COARSE_S - 6 * COARSE_S
+        for number in range(6 * COARSE_S // FINE_S):
+            tables = [Table.of("node", ["cpu"], {"n1": [number]})]
+            await cluster.servers["s2"].store.record(start + number * FINE_S, tables.copy)
+        await cluster.run_for(95)
+        steps = [Moment(COARSE_S, start + number * COARSE_S) for number in range(6)]
+        stores = (cluster.servers[name].store for name in ("s1", "s2"))
+        return [[(await store.tables(one))[0] for one in steps] for store in stores]
+
+    mine, of_others = run(story())
+    assert mine == of_others
