@@ -144,6 +144,7 @@ _SERVICE: Final = (
     Family("orb_service_desired_replicas", "Desired replicas."),
     Family("orb_service_running_replicas", "Replicas with a running task."),
     Family("orb_service_ready_replicas", "Replicas that are ready or completed."),
+    Family("orb_service_global", "1: it desires a replica on each suitable node, unless drained."),
 )
 
 
@@ -151,8 +152,12 @@ def _services(look: Look) -> Iterator[Row | None]:
     for key in list(look.state.services):
         service = look.state.services.get(key)
         if service is not None and not is_outgoing(look.state, key):
+            is_global = int(service.spec.is_global)
             for count in counting(look, service):
-                yield None if count is None else (key, [count.desired, count.running, count.ready])
+                if count is None:
+                    yield None
+                else:
+                    yield key, [count.desired, count.running, count.ready, is_global]
 
 
 _APP: Final = (

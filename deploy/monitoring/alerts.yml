@@ -66,11 +66,15 @@ groups:
           summary: "{{ $labels.app }}.{{ $labels.service }} in {{ $labels.environment }} has too few ready replicas"
           description: See `orbctl -e {{ $labels.environment }} describe {{ $labels.app }}.{{ $labels.service }}`.
 
+      # Not for a service that is scaled to zero. A global one without a node also desires none.
       - alert: OrbServiceFailing
         expr: >-
           sum by (environment, app, service) (rate(orb_service_errors_total[5m]))
           > 0.05 * sum by (environment, app, service) (rate(orb_service_requests_total[5m]))
-          unless max by (environment, app, service) (orb_service_desired_replicas) == 0
+          unless (
+            max by (environment, app, service) (orb_service_desired_replicas) == 0
+            unless max by (environment, app, service) (orb_service_global) == 1
+          )
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -38,7 +38,7 @@ tests:
               description: See `orbctl -e prod describe shop.web`.
       - alertname: OrbServiceFailing
         eval_time: 12m
-        exp_alerts:
+        exp_alerts: &web_fails
           - exp_labels: { severity: warning, environment: prod, app: shop, service: web }
             exp_annotations:
               summary: shop.web in prod fails more than 5 % of its requests
@@ -66,6 +66,18 @@ tests:
     alert_rule_test:
       - alertname: OrbServiceFailing
         eval_time: 12m
+
+  # The only node that suits a global service is drained. Nobody has scaled it to zero.
+  - interval: 1m
+    input_series:
+      - { series: 'orb_service_desired_replicas{environment="prod",app="shop",service="web"}', values: "0x20" }
+      - { series: 'orb_service_global{environment="prod",app="shop",service="web"}', values: "1x20" }
+      - { series: 'orb_service_requests_total{environment="prod",app="shop",service="web",revision="0"}', values: "0+60x20" }
+      - { series: 'orb_service_errors_total{environment="prod",app="shop",service="web",revision="0"}', values: "0+60x20" }
+    alert_rule_test:
+      - alertname: OrbServiceFailing
+        eval_time: 12m
+        exp_alerts: *web_fails
 
   # s3 hangs or is cut off: only the leader notices. s2 keeps its connection, and s3 hears itself.
   - interval: 1m

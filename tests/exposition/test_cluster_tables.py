@@ -6,7 +6,8 @@ import pytest
 
 from controlplane.exposition.cluster_tables import cluster_tables
 from controlplane.state.tables import State
-from orb.lifecycle import ReleaseStatus
+from orb.lifecycle import Availability, ReleaseStatus
+from orb.spec import Mode
 from tests.api.looks import a_look
 from tests.factories import a_node, a_service_spec, a_state_with
 from tests.reconcilers.settling import Toy
@@ -64,3 +65,14 @@ def test_an_engine_that_does_not_answer_is_reported() -> None:
     broken = a_node("n2")
     broken = replace(broken, facts=replace(broken.facts, trouble="connection refused"))
     assert values(a_state_with(a_node("n1"), broken), "orb_node_runtime_up") == [1, 0]
+
+
+def test_a_global_service_without_a_node_differs_from_one_that_is_scaled_to_zero() -> None:
+    toy = Toy(nodes=1)
+    toy.apply_app(a_service_spec("edge", mode=Mode.GLOBAL), a_service_spec("web", replicas=0))
+    toy.run(30)
+    toy.set_availability("n1", Availability.DRAINING)
+    toy.run(30)
+
+    assert values(toy.state, "orb_service_desired_replicas") == [0, 0]
+    assert values(toy.state, "orb_service_global") == [1, 0]
