@@ -18,6 +18,8 @@ VIRTUAL: Final = "/sys/devices/virtual/net"
 
 LOCAL: Final = frozenset({"btrfs", "overlay", "zfs"})
 """File systems on local disks whose source is not a device."""
+FUSE: Final = "/dev/fuse"
+"""No disk, but the source of file systems that a program serves without naming one."""
 PACKED: Final = frozenset({"erofs", "iso9660", "squashfs"})
 """File systems that nobody can write to. They never have free space."""
 LINKS_MAX: Final = 40
@@ -97,7 +99,7 @@ def disks_of(folders: Iterable[str], proc: Path = Path("/proc")) -> tuple[DiskMe
     found: dict[str, DiskMetrics] = {}
     for folder in dict.fromkeys(folders):
         mount = _mount_of(folder, mounts)
-        if mount is None or not _is_local(mount) or mount.kind in PACKED or mount.device in found:
+        if mount is None or not _is_local(mount) or _is_packed(mount) or mount.device in found:
             continue
         if len(found) < DISKS_MAX and (disk := _read(mount.point)) is not None:
             found[mount.device] = disk
@@ -135,7 +137,12 @@ def _target_of(path: str) -> str:
 
 def _is_local(mount: MountEntry) -> bool:
     """A remote file system may be unavailable, and a call would then block forever."""
-    return mount.source.startswith("/dev/") or mount.kind in LOCAL
+    return (mount.source.startswith("/dev/") and mount.source != FUSE) or mount.kind in LOCAL
+
+
+def _is_packed(mount: MountEntry) -> bool:
+    """An overlay that nobody can write to, such as composefs, reports the space of its image."""
+    return mount.kind in PACKED or (mount.kind == "overlay" and mount.options.startswith("ro,"))
 
 
 def _read(point: str) -> DiskMetrics | None:

@@ -19,6 +19,8 @@ class MountEntry(NamedTuple):
     """The file system: `ext4`."""
     source: str
     """What is mounted: `/dev/sda1`."""
+    options: str = ""
+    """Those of the file system, not of this mount of it: `rw,errors=remount-ro`."""
 
 
 def mount_table(proc: Path = Path("/proc")) -> str:
@@ -35,6 +37,6 @@ def mount_entries(table: str) -> Iterator[MountEntry]:
     for line in table.split("\n"):
         mount, _, system = line.partition(" - ")
         if system:
-            words, (kind, source, *_) = mount.split(" "), system.split(" ")
+            words, (kind, source, *options) = mount.split(" "), system.split(" ")
             point = _OCTAL.sub(lambda code: chr(int(code[1], 8)), words[4])
-            yield MountEntry(point, words[2], kind, source)
+            yield MountEntry(point, words[2], kind, source, " ".join(options))

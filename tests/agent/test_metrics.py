@@ -249,9 +249,26 @@ def test_symbolic_links_lead_to_their_disks(tmp_path: Path) -> None:
     assert [disk.path for disk in found] == [f"{tmp_path}/first", f"{tmp_path}/second"]
 
 
-def test_a_file_system_that_is_always_full_is_left_out(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "system", ["squashfs /dev/loop3 ro", "overlay composefs ro,lowerdir=/a:/b"]
+)
+def test_a_file_system_that_is_always_full_is_left_out(tmp_path: Path, system: str) -> None:
     """It would hide the fullest real disk, and raise an alert that nobody can end."""
-    write(tmp_path, {"self/mountinfo": f"1 0 7:3 / {tmp_path} ro - squashfs /dev/loop3 ro"})
+    write(tmp_path, {"self/mountinfo": f"1 0 7:3 / {tmp_path} ro - {system}"})
+
+    assert disks_of([f"{tmp_path}/bin"], tmp_path) == ()
+
+
+@pytest.mark.parametrize("system", ["ext4 /dev/sda1 ro", "overlay overlay rw,upperdir=/a"])
+def test_a_disk_that_the_agent_cannot_write_to_is_measured(tmp_path: Path, system: str) -> None:
+    write(tmp_path, {"self/mountinfo": f"1 0 7:3 / {tmp_path} ro - {system}"})
+
+    assert [disk.path for disk in disks_of([f"{tmp_path}/bin"], tmp_path)] == [str(tmp_path)]
+
+
+def test_a_file_system_that_a_program_serves_is_no_local_disk(tmp_path: Path) -> None:
+    """If the program hung, no further report would be made."""
+    write(tmp_path, {"self/mountinfo": f"1 0 0:50 / {tmp_path} rw - fuse /dev/fuse rw"})
 
     assert disks_of([f"{tmp_path}/bin"], tmp_path) == ()
 
