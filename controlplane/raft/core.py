@@ -106,6 +106,9 @@ class Progress:
     round: int = 0
     """The newest read round that the follower has acknowledged."""
     snapshot: SnapshotInfo | None = None
+    sent_snapshot: int = 0
+    """The index of the snapshot that the last piece was of. A silent follower may be installing
+    it, also after a newer one has replaced it in *snapshot*."""
     offset: int = 0
     chunk_after: float = 0.0
     """When the current piece of a snapshot is sent again."""

@@ -138,7 +138,7 @@ class Install(Membership):
         if self.journal.bytes > LOG_BYTES_MAX // 2:
             return index
         needed = [
-            one.snapshot.index if one.phase is Phase.SNAPSHOT and one.snapshot else one.match
+            one.sent_snapshot if one.phase is Phase.SNAPSHOT else one.match
             for name, one in self.progress.items()
             if one.answered and self.around.connected(name)
         ]
@@ -190,6 +190,7 @@ class Install(Membership):
         answers = peer in self.heard_recently(self.settings.election_max_s)
         if info is None or not answers or not self.around.connected(peer):
             return
+        progress.sent_snapshot = info.index
         term, size = self.term, self.settings.snapshot_chunk_bytes
 
         def done(result: bytes | Exception) -> None:

@@ -1,8 +1,9 @@
 """What was secret leaves the disk soon after it was forgotten."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import TypeVar
+from unittest.mock import patch
 
 import pytest
 
@@ -126,3 +127,25 @@ def test_no_older_snapshot_is_kept_for_a_server_that_cannot_take_it(trouble: str
     assert leader.server.snapshot.index == leader.machine.forgotten_at
     snapshots = [name for name in leader.disk.names() if name.startswith("snapshot")]
     assert snapshots == [leader.server.snapshot.name]
+
+
+def test_a_server_that_is_silent_for_long_while_it_installs_a_snapshot_needs_no_second() -> None:
+    world = World(1, 3)
+    world.run(5.0)
+    leader = world.leader()
+    assert leader is not None
+    slow = next(host for host in world.hosts.values() if host is not leader)
+    slow.crash()
+    write(world, 100)
+    slow.start()
+    restore = slow.machine.restore
+
+    def restore_slowly(chunks: Iterator[bytes]) -> None:
+        restore(chunks)
+        slow.paused_until = world.now + 45.0
+
+    with patch.object(slow.machine, "restore", side_effect=restore_slowly) as restored:
+        write(world, 500)
+        world.run(1.0)
+
+    assert (restored.call_count, slow.machine.applied) == (1, leader.machine.applied)
