@@ -8,6 +8,7 @@ from controlplane.api.look import Filter, Look, reported
 from controlplane.api.paused_services import why_down_in_pause
 from controlplane.api.replicas import message_of
 from controlplane.api.traffic import (
+    is_published,
     published_views,
     rule_views,
     traffic_view,
@@ -24,7 +25,7 @@ from controlplane.state.service_addresses import address_of
 from controlplane.state.tables import Service, Task
 from controlplane.state.view import View
 from orb.cluster import ServiceView
-from orb.ids import ReplicaKey
+from orb.ids import ReplicaKey, ServiceKey
 from orb.lifecycle import Desired, TaskState
 
 REPLICAS_PER_STEP: Final = 200
@@ -194,6 +195,21 @@ def why_not(service: Service, count: Count) -> str:
 def is_in_trouble(view: ServiceView) -> bool:
     """Whether replicas are missing. A running update or job alone is no trouble."""
     return bool(view.message) and view.ready < view.desired
+
+
+def why_nowhere(look: Look, key: ServiceKey, view: ServiceView) -> str:
+    """Why requests for a published global service fail although it lacks no replica; else empty."""
+    service = look.state.services.get(key)
+    if view.desired or service is None or not service.spec.is_global or service.spec.is_job:
+        return ""
+    if not is_published(service):
+        return ""
+    if survey(View(state=look.state), look.now).has_other_node(service, than=()):
+        return ""  # its replicas are about to be created
+    return (
+        "it runs on no node, so its requests fail: no node that takes tasks suits it; see "
+        "`orbctl get nodes`, then use `orbctl uncordon` or `orbctl label`"
+    )
 
 
 def _is_at_rest(task: Task, service: Service, count: Count) -> bool:

@@ -11,7 +11,7 @@ from controlplane.api.look import Filter, Look, amounts, reported
 from controlplane.api.misplaced_replicas import why_misplaced
 from controlplane.api.nodes import listed, natural, obstacles
 from controlplane.api.rollouts import under_way
-from controlplane.api.services import is_in_trouble, services
+from controlplane.api.services import is_in_trouble, services, why_nowhere
 from controlplane.api.traffic import problems, refusal, unanswered
 from controlplane.dispatcher.cloned_machines import CLONE_WAITS_S, Twins
 from controlplane.raft.log import FIRST_RELEASE
@@ -223,6 +223,8 @@ def _of_service(look: Look, view: ServiceView) -> Iterator[str]:
         yield f"{_name(view)}: {again}"
     if misplaced := why_misplaced(look, key):
         yield f"{_name(view)}: {misplaced}"
+    if nowhere := why_nowhere(look, key, view):
+        yield f"{_name(view)}: {nowhere}"
 
 
 def _fails_repeatedly(look: Look, view: ServiceView) -> str:

@@ -149,7 +149,7 @@ def _endpoint(service: ServiceKey, target: Target, weight: float) -> EndpointVie
 def without_proxy(state: State, service: Service) -> Iterator[str]:
     """A note if published ports do not answer on some nodes because these have no proxy."""
     names = sorted(node.name for node in state.nodes.values() if not node.facts.proxy)
-    if names and _is_published(service):
+    if names and is_published(service):
         yield f"it does not answer on {listed(names)}: {NO_PROXY}"
 
 
@@ -157,11 +157,11 @@ def unanswered(state: State) -> Iterator[str]:
     """A note if no node has a proxy, so nothing that is published answers."""
     ready = [node for node in state.nodes.values() if node.status is NodeStatus.READY]
     is_led = not ready or any(node.facts.proxy for node in ready)
-    if not is_led and any(map(_is_published, state.services.values())):
+    if not is_led and any(map(is_published, state.services.values())):
         yield f"published ports and host names do not answer on any node: {NO_PROXY}"
 
 
-def _is_published(service: Service) -> bool:
+def is_published(service: Service) -> bool:
     """Whether proxies make the service reachable from outside."""
     return bool(service.spec.ingress) or any(
         port.published is not None and port.mode is PublishMode.INGRESS
