@@ -15,10 +15,15 @@ VARIABLES_MAX: Final = 10_000
 
 NOTHING: Final[Mapping[str, str]] = {}
 _UNSET: Final = "the variable after this `$` is not set: its value is empty"
-_NAME: Final = re.compile(r"(?:export[ \t]+)?([^\s=:#'\"]+)[ \t]*([=:]?)[ \t]*")
+_GAP: Final = r"[ \t\v\f\r\x85\xa0]*"
+_NAME: Final = re.compile(rf"(?:export[ \t]+)?([^\s=:#'\"]+){_GAP}([=:]?){_GAP}")
+_LAST_SPACES: Final = re.compile(r"(?<![^\S\x1c-\x1f])[^\S\x1c-\x1f]++\Z")
+"""Unlike Compose, Python counts the separators of ASCII as spaces."""
+_RAW_NAME: Final = re.compile(r"[^\s\0]+")
 _GOOD_NAME: Final = re.compile(r"[\w.\-\[\]]+")
 _NOT_A_PAIR: Final = "this line is not NAME=value"
-_ESCAPE: Final = re.compile(r"\\([abfnrtv\\\"$])")
+_ESCAPE: Final = re.compile(r"\\(?:([abfnrtv\\\"$])|0(?!000)([0-9]{0,3}))")
+_OCTAL: Final = re.compile(r"[0-3][0-7]{2}")
 _ESCAPES: Final = {
     "a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v",
     "\\": "\\", '"': '"', "$": "$$",
@@ -38,7 +43,7 @@ def parse_raw(
         name = name.strip()
         if (not name and not found) or name.startswith("#"):
             continue
-        if not _GOOD_NAME.fullmatch(name):
+        if not (_RAW_NAME if found else _GOOD_NAME).fullmatch(name):
             problems.error(Place(file, number, 1), _NOT_A_PAIR)
         elif found:
             variables[name] = value
@@ -65,6 +70,14 @@ def parse_dotenv(
 def _with_plain_ends(text: str) -> str:
     """The text with Unix line ends instead of those of Windows or old Macs."""
     return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
+
+
+def _unescaped(escape: re.Match[str]) -> str:
+    """The meaning of an escape. Compose drops the zero before other than three octal digits."""
+    letter, digits = escape.groups()
+    if letter:
+        return _ESCAPES[letter]
+    return chr(int(digits, 8)) if _OCTAL.fullmatch(digits) else f"\\{digits}"
 
 
 @dataclass(slots=True)
@@ -120,7 +133,7 @@ class _Dotenv:
             if quote not in {"'", '"'}:
                 yield start, name, self._unquoted(), True
             elif (value := self._quoted(quote)) is not None:
-                escaped = _ESCAPE.sub(lambda each: _ESCAPES[each[1]], value)
+                escaped = _ESCAPE.sub(_unescaped, value)
                 yield start, name, escaped if quote == '"' else value, quote == '"'
 
     def _skip_blank(self) -> bool:
@@ -140,7 +153,7 @@ class _Dotenv:
         return rest
 
     def _unquoted(self) -> str:
-        return self._rest_of_line().partition(" #")[0].rstrip()
+        return _LAST_SPACES.sub("", self._rest_of_line().partition(" #")[0])
 
     def _quoted(self, quote: str) -> str | None:
         start = self.at

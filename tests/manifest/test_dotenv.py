@@ -29,6 +29,10 @@ OUTSIDE = {"HOME": "/root", "WINS": "outside"}
         ("A=1\r\nB=2\r\n", {"A": "1", "B": "2"}),
         ("A=x=y\n", {"A": "x=y"}),
         ("A.b-c[0]=1", {"A.b-c[0]": "1"}),
+        ('A="\\0101\\0351\\00331"\nB=\\0101\n', {"A": "Aé\x1b1", "B": "\\0101"}),
+        ('A="\\033 \\0400 \\0189 \\0 \\\\0101"\n', {"A": "\\33 \\400 \\189 \\ \\0101"}),
+        ('A=\xa0"x y"\nB\xa0=\f1\xa0\nC=1\x1f\n', {"A": "x y", "B": "1", "C": "1\x1f"}),
+        ('A=\r\nHOME\r\nB="1" # c\r\nC=2 # c\r\n', {"A": "", "HOME": "/root", "B": "1", "C": "2"}),
     ],
 )
 def test_lines_are_read_as_compose_reads_them(text: str, expected: dict[str, str]) -> None:
@@ -80,3 +84,14 @@ def test_a_name_alone_in_a_raw_file_is_taken_over() -> None:
     problems = Problems()
     found = parse_raw(text, ".env", problems, OUTSIDE)
     assert (found, problems.found) == ({"HOME": "/root", "A": "x\u2028y\x0cz "}, [])
+
+
+def test_the_escape_of_a_zero_byte_stays_text_because_no_variable_can_hold_one() -> None:
+    assert parse_dotenv('A="\\0000"', ".env", {}, Problems()) == {"A": "\\0000"}
+
+
+def test_a_name_in_a_raw_file_may_have_any_character_but_a_space() -> None:
+    problems = Problems()
+    found = parse_raw("Log:Level=1\na/b@c=2\na b=3\n", ".env", problems)
+    assert found == {"Log:Level": "1", "a/b@c": "2"}
+    assert [str(each) for each in problems.found] == [".env:3:1: this line is not NAME=value"]
