@@ -28,6 +28,7 @@ from orb.manifest.nodes import (
     pairs,
     text_scalar,
 )
+from orb.validate.container import plain_target
 
 EVERY: Final = "*"
 """Matches any name in the path of a rule."""
@@ -234,9 +235,11 @@ def _port(item: Node) -> str:
 
 def _mount(item: Node) -> str:
     if isinstance(item, MapNode):
-        return (_field(item, "target") or str(item.place)).rstrip("/")
+        return plain_target(_field(item, "target") or str(item.place))
     try:
-        return mounts.parse_short(item.text if isinstance(item, Scalar) else "").target.rstrip("/")
+        return plain_target(
+            mounts.parse_short(item.text if isinstance(item, Scalar) else "").target
+        )
     except InvalidInput:
         return str(item.place)
 

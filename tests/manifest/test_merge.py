@@ -216,3 +216,10 @@ services:
     container = loaded(tmp_path, text).app.services[0].task.container
     assert container.user == "010"
     assert container.environment == {"A": "1.10", "B": "null", "C": "1.10"}
+
+
+@pytest.mark.parametrize("target", ["/srv//data", "/srv/./data", "/srv/data/.", "//srv/data/"])
+@pytest.mark.parametrize("form", ["'new:%s'", "{type: volume, source: new, target: '%s'}"])
+def test_a_mount_replaces_one_with_another_spelling_of_its_target(target: str, form: str) -> None:
+    over = f"volumes: [{form % target}]"
+    assert merged("volumes: ['old:/srv/data']", over) == merged(over)
