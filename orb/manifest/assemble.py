@@ -29,8 +29,6 @@ _KINDS: Final = ("services", "volumes", "networks", "configs", "secrets", "model
 _REMOTE: Final = ("http://", "https://", "oci://", "git@", "ssh://", "git://")
 
 Variables = Mapping[str, str]
-NOTHING: Final = Path("/dev/null")
-"""As the name of a variables file it means that there is none, not even `.env`."""
 _Step = tuple[Path, str]
 """A file, and a service in it."""
 
@@ -124,9 +122,9 @@ class Assembly:
         if not paths or not self._may_include(paths[0], node.place, origin):
             return None
         folder = paths[0].parent
-        if "project_directory" in settings:
-            entry = settings["project_directory"]
-            folder = origin.folder / (values.text(entry.node, "`project_directory`") or "")
+        entry = settings.get("project_directory")
+        if entry and (named := values.text(entry.node, "`project_directory`")):
+            folder = origin.folder / named
         variables = self._variables(settings, folder, origin, values)
         inner = Origin(folder, variables, (*origin.chain, paths[0].absolute()))
         found = self.model(self.documents(paths, node.place), inner)
@@ -158,12 +156,11 @@ class Assembly:
         if "env_file" in settings:
             node = settings["env_file"].node
             listed = [(origin.folder / t, p) for t, p in values.texts(node, "`env_file`")]
-        elif self.files.has_variables(folder / ".env"):
+        if not listed and self.files.has_variables(folder / ".env"):
             listed = [(folder / ".env", None)]
         found: dict[str, str] = {}
         for path, place in listed:
-            text = "" if path == NOTHING else self.files.read(path, place)
-            if text is not None:
+            if (text := self.files.read(path, place)) is not None:
                 found.update(parse_dotenv(text, str(path), origin.variables, self.problems, found))
         return {**found, **origin.variables}
 

@@ -34,6 +34,8 @@ OVERRIDES: Final = (
 EXAMPLES: Final = ("example", "sample", "template", "dist")
 """The suffixes of example files that users copy and fill in."""
 STANDARD_INPUT: Final = Path("-")
+NOTHING: Final = Path("/dev/null")
+"""The only device that is read: it stands for an empty file."""
 _PIPED: ContextVar[dict[Path, bytes] | None] = ContextVar("piped", default=None)
 """The contents of pipes, inside `pipes_kept`."""
 
@@ -147,6 +149,8 @@ def _read(path: Path) -> bytes:
         if sys.stdin is None:
             raise ValueError("the standard input is closed")
         return sys.stdin.buffer.read(FILE_BYTES_MAX + 1)
+    if path == NOTHING:
+        return b""
     kind = path.stat().st_mode
     # `<(command)` in a shell is a pipe in /dev; other pipes may have no writer.
     if not stat.S_ISREG(kind) and not (stat.S_ISFIFO(kind) and path.is_relative_to("/dev")):

@@ -3,6 +3,8 @@
 import os
 from pathlib import Path
 
+import pytest
+
 from orb.manifest import load
 
 
@@ -99,3 +101,32 @@ def test_a_secret_of_a_build_has_the_variables_of_its_own_folder(tmp_path: Path)
     (tmp_path / "api/.env").write_text("T=abc\n")
     (secret,) = load([tmp_path], environment={}).builds["api"].secrets
     assert secret.value == "abc"
+
+
+@pytest.mark.parametrize("setting", ["project_directory: '${FOLDER:-}'", "env_file: []"])
+def test_an_empty_setting_of_an_included_file_means_its_default(
+    tmp_path: Path, setting: str
+) -> None:
+    write(
+        tmp_path,
+        more__compose="services: {api: {image: 'api:${TAG:-latest}', build: .}}",
+        compose=f"include: [{{path: more/compose.yaml, {setting}}}]",
+    )
+    (tmp_path / "more/.env").write_text("TAG=7\n")
+    (api,) = load([tmp_path / "compose.yaml"], environment={}).app.services
+    assert (api.task.container.image, contexts(tmp_path)) == ("api:7", {"api": "more"})
+
+
+def test_the_null_device_is_an_empty_file(tmp_path: Path) -> None:
+    write(
+        tmp_path,
+        compose=(
+            "services: {api: {image: 'api:${TAG:-1}', env_file: /dev/null, secrets: [key]}}\n"
+            "secrets: {key: {file: /dev/null}}\n"
+        ),
+    )
+    (tmp_path / ".env").write_text("TAG=7\n")
+    paths = [tmp_path / "compose.yaml", Path("/dev/null")]
+    found = load(paths, environment={"COMPOSE_ENV_FILES": "/dev/null"})
+    (api,) = found.app.services
+    assert (api.task.container.image, found.contents) == ("api:1", (b"",))
