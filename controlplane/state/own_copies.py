@@ -6,7 +6,7 @@ homes: by a release that gives them other volumes, or by a deletion.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -75,6 +75,8 @@ def pass_on(state: State, app: AppKey, before: Sequence[Service]) -> None:
             if users[volume]:
                 heir = (name, users[volume] > 1)
                 heirs.setdefault(f"{app.environment}.{app.app}.{volume}", []).append(heir)
+    for old in (old for old in before if old.key.service in gone and not old.spec.is_global):
+        _pass_on_last_uses(state, old, heirs)
     for key in sorted(state.used_on) if heirs else ():
         data, of, owner = key.rpartition(OF)
         if of and owner in gone and (node := last_uses.node_with(state, key)) is not None:
@@ -84,6 +86,19 @@ def pass_on(state: State, app: AppKey, before: Sequence[Service]) -> None:
                 if was_shared or own_key(data, name) in state.used_on
             ]
             last_uses.record(state, node, uses)
+
+
+def _pass_on_last_uses(
+    state: State, old: Service, heirs: Mapping[str, Sequence[tuple[str, bool]]]
+) -> None:
+    """Put the data of a first replica before the older copies of its new name. `note` records no
+    own copies for a service with a single replica."""
+    for data in last_uses.named(ReplicaKey(*old.key, 1), old.spec.task):
+        node = last_uses.node_with(state, data.key)
+        for name, _ in heirs.get(data.reported, ()):
+            key = ReplicaKey(*old.key.owner, name, 1)
+            if node is not None and node_of(state, key, state.services[key.owner].spec.task):
+                last_uses.record(state, node, [Use(key=own_key(data.key, name))])
 
 
 def move_waiting(state: State, before: Sequence[Service]) -> None:

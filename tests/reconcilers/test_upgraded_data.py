@@ -2,6 +2,7 @@
 
 import pytest
 
+from controlplane.scheduler import schedule
 from controlplane.state.commands import UndoRelease
 from controlplane.state.own_commands import SetRules
 from controlplane.state.rules import FIRST_RELEASE
@@ -204,3 +205,26 @@ def test_a_warning_names_only_some_of_many_copies(count: int, nodes: str) -> Non
     )
     told = disks.cluster.do(UNDO).details
     assert [line for line in told if line.startswith("warning")] == [warning]
+
+
+@pytest.mark.parametrize("replicas", [1, 0])
+def test_a_rename_to_a_name_with_an_older_copy_keeps_the_present_data(replicas: int) -> None:
+    api = Version("x", avoids="n2")
+    disks = upgraded_without({"api": api}, {}, {"db": Version("xy", avoids="n1")})
+    disks.release(60, api=api)
+    disks.release(60, api=api._replace(replicas=replicas))
+    disks.release(60, db=Version("x"))
+    renamed = disks.cluster.where("db/1")
+    disks.release(60, api=Version("x"))
+    assert (renamed, disks.cluster.where("api/1")) == (["n1"], ["n1"])
+
+
+def test_it_waits_if_it_also_gets_a_volume_that_is_beside_the_older_copy() -> None:
+    api = Version("x", avoids="n2")
+    disks = upgraded_without({"api": api}, {}, {"db": Version("xy", avoids="n1")})
+    disks.release(60, api=api)
+    disks.release(60, db=Version("xy"))
+    why = schedule(disks.cluster.state, disks.cluster.now).pending.values()
+    assert [each.partition(". ")[0] for each in why] == [
+        "its volume y would be empty on n1: that data is on n2"
+    ]
