@@ -179,6 +179,7 @@ _DIFFERENCES: Final = (
     "* A file that is listed twice in `env_file` is read twice, so its last position counts.",
     "* `${PWD}` is empty, with a warning, if the environment lacks it, as under `sudo`.",
     "* The braces in the default of a variable must be balanced: `${A:-{}` is an error.",
+    "* A line end of Windows in a quoted value of an env file becomes a plain line end.",
     "* A volume with `:ro,rw` is read-only.",
     "* An override cannot repeat single ports of a range. Replace the list with `!override`.",
     "* If you entered the folder by a symbolic link, `..` is the parent of the real folder.",
