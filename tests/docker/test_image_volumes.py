@@ -84,6 +84,43 @@ def test_a_committed_copy_that_runs_does_not_keep_the_next_task_from_its_data(
     on(cluster, steps)
 
 
+def test_a_committed_copy_is_left_alone_after_its_image_was_removed(
+    engine: docker.DockerClient, cluster: str, image: str
+) -> None:
+    async def steps(runtime: DockerRuntime) -> None:
+        first = (await runtime.start(assignment(1, image=image))).container_id
+        committed = engine.api.commit(first)["Id"]
+        copy = engine.containers.create(committed)
+        try:
+            engine.images.remove(committed, force=True)
+            await runtime.remove(TaskId(1))
+            assert await runtime.list() == []
+        finally:
+            copy.remove(force=True, v=True)
+
+    on(cluster, steps)
+
+
+def test_a_renamed_task_is_found_after_its_image_was_removed(
+    engine: docker.DockerClient, cluster: str
+) -> None:
+    source = engine.containers.create(IMAGE)
+    source.commit(f"orb-test-{cluster}", "2")
+    source.remove()
+
+    async def before(runtime: DockerRuntime) -> None:
+        first = (await runtime.start(assignment(1, image=f"orb-test-{cluster}:2"))).container_id
+        await runtime.stop(TaskId(1), "SIGKILL", LONG)
+        engine.api.rename(first, f"renamed-{cluster}")
+        engine.images.remove(f"orb-test-{cluster}:2", force=True)
+
+    async def after(runtime: DockerRuntime) -> None:
+        assert [each.task for each in await runtime.list()] == [1]
+
+    on(cluster, before)
+    on(cluster, after)
+
+
 def test_data_of_an_older_agent_outlives_a_release_without_that_volume(
     engine: docker.DockerClient, cluster: str, image: str
 ) -> None:

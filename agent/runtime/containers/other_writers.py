@@ -64,7 +64,7 @@ class OtherWriters:
     async def _is_task(self, listed: Container) -> bool:
         """Whether a listed container is a task of this cluster, and not a committed copy of one."""
         has_label = (listed.get("Labels") or {}).get(LABEL_CLUSTER) == self._owner.cluster
-        return has_label and not await has_labels_of_image(listed, self._images)
+        return has_label and not await has_labels_of_image(listed, self._engine, self._images)
 
     async def _runs_the_same(self, other: Container, assignment: Assignment) -> bool:
         """Whether an inspected container runs the program of a task, perhaps in another version."""

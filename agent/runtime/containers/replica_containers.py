@@ -26,7 +26,7 @@ async def containers_of(engine: Engine, owner: Owner, replica: ReplicaKey) -> Se
     ours = [
         await _with_own_data(engine, each)
         for each in found
-        if not await has_labels_of_image(each, images)
+        if not await has_labels_of_image(each, engine, images)
     ]
     return sorted(ours, key=lambda each: -int(each["Created"]))
 

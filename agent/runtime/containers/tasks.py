@@ -131,7 +131,7 @@ class TaskContainers:
         chosen: dict[TaskId, Mapping[str, Any]] = {}
         copies: list[Mapping[str, Any]] = []
         for container in sorted(found, key=lambda each: int(each.get("Created", 0))):
-            if await has_labels_of_image(container, self._images):
+            if await has_labels_of_image(container, self._engine, self._images):
                 continue
             task = TaskId(int(container["Labels"][LABEL_TASK]))
             if self._ids.setdefault(task, container["Id"]) == container["Id"]:
@@ -156,17 +156,36 @@ class TaskContainers:
                 log.warning("a second container of a task cannot be stopped", why=failure)
 
 
-async def has_labels_of_image(container: Mapping[str, Any], images: Images) -> bool:
+async def has_labels_of_image(container: Mapping[str, Any], engine: Engine, images: Images) -> bool:
     """Whether a listed container has a task's labels only because its image has them. Raises
     RuntimeFailure."""
     try:
         brought = (await images.brings(container["ImageID"])).labels
+        if not brought and _has_other_name(container):
+            is_gone = not await images.identity(container["ImageID"])
+            return is_gone and not await _has_stop_timeout(engine, container["Id"])
     except (RuntimeFailure, docker.errors.NotFound) as failure:
         if isinstance(failure, RuntimeFailure) and failure.temporary:
             raise
         return False
     keys = (LABEL_OWNER, LABEL_TASK)
     return all(key in brought and brought[key] == container["Labels"].get(key) for key in keys)
+
+
+def _has_other_name(container: Mapping[str, Any]) -> bool:
+    """Whether a listed container lacks the name of its task, which ends with the task's number."""
+    task, names = container["Labels"].get(LABEL_TASK, ""), container.get("Names")
+    if not (task.isdecimal() and names):
+        return False
+    return not any(name.endswith(f"-{int(task):x}") for name in names)
+
+
+async def _has_stop_timeout(engine: Engine, identity: str) -> bool:
+    """Each container of a task has one, and no image passes it on. So it tells a renamed task from
+    a container of others if the image is gone. Raises RuntimeFailure and NotFound."""
+    api = await engine.connect()
+    inspected = await engine.read(api.inspect_container, identity)
+    return inspected["Config"].get("StopTimeout") is not None
 
 
 LOOKS: Final = 2
@@ -227,7 +246,8 @@ class Callers:
             api = await self._engine.connect()
             label = f"{LABEL_CLUSTER}={self._owner.cluster}"
             found = await self._engine.read(api.containers, filters={"label": [label]})
-            ours = [each for each in found if not await has_labels_of_image(each, self._images)]
+            known = self._engine, self._images
+            ours = [each for each in found if not await has_labels_of_image(each, *known)]
         except RuntimeFailure:
             return
         self.take(ours)
