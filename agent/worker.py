@@ -166,9 +166,11 @@ class Worker:
         if any(runner.may_use_volumes for runner in older):
             return False
         tasks = {each.task for each in older}
-        if assignment.spec.named_volumes or written_paths(assignment.spec):
-            # The mounts of these containers are unknown.
-            tasks |= {one for one in self._unassigned if one < assignment.task or self._knows_all}
+        tasks |= {
+            task
+            for task, seen in self._unassigned.items()
+            if (task < assignment.task or self._knows_all) and _may_have_data(seen, assignment)
+        }
         if tasks & self._being_removed:
             return False
         here = await self._runtime.list() if tasks else ()
@@ -291,3 +293,11 @@ class Worker:
             log.failure("removing a task met an unexpected error", error, task=task)
         finally:
             self._being_removed.discard(task)
+
+
+def _may_have_data(seen: Running, assignment: Assignment) -> bool:
+    """Whether a container without an assignment may use the data of a task. Its mounts are unknown,
+    except its anonymous volumes, which belong to its replica."""
+    if assignment.spec.named_volumes or written_paths(assignment.spec):
+        return True
+    return bool(seen.keeps) and seen.replica in {None, assignment.replica}

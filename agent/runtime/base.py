@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
 from orb.container import Hook
-from orb.ids import Millis, TaskId
+from orb.ids import Millis, ReplicaKey, TaskId
 from orb.images import Login
 from orb.spec import Healthcheck
 from orb.work import Assignment, BoundPort, NodeFacts
@@ -51,6 +51,8 @@ class Running:
     """What it mounts from this machine: volumes and bound folders."""
     stop_grace_ms: Millis = STOP_GRACE_MS
     """The grace period with which it was created, for a stop without its assignment."""
+    replica: ReplicaKey | None = None
+    """The replica of its task; None: only its assignment tells."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,10 +1,13 @@
 """A task that the servers no longer know ends before another one gets its data."""
 
 import asyncio
+from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
 
+from agent.runtime.base import Running
+from agent.runtime.fake import FakeRuntime, FakeTimes
 from orb.ids import TaskId
 from orb.lifecycle import TaskState
 from orb.spec import Mount, MountKind
@@ -12,7 +15,7 @@ from orb.work import Assignment
 from tests.agent.builders import an_assignment
 from tests.agent.test_worker import Bench, stopped
 from tests.factories import a_replica_key, a_task_spec, a_volume
-from tests.virtual_time import run
+from tests.virtual_time import LoopClock, run
 
 BIND = Mount(kind=MountKind.BIND, source="/srv/db", target="/data")
 
@@ -23,12 +26,18 @@ def a_task(number: int, mount: Mount, replica: str = "db/1") -> Assignment:
     return replace(an_assignment(number, spec=spec), replica=a_replica_key(replica))
 
 
-def running(first: Assignment, then: list[Assignment], *, is_kept: bool = True) -> list[list[int]]:
+def running(
+    first: Assignment,
+    then: list[Assignment],
+    *,
+    is_kept: bool = True,
+    kind: type[FakeRuntime] = FakeRuntime,
+) -> list[list[int]]:
     """The tasks that run 5 s and 15 s after the assignments have changed. Unless the *first* task
     *is kept*, the agent has lost its record and finds only its container."""
 
     async def story() -> list[list[int]]:
-        bench, found = Bench(), []
+        bench, found = Bench(kind(LoopClock(), FakeTimes(stop_ms=300))), []
         if not is_kept:
             await bench.runtime.start(first)
         async with bench.working() as worker:
@@ -63,6 +72,31 @@ def test_the_replacement_of_a_lost_task_waits_for_its_bound_folder(*, is_kept: b
 )
 def test_a_task_that_does_not_write_to_that_folder_starts_at_once(other: Mount) -> None:
     assert running(a_task(1, BIND), [a_task(2, other)]) == [[1, 2], [2]]
+
+
+@pytest.mark.parametrize(
+    ("keeps", "owner", "at_first"),
+    [
+        (("/data",), "db/1", [1]),
+        (("/data",), None, [1]),
+        (("/data",), "db/2", [1, 2]),
+        ((), "db/1", [1, 2]),
+    ],
+)
+def test_a_task_waits_for_the_anonymous_volumes_of_a_container_without_a_record(
+    keeps: tuple[str, ...], owner: str | None, at_first: list[int]
+) -> None:
+    """Else it ran on an empty volume, and what it wrote there was gone after its next restart."""
+    first = replace(a_task(1, BIND), spec=a_task_spec(image="fake/stubborn"))
+
+    class Keeping(FakeRuntime):
+        async def list(self) -> Sequence[Running]:
+            replica = a_replica_key(owner) if owner else None
+            return [replace(each, keeps=keeps, replica=replica) for each in await super().list()]
+
+    found = running(first, [replace(first, task=TaskId(2))], is_kept=False, kind=Keeping)
+
+    assert found == [at_first, [2]]
 
 
 def test_a_socket_of_the_system_is_no_data() -> None:

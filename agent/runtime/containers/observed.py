@@ -24,7 +24,7 @@ import docker.errors
 from agent.lifecycle import EXIT_KILLED
 from agent.runtime.base import STOP_GRACE_MS, Running, RuntimeFailure
 from agent.runtime.cgroups import ROOT
-from agent.runtime.containers.anonymous_volumes import kept_in
+from agent.runtime.containers.anonymous_volumes import kept_in, replica_of
 from agent.runtime.containers.engine import Engine, closing
 from agent.runtime.containers.host_config import bound_ports
 from agent.runtime.containers.plugin_volumes import folders_only_here
@@ -122,6 +122,7 @@ def running_of(
             str(mount["Source"]) for mount in inspected.get("Mounts") or () if mount.get("Source")
         ),
         stop_grace_ms=_grace_ms(inspected["Config"]),
+        replica=replica_of(inspected),
     )
 
 
