@@ -190,6 +190,8 @@ class Runner:
         """Whether this task blocks the volumes of the other one, which may not share them."""
         is_first = self.task < other.task or self._wanted is None  # servers may be restored
         keeps = with_facts(self._report, self._container).keeps
+        if self._is_half_started and keeps != () and self.replica == other.replica:
+            return is_first  # the servers learn of its anonymous volumes only after the start
         return is_first and must_end_before(self._assignment, self._wanted, other, keeps, shared)
 
     @property

@@ -99,6 +99,24 @@ def test_a_task_waits_for_the_anonymous_volumes_of_a_container_without_a_record(
     assert found == [at_first, [2]]
 
 
+def test_a_task_waits_for_one_of_its_replica_that_is_still_being_started() -> None:
+    """Nobody knows its anonymous volumes while `post_start` runs, and its stop may come later."""
+    old = replace(a_task(1, BIND), spec=a_task_spec(image="fake/stubborn"))
+    new = replace(old, task=TaskId(2))
+    other = replace(old, task=TaskId(3), replica=a_replica_key("db/2"))
+
+    class Hooked(FakeRuntime):
+        async def start(self, assignment: Assignment) -> Running:
+            seen = await super().start(assignment)
+            while assignment.task == old.task and seen.running:
+                await asyncio.sleep(1)
+                seen = next(each for each in await self.list() if each.task == old.task)
+            return seen
+
+    assert running(old, [old, new, other], kind=Hooked) == [[1, 3], [1, 3]]
+    assert running(old, [stopped(old), new, other], kind=Hooked) == [[1, 3], [2, 3]]
+
+
 def test_a_socket_of_the_system_is_no_data() -> None:
     socket = replace(BIND, source="/var/run/docker.sock")
 
