@@ -186,11 +186,12 @@ class Runner:
         )
         await self._tools.runtime.prepare(self._assignment)
 
-    def must_end_before(self, other: Assignment, shared: Sequence[str]) -> bool:
-        """Whether this task blocks the volumes of the other one, which may not share them."""
+    def blocks(self, other: Assignment, shared: Sequence[str], seen: Running | None) -> bool:
+        """Whether this task, last listed as *seen*, blocks volumes that the other may not share."""
         is_first = self.task < other.task or self._wanted is None  # servers may be restored
         keeps = with_facts(self._report, self._container).keeps
-        if self._is_half_started and keeps != () and self.replica == other.replica:
+        may_keep = seen.keeps != () if seen else not self._failures  # it may be created just now
+        if self._is_half_started and may_keep and self.replica == other.replica:
             return is_first  # the servers learn of its anonymous volumes only after the start
         return is_first and must_end_before(self._assignment, self._wanted, other, keeps, shared)
 

@@ -62,6 +62,8 @@ class Worker:
         )
         self._runners: dict[TaskId, Runner] = {}
         self._unassigned: dict[TaskId, Running] = {}
+        self._listed: Mapping[TaskId, Running] = {}
+        """The containers at the last listing, also those whose start has not ended."""
         self._ended: Mapping[TaskId, Running] = {}
         """The containers that did not run at the last listing."""
         self._being_removed: set[TaskId] = set()
@@ -161,7 +163,7 @@ class Worker:
         older = [
             runner
             for task, runner in self._runners.items()
-            if runner.must_end_before(assignment, shared.get(task, ()))
+            if runner.blocks(assignment, shared.get(task, ()), self._listed.get(task))
         ]
         if any(runner.may_use_volumes for runner in older):
             return False
@@ -201,6 +203,7 @@ class Worker:
         """Take over the tasks of the last agent: the saved assignments and the existing
         containers. Then follow the assignments that have arrived meanwhile."""
         here = {running.task: running for running in await self._list()}
+        self._listed = dict(here)
         for kept in self._kept:
             runner = Runner(self._tools, kept.assignment, kept.report)
             self._start_runner(runner, here.pop(kept.assignment.task, None))
@@ -253,6 +256,7 @@ class Worker:
         watching = [(task, runner) for task, runner in self._runners.items() if runner.is_watching]
         known = set(self._runners)
         here = {running.task: running for running in await self._list()}
+        self._listed = here
         self._ended = {task: seen for task, seen in here.items() if not seen.running}
         for task, runner in watching:
             runner.observe(here.get(task))

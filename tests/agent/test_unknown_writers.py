@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.runtime.base import Running
+from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.fake import FakeRuntime, FakeTimes
 from orb.ids import TaskId
 from orb.lifecycle import TaskState
@@ -115,6 +115,28 @@ def test_a_task_waits_for_one_of_its_replica_that_is_still_being_started() -> No
 
     assert running(old, [old, new, other], kind=Hooked) == [[1, 3], [1, 3]]
     assert running(old, [stopped(old), new, other], kind=Hooked) == [[1, 3], [2, 3]]
+
+
+@pytest.mark.parametrize("has_container", [True, False])
+def test_a_start_that_hangs_without_data_does_not_hold_up_its_repair(has_container) -> None:
+    """The servers stop the old task only once the new one is ready."""
+    old = replace(a_task(1, BIND), spec=a_task_spec())
+
+    class Hanging(FakeRuntime):
+        async def start(self, assignment: Assignment) -> Running:
+            if assignment.task == old.task and not has_container:
+                raise RuntimeFailure("its network is not there", temporary=True)
+            seen = await super().start(assignment)
+            if assignment.task == old.task:
+                await asyncio.Event().wait()
+            return seen
+
+        async def list(self) -> Sequence[Running]:
+            return [replace(each, keeps=()) for each in await super().list()]
+
+    found = running(old, [old, replace(old, task=TaskId(2))], kind=Hanging)
+
+    assert found == [[1, 2] if has_container else [2]] * 2
 
 
 def test_a_socket_of_the_system_is_no_data() -> None:
