@@ -91,14 +91,15 @@ def pass_on(state: State, app: AppKey, before: Sequence[Service]) -> None:
 def _pass_on_last_uses(
     state: State, old: Service, heirs: Mapping[str, Sequence[tuple[str, bool]]]
 ) -> None:
-    """Put the data of a first replica before the older copies of its new name. `note` records no
-    own copies for a service with a single replica."""
-    for data in last_uses.named(ReplicaKey(*old.key, 1), old.spec.task):
-        node = last_uses.node_with(state, data.key)
-        for name, _ in heirs.get(data.reported, ()):
-            key = ReplicaKey(*old.key.owner, name, 1)
-            if node is not None and node_of(state, key, state.services[key.owner].spec.task):
-                last_uses.record(state, node, [Use(key=own_key(data.key, name))])
+    """Put the data of each replica before the older copies of its new name, also those of other
+    volumes. `note` records no own copies for a service with a single replica."""
+    for number in range(1, max(1, old.spec.replicas) + 1):
+        for data in last_uses.named(ReplicaKey(*old.key, number), old.spec.task):
+            node = last_uses.node_with(state, data.key)
+            for name, _ in heirs.get(data.reported, ()):
+                key = ReplicaKey(*old.key.owner, name, number)
+                if node is not None and node_of(state, key, state.services[key.owner].spec.task):
+                    last_uses.record(state, node, [Use(key=own_key(data.key, name))])
 
 
 def move_waiting(state: State, before: Sequence[Service]) -> None:

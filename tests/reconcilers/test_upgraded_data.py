@@ -228,3 +228,18 @@ def test_it_waits_if_it_also_gets_a_volume_that_is_beside_the_older_copy() -> No
     assert [each.partition(". ")[0] for each in why] == [
         "its volume y would be empty on n1: that data is on n2"
     ]
+
+
+@pytest.mark.parametrize("volumes", ["xy", "yx"])
+def test_no_renamed_replica_leaves_its_data_for_an_older_copy_of_another_volume(
+    volumes: str,
+) -> None:
+    disks = Disks(Real(nodes=3))
+    disks.release(60, db=Version("y", 3, avoids="n1"))
+    disks.release(60, other=Version(""))
+    disks.release(60, api=Version("x", 3))
+    before = [disks.cluster.where(f"api/{number}") for number in (1, 2, 3)]
+    disks.release(60, db=Version(volumes, 3))
+    disks.release(60, api=Version("x", 3))
+    after = [disks.cluster.where(f"api/{number}") for number in (1, 2, 3)]
+    assert (before, after) == ([["n2"], ["n1"], ["n3"]],) * 2
