@@ -293,6 +293,9 @@ class Assembly:
         for document in self.documents([path], place):
             filled = self._interpolated(document, origin)
             root = filled if root is None else merge(root, filled, (), self.problems)
+        if root is None and not self.problems.has_errors:
+            message = f"{excerpt(file)} is empty, so the service gets no settings from it"
+            self.problems.warn(place, message, "Restore the file, or remove `extends`.")
         return None if root is None else (services_in(root), inner)
 
 

@@ -345,3 +345,12 @@ def test_only_the_own_tags_of_a_service_that_extends_another_apply_to_earlier_fi
     found = load([written(tmp_path, files), tmp_path / "more.yaml"], environment={})
     task = found.app.services[1].task
     assert ([port.target for port in task.ports], task.container.environment) == (ports, variables)
+
+
+@pytest.mark.parametrize("file", ["base.yaml", "/dev/null"])
+def test_extending_a_service_of_an_empty_file_is_a_warning(tmp_path: Path, file: str) -> None:
+    compose = f"services: {{a: {{image: i, extends: {{file: {file}, service: b}}}}}}\n"
+    found = loaded(tmp_path, {"compose.yaml": compose, "base.yaml": "# services:\n"})
+    assert [each.message for each in found.warnings] == [
+        f"'{file}' is empty, so the service gets no settings from it"
+    ]
