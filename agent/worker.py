@@ -304,4 +304,6 @@ def _may_have_data(seen: Running, assignment: Assignment) -> bool:
     except its anonymous volumes, which belong to its replica."""
     if assignment.spec.named_volumes or written_paths(assignment.spec):
         return True
-    return bool(seen.keeps) and seen.replica in {None, assignment.replica}
+    if seen.replica is None:
+        return bool(seen.keeps)
+    return seen.keeps != () and seen.replica == assignment.replica

@@ -52,7 +52,8 @@ class Running:
     stop_grace_ms: Millis = STOP_GRACE_MS
     """The grace period with which it was created, for a stop without its assignment."""
     replica: ReplicaKey | None = None
-    """The replica of its task; None: only its assignment tells."""
+    """The replica of its task; None: only its assignment tells. A container that cannot be
+    inspected names it only if it has anonymous volumes."""
 
 
 @dataclass(frozen=True, slots=True)

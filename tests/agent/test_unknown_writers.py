@@ -7,10 +7,13 @@ from dataclasses import replace
 import pytest
 
 from agent.runtime.base import Running, RuntimeFailure
+from agent.runtime.containers.body import LABEL_REPLICA
+from agent.runtime.containers.observed import running_as_listed
 from agent.runtime.fake import FakeRuntime, FakeTimes
 from orb.ids import TaskId
 from orb.lifecycle import TaskState
 from orb.spec import Mount, MountKind
+from orb.volumes import nameless
 from orb.work import Assignment
 from tests.agent.builders import an_assignment
 from tests.agent.test_worker import Bench, stopped
@@ -95,6 +98,30 @@ def test_a_task_waits_for_the_anonymous_volumes_of_a_container_without_a_record(
             return [replace(each, keeps=keeps, replica=replica) for each in await super().list()]
 
     found = running(first, [replace(first, task=TaskId(2))], is_kept=False, kind=Keeping)
+
+    assert found == [at_first, [2]]
+
+
+@pytest.mark.parametrize(("volumes", "at_first"), [(1, [1]), (0, [1, 2])])
+def test_a_task_waits_for_them_also_if_the_engine_only_lists_that_container(volumes, at_first):
+    first = replace(a_task(1, BIND), spec=a_task_spec(image="fake/stubborn"))
+    replica = first.replica
+    mount = {"Type": "volume", "Name": nameless(replica, "/data"), "Destination": "/data"}
+    listed = {
+        "Id": "c",
+        "State": "running",
+        "ImageID": "i",
+        "Labels": {LABEL_REPLICA: "/".join(map(str, replica))},
+        "Mounts": [mount] * volumes,
+    }
+
+    class Slow(FakeRuntime):
+        async def list(self) -> Sequence[Running]:
+            old = running_as_listed(listed, first.task, None, "")
+            found = await super().list()
+            return [old if each.task == old.task and each.running else each for each in found]
+
+    found = running(first, [replace(first, task=TaskId(2))], is_kept=False, kind=Slow)
 
     assert found == [at_first, [2]]
 

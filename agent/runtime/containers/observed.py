@@ -145,6 +145,7 @@ def running_as_listed(
         started=listed["State"] != "created",
         running=is_up,
         image_id=listed["ImageID"],
+        replica=replica_of(listed) if kept_in(listed) else None,
     )
     return replace(known, running=is_up, remark=remark, error="" if is_up else remark)
 
