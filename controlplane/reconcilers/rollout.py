@@ -29,7 +29,7 @@ from controlplane.reconcilers.returning import is_withdrawn
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.steps import size, wanted_new
 from controlplane.reconcilers.stuck_sidecars import without_held
-from controlplane.reconcilers.surplus_tasks import is_joined, may_replace
+from controlplane.reconcilers.surplus_tasks import is_joined, may_replace, overtaken_by_update
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import directed, waits_for_renamed
 from controlplane.reconcilers.withdrawn import to_replace
@@ -52,6 +52,7 @@ def rollout(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
         yield StopTasks(tasks=never_ready, reason="it never became ready: the old version returns")
     yield from _left_by_completed(survey)
     chosen = without_early_sidecars(survey, without_held(survey, list(_chosen(survey))))
+    yield from _overtaken(survey, chosen)
     withdrawn = list(one_per_node(survey, _withdrawn(survey, chosen)))
     chosen += (place for place in withdrawn if not place.stays_at)
     updates = replacements(
@@ -63,6 +64,14 @@ def rollout(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     yield from directed(survey, updates)
     back = ((one, f"back to release {one.stays_at}") for one in withdrawn if one.stays_at)
     yield from directed(survey, replacements(survey.state, Cause.UPDATE, back))
+
+
+def _overtaken(survey: Survey, chosen: Sequence[Place]) -> Iterator[StopTasks]:
+    stops: dict[tuple[str, int], list[TaskId]] = {}
+    for place in chosen:
+        for task in overtaken_by_update(survey, place):
+            stops.setdefault((f"update to release {place.service.revision}", 0), []).append(task.id)
+    yield from stopped(stops)
 
 
 def _withdrawn(survey: Survey, chosen: Sequence[Place]) -> Iterator[Place]:

@@ -227,6 +227,19 @@ def _overtaken(survey: Survey, place: Place) -> list[Task]:
     return [task for task in starting if _is_older(place, task) and _is_first_start(survey, task)]
 
 
+def overtaken_by_update(survey: Survey, place: Place) -> Iterator[Task]:
+    """The placed tasks that a task of the newest revision will overtake. They are stopped before it
+    is created: one that ran a moment later would stay, and keep its unnamed volumes from it."""
+    service = place.service
+    if survey.has_both(service) or stops_first(survey.state, place):
+        return
+    for task in place.wanted:
+        is_starting = task.node is not None and task.state < TaskState.RUNNING
+        is_first = is_starting and task.created_at < service.since and _is_first_start(survey, task)
+        if is_first and not is_joined(survey, task) and not stays_behind(survey, task):
+            yield task
+
+
 def _is_older(place: Place, task: Task) -> bool:
     """Whether a task of an older revision was created before the release and its tasks. The order
     of creation counts, because leaders' clocks may differ."""
@@ -237,9 +250,10 @@ def _is_older(place: Place, task: Task) -> bool:
 
 
 def _is_first_start(survey: Survey, task: Task) -> bool:
-    """Whether the replica has never run the revision of a task."""
+    """Whether the replica has never served with the revision of a task. A container that failed in
+    its start has not told its unnamed volumes."""
     others = (each for each in survey.state.tasks_in(task.replica) if each.id != task.id)
-    return not any(each.revision == task.revision and each.container_id for each in others)
+    return all(each.revision != task.revision or each.served_since is None for each in others)
 
 
 def _has_had_its_time(survey: Survey, task: Task) -> bool:
