@@ -15,6 +15,7 @@ VARIABLES_MAX: Final = 10_000
 
 NOTHING: Final[Mapping[str, str]] = {}
 _UNSET: Final = "the variable after this `$` is not set: its value is empty"
+_LOST_ZERO: Final = "this value has a `\\0` that begins no octal escape: the zero is dropped"
 _GAP: Final = r"[ \t\v\f\r\x85\xa0]*"
 _NAME: Final = re.compile(rf"(?:export[ \t]+)?([^\s=:#'\"]+){_GAP}([=:]?){_GAP}")
 _LAST_SPACES: Final = re.compile(r"(?<![^\S\x1c-\x1f])[^\S\x1c-\x1f]++\Z")
@@ -133,8 +134,16 @@ class _Dotenv:
             if quote not in {"'", '"'}:
                 yield start, name, self._unquoted(), True
             elif (value := self._quoted(quote)) is not None:
-                escaped = _ESCAPE.sub(_unescaped, value)
-                yield start, name, escaped if quote == '"' else value, quote == '"'
+                expand = quote == '"'
+                yield start, name, self._without_escapes(start, value) if expand else value, expand
+
+    def _without_escapes(self, start: int, value: str) -> str:
+        """The meaning of a value in double quotes; warns of what only looks like an escape."""
+        numbers = (each[2] for each in _ESCAPE.finditer(value) if not each[1])
+        if not all(map(_OCTAL.fullmatch, numbers)):
+            remedy = "Write `\\\\` for a backslash, or quote with '…'."
+            self.problems.warn(self._place(start), _LOST_ZERO, remedy)
+        return _ESCAPE.sub(_unescaped, value)
 
     def _skip_blank(self) -> bool:
         while self.at < len(self.text):

@@ -30,7 +30,7 @@ OUTSIDE = {"HOME": "/root", "WINS": "outside"}
         ("A=x=y\n", {"A": "x=y"}),
         ("A.b-c[0]=1", {"A.b-c[0]": "1"}),
         ('A="\\0101\\0351\\00331"\nB=\\0101\n', {"A": "Aé\x1b1", "B": "\\0101"}),
-        ('A="\\033 \\0400 \\0189 \\0 \\\\0101"\n', {"A": "\\33 \\400 \\189 \\ \\0101"}),
+        ("A=\"\\\\0101\"\nB='\\0x'\n", {"A": "\\0101", "B": "\\0x"}),
         ('A=\xa0"x y"\nB\xa0=\f1\xa0\nC=1\x1f\n', {"A": "x y", "B": "1", "C": "1\x1f"}),
         ('A=\r\nHOME\r\nB="1" # c\r\nC=2 # c\r\n', {"A": "", "HOME": "/root", "B": "1", "C": "2"}),
     ],
@@ -95,3 +95,15 @@ def test_a_name_in_a_raw_file_may_have_any_character_but_a_space() -> None:
     found = parse_raw("Log:Level=1\na/b@c=2\na b=3\n", ".env", problems)
     assert found == {"Log:Level": "1", "a/b@c": "2"}
     assert [str(each) for each in problems.found] == [".env:3:1: this line is not NAME=value"]
+
+
+def test_a_zero_that_is_dropped_from_a_value_is_told_without_that_value() -> None:
+    problems = Problems()
+    found = parse_dotenv('A=1\nP="\\033 \\0400 \\0189 \\0 \\\\0101"\n', ".env", {}, problems)
+    assert found == {"A": "1", "P": "\\33 \\400 \\189 \\ \\0101"}
+    assert [str(each) for each in problems.found] == [
+        (
+            ".env:2:1: warning: this value has a `\\0` that begins no octal escape: the zero is "
+            "dropped\n  Write `\\\\` for a backslash, or quote with '…'."
+        )
+    ]
