@@ -20,7 +20,7 @@ from orb.clock import Clock
 from orb.concurrency import run_until_first_ends, run_until_set
 from orb.lifecycle import TERMINAL, Desired, TaskState
 from orb.logs import Logger
-from orb.work import Assignment, Report, first_tcp_port, must_end_before
+from orb.work import Assignment, Report, first_tcp_port, may_inherit, must_end_before
 
 RETRY_FIRST_MS: Final = 500
 """The first wait before a failed step is retried if the task is not at fault; it doubles."""
@@ -190,7 +190,7 @@ class Runner:
         """Whether this task, last listed as *seen*, blocks volumes that the other may not share."""
         is_first = self.task < other.task or self._wanted is None  # servers may be restored
         keeps = with_facts(self._report, self._container).keeps
-        may_keep = seen.keeps != () if seen else not self._failures  # it may be created just now
+        may_keep = may_inherit(other, seen.keeps) if seen else not self._failures  # being created
         if self._is_half_started and may_keep and self.replica == other.replica:
             return is_first  # the servers learn of its anonymous volumes only after the start
         return is_first and must_end_before(self._assignment, self._wanted, other, keeps, shared)

@@ -81,6 +81,14 @@ def must_end_before(
     return not _written_names(younger.spec).isdisjoint(_written_names(older.spec))
 
 
+def may_inherit(younger: Assignment, keeps: Sequence[str] | None) -> bool:
+    """Whether a task may get one of the anonymous volumes that an older one *keeps* (None:
+    unknown): not where it mounts something else."""
+    container = younger.spec.container
+    covered = {one.target for one in container.mounts if one.kind is not MountKind.ANONYMOUS}
+    return keeps is None or not covered.union(container.tmpfs).issuperset(keeps)
+
+
 def written_paths(spec: TaskSpec) -> tuple[str, ...]:
     """The node paths where a task may keep data; not those of the system."""
     return tuple(

@@ -166,6 +166,32 @@ def test_a_start_that_hangs_without_data_does_not_hold_up_its_repair(has_contain
     assert found == [[1, 2] if has_container else [2]] * 2
 
 
+@pytest.mark.parametrize(
+    ("mount", "expected"),
+    [
+        (BIND, [1, 2]),
+        (Mount(kind=MountKind.TMPFS, target="/data"), [1, 2]),
+        (Mount(kind=MountKind.ANONYMOUS, target="/data"), [1]),
+        (replace(BIND, target="/logs"), [1]),
+    ],
+)
+def test_nor_does_it_if_the_repair_mounts_something_else_over_its_data(mount, expected) -> None:
+    """For the servers such a version has no anonymous volumes, so it starts beside the old one."""
+    old = replace(a_task(1, BIND), spec=a_task_spec())
+
+    class Hanging(FakeRuntime):
+        async def start(self, assignment: Assignment) -> Running:
+            seen = await super().start(assignment)
+            if assignment.task == old.task:
+                await asyncio.Event().wait()
+            return seen
+
+        async def list(self) -> Sequence[Running]:
+            return [replace(each, keeps=("/data",)) for each in await super().list()]
+
+    assert running(old, [old, a_task(2, mount)], kind=Hanging) == [expected] * 2
+
+
 def test_a_socket_of_the_system_is_no_data() -> None:
     socket = replace(BIND, source="/var/run/docker.sock")
 
