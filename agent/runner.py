@@ -78,8 +78,7 @@ class Runner:
         self._ended_s: float | None = None
         self._note_end_time()
         self._failures = 0
-        self._changed = asyncio.Event()
-        self._listed = asyncio.Event()
+        self._changed, self._listed = asyncio.Event(), asyncio.Event()
         self.is_watching = False
         """Whether a listing that begins now may show that the container has ended or vanished."""
 
@@ -191,7 +190,8 @@ class Runner:
         is_first = self.task < other.task or self._wanted is None  # servers may be restored
         keeps = with_facts(self._report, self._container).keeps
         may_keep = may_inherit(other, seen.keeps) if seen else not self._failures  # being created
-        if self._is_half_started and may_keep and self.replica == other.replica:
+        is_back = self._wanted is Desired.RUN and other.release < self._assignment.release
+        if self._is_half_started and may_keep and not is_back and self.replica == other.replica:
             return is_first  # the servers learn of its anonymous volumes only after the start
         return is_first and must_end_before(self._assignment, self._wanted, other, keeps, shared)
 

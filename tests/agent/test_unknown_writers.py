@@ -166,6 +166,19 @@ def test_a_start_that_hangs_without_data_does_not_hold_up_its_repair(has_contain
     assert found == [[1, 2] if has_container else [2]] * 2
 
 
+class HangingWithData(FakeRuntime):
+    """The start of task 1 never ends. All containers have an anonymous volume at /data."""
+
+    async def start(self, assignment: Assignment) -> Running:
+        seen = await super().start(assignment)
+        if assignment.task == 1:
+            await asyncio.Event().wait()
+        return seen
+
+    async def list(self) -> Sequence[Running]:
+        return [replace(each, keeps=("/data",)) for each in await super().list()]
+
+
 @pytest.mark.parametrize(
     ("mount", "expected"),
     [
@@ -179,17 +192,16 @@ def test_nor_does_it_if_the_repair_mounts_something_else_over_its_data(mount, ex
     """For the servers such a version has no anonymous volumes, so it starts beside the old one."""
     old = replace(a_task(1, BIND), spec=a_task_spec())
 
-    class Hanging(FakeRuntime):
-        async def start(self, assignment: Assignment) -> Running:
-            seen = await super().start(assignment)
-            if assignment.task == old.task:
-                await asyncio.Event().wait()
-            return seen
+    assert running(old, [old, a_task(2, mount)], kind=HangingWithData) == [expected] * 2
 
-        async def list(self) -> Sequence[Running]:
-            return [replace(each, keeps=("/data",)) for each in await super().list()]
 
-    assert running(old, [old, a_task(2, mount)], kind=Hanging) == [expected] * 2
+def test_the_good_version_restarts_beside_a_newer_one_whose_start_hangs() -> None:
+    """The servers want both only if the good one has no anonymous volumes."""
+    bad = replace(a_task(1, BIND), spec=a_task_spec(image="fake/stubborn"), release=2)
+    good = replace(bad, task=TaskId(2), release=1)
+
+    assert running(bad, [bad, good], kind=HangingWithData) == [[1, 2], [1, 2]]
+    assert running(bad, [stopped(bad), good], kind=HangingWithData)[0] == [1]
 
 
 def test_a_socket_of_the_system_is_no_data() -> None:
