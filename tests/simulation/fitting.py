@@ -59,7 +59,27 @@ def has_data_elsewhere(state: State, service: Service, task: Task, home: NodeNam
             return True
         if _sharer_has_it_elsewhere(state, task.replica, volume, home):
             return True
+        if _stopped_service_has_it_elsewhere(state, service, volume, home):
+            return True
     return False
+
+
+def _stopped_service_has_it_elsewhere(
+    state: State, service: Service, volume: str, home: NodeName
+) -> bool:
+    """Whether *home* lacks the volume, and a service that is scaled to zero has its data on another
+    node. Its replicas no longer count as sharing it."""
+    app = service.key.owner
+    name = f"{app.environment}.{app.app}.{volume}"
+    others = (state.services[ServiceKey(*app, one)] for one in state.services_of_app[app])
+    lacks = home in state.nodes and name not in state.nodes[home].facts.volumes
+    return lacks and any(
+        replica.home in state.nodes and name in state.nodes[replica.home].facts.volumes
+        for other in others
+        if other.key != service.key and not other.spec.is_global and not other.spec.replicas
+        if volume in other.spec.task.local_volumes
+        for replica in state.replicas_in(other.key)
+    )
 
 
 def _sharer_has_it_elsewhere(state: State, key: ReplicaKey, volume: str, home: NodeName) -> bool:
