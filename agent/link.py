@@ -30,6 +30,10 @@ LEADER_KEY: Final = "orb-leader"
 STREAM_KEY: Final = "orb-stream"
 
 _SERVICE: Final = "/orb.v1.Agents/"
+_CLOSED: Final = "the server closed the stream"
+_ENDED_IN_WRITE: Final = "Internal error from Core"
+"""If a call ends during a write, gRPC drops the server's reason and the name of the leader for this
+text. The next server names the leader."""
 _OPTIONS: Final = (
     *TO_SERVERS,
     ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
@@ -303,7 +307,7 @@ class _Call(Exchange[Sent, Received]):
         """The reason that the server gave for the end of the call."""
         metadata = await self._call.trailing_metadata()
         details = await self._call.details()
-        return LinkBroken(details or "the server closed the stream", leader=_leader(metadata))
+        return LinkBroken(in_words(details or _CLOSED), leader=_leader(metadata))
 
 
 def _broken(error: grpc.aio.AioRpcError) -> LinkBroken:
@@ -313,7 +317,9 @@ def _broken(error: grpc.aio.AioRpcError) -> LinkBroken:
 
 
 def in_words(reason: str) -> str:
-    """The message of gRPC, or an explanation if clocks of the machines differ."""
+    """The message of gRPC, or an explanation if it is unclear, as when clocks differ."""
+    if reason == _ENDED_IN_WRITE:
+        return _CLOSED
     return next((words for said, words in _DATES.items() if said in reason), reason)
 
 

@@ -80,7 +80,6 @@ async def nothing(_requests: AsyncIterator[pb.AgentMessage], _context: Context) 
 async def send_for_ever(call: Exchange[pb.AgentMessage, pb.ServerMessage]) -> None:
     while True:
         await call.send(HEARTBEAT)
-        await asyncio.sleep(0.01)
 
 
 def test_messages_go_both_ways_until_the_server_ends(tmp_path: Path) -> None:
@@ -106,11 +105,28 @@ def test_a_server_that_does_not_lead_names_the_one_that_does(tmp_path: Path) -> 
 
     async def story(address: str, certificates: Path, _servicer: Servicer) -> None:
         link = dial_with(certificates)(address)
+        call = link.session()
         with pytest.raises(LinkBroken, match="it does not lead") as received:
-            await link.session().receive()
+            await call.receive()
         with pytest.raises(LinkBroken, match="it does not lead") as sent:
-            await send_for_ever(link.session())
+            await call.send(HEARTBEAT)
         assert (received.value.leader, sent.value.leader) == ("10.0.0.1:7400", "10.0.0.1:7400")
+        await link.close()
+
+    with_server(tmp_path, session, story)
+
+
+def test_a_call_that_ends_during_a_write_has_a_plain_reason(tmp_path: Path) -> None:
+    async def session(_requests: AsyncIterator[pb.AgentMessage], context: Context) -> None:
+        await context.abort(grpc.StatusCode.UNAVAILABLE, "it does not lead")
+
+    async def story(address: str, certificates: Path, _servicer: Servicer) -> None:
+        link, reasons = dial_with(certificates)(address), set()
+        for _ in range(20):  # gRPC keeps the server's reason only if no write is under way
+            with pytest.raises(LinkBroken) as sent:
+                await send_for_ever(link.session())
+            reasons.add(str(sent.value))
+        assert reasons <= {"it does not lead", "the server closed the stream"}
         await link.close()
 
     with_server(tmp_path, session, story)
