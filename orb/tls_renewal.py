@@ -19,10 +19,11 @@ TELL_EVERY_S: Final = 86_400.0
 """The interval of repeated warnings in the log, in seconds."""
 RENEW: Final = "run `orbctl init --renew` and copy the new files to their machines"
 REMEDY: Final = f"{RENEW} before that; then no restart is needed"
-LATE_REMEDY: Final = (
-    f"{RENEW}; if the certificates of all servers have expired, stop the servers before you copy "
-    "and start them afterwards, or nodes lose their tasks"
+STOP_SERVERS_FIRST: Final = (
+    "if the certificates of all servers have expired, stop the servers before you copy and start "
+    "them afterwards, or nodes lose their tasks"
 )
+LATE_REMEDY: Final = f"{RENEW}; {STOP_SERVERS_FIRST}"
 
 Period = tuple[Millis, Millis]
 """The first and the last moment of a certificate."""

@@ -22,7 +22,7 @@ from orb.cluster import ServerView, ServiceView, StatusView
 from orb.ids import Millis, NodeName, ServiceKey
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
 from orb.resources import Resources
-from orb.tls_renewal import LATE_REMEDY, REMEDY, RENEW, day, ends_soon
+from orb.tls_renewal import REMEDY, RENEW, STOP_SERVERS_FIRST, day, ends_soon
 
 PROBLEMS_MAX: Final = 50
 """Problems in one answer; the rest are counted."""
@@ -129,8 +129,9 @@ def _of_expired(look: Look) -> Iterator[str]:
     late = {who: at for who, at in _ends(look).items() if at <= look.now}
     if late:
         kinds = {who.partition(" ")[0] for who in late}
-        remedy = RENEW if kinds <= {"node", "user"} else LATE_REMEDY
-        remedy = remedy.replace(RENEW, RENEW + _restarts(look, late))
+        remedy = RENEW + _restarts(look, late)
+        if not kinds <= {"node", "user"}:
+            remedy += f"; {STOP_SERVERS_FIRST}"
         yield f"{_dated(late, 'expired', 'expired')}, so new connections are refused: {remedy}"
 
 
