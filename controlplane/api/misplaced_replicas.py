@@ -7,7 +7,7 @@ from controlplane.api.look import Look
 from controlplane.api.nodes import listed
 from controlplane.reconcilers.drain import is_bound
 from controlplane.reconcilers.replica_tasks import runs_once
-from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.survey import NO_NODE_MS, Survey
 from controlplane.reconcilers.survey import look as survey
 from controlplane.state.tables import Service, Task
 from controlplane.state.view import View
@@ -26,7 +26,7 @@ def why_misplaced(look: Look, key: ServiceKey) -> str:
     seen = survey(View(state=look.state), look.now)
     tasks = list(_unsuited(seen, service))
     if tasks and seen.has_other_node(service, than=()):
-        tasks = [task for task in tasks if is_bound(seen, task)]
+        tasks = [task for task in tasks if is_bound(seen, task) or _finds_no_node(seen, task)]
     if not tasks:
         return ""
     broken = dict.fromkeys(
@@ -39,6 +39,14 @@ def why_misplaced(look: Look, key: ServiceKey) -> str:
         f"{listed([task.replica.name for task in tasks])} cannot move, and would stay down after "
         f"a crash or restart: {listed(list(broken))}; correct the labels with `orbctl label`, or "
         "the constraint"
+    )
+
+
+def _finds_no_node(seen: Survey, task: Task) -> bool:
+    """Whether its successor has waited for a while: the nodes that suit it have no room."""
+    return any(
+        one.wanted and one.node is None and one.since <= seen.now - NO_NODE_MS
+        for one in seen.state.tasks_in(task.replica)
     )
 
 

@@ -63,3 +63,20 @@ def test_other_constraints_of_a_release_are_left_to_that_release() -> None:
     elsewhere = Placement(constraints=("node.labels.disk==nvme",))
     cluster.apply_app(a_service_spec("db", replicas=1, placement=elsewhere))
     assert problems(cluster) == ()
+
+
+def test_a_replica_is_named_if_the_node_that_suits_it_cannot_take_it() -> None:
+    cluster = Real(nodes=2)
+    label(cluster, "n1", "ssd")
+    label(cluster, "n2", "ssd")
+    one_each = Placement(constraints=ON_SSD.constraints, max_replicas_per_node=1)
+    cluster.apply_app(a_service_spec("db", replicas=2, placement=one_each))
+    cluster.run(10, 2_000)
+
+    label(cluster, "n1", "hdd")
+    cluster.run(60, 2_000)
+    assert problems(cluster) == (NAMED,)
+
+    label(cluster, "n1", "ssd")
+    cluster.run(10, 2_000)
+    assert problems(cluster) == ()
