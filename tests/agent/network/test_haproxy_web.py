@@ -169,6 +169,32 @@ def test_the_client_is_the_last_address_of_a_balancer_in_any_notation(
     with_bench(tmp_path, story, Balancers(by_header=(HERE,)))
 
 
+@pytest.mark.parametrize("address", [HERE, pytest.param(ADDRESS, marks=needs_root)])
+def test_the_real_address_is_the_client_that_a_balancer_names(tmp_path: Path, address: str) -> None:
+    client = "203.0.113.7"
+    named = f"X-Forwarded-For: {FAKED}, {client}"
+    expected = {
+        (named,): [client],
+        (named, f"X-Real-IP: {FAKED}"): [client],
+        (named, f"X_Real_IP: {FAKED}"): [client],
+        (f"X-Real-IP: {client}",): [client],  # of a balancer that sets no other header
+    }
+
+    async def story(bench: Bench) -> None:
+        async with a_web() as web:
+            target = a_target(1, web.port, address=HERE)
+            listens = [Listen(target=80, published=bench.port)]
+            rules = [Rule(host="a.example", target=80)] if address == ADDRESS else []
+            route = a_route("web", target, listens=listens, rules=rules)
+            await bench.proxy.put(layout_of(a_table(route), Machine(addresses=(address,))))
+            requests = (a_request("/", *headers) for headers in expected)
+            await ask(80 if rules else bench.port, *requests, address=address)
+        found = [re.findall("x.real.ip: (.*)\r", head.decode()) for head in web.heads]
+        assert dict(zip(expected, found, strict=True)) == expected
+
+    with_bench(tmp_path, story, Balancers(by_header=(HERE,)))
+
+
 def test_what_one_service_tells_another_stays_as_it_is(tmp_path: Path) -> None:
     async def story(bench: Bench) -> None:
         async with a_web() as web:
