@@ -18,14 +18,17 @@ REQUEST_MS: Final = 60_000
 SEEN_BYTES: Final = 16
 """The number of first bytes that are checked for a zero byte."""
 _METHODS: Final = "get|hea|pos|put|pat|del|opt|tra|con"
+_METHOD: Final = f"([A-Z][A-Za-z-]*|[a-z][a-z]?|({_METHODS})[a-z]*)"
 _PATTERNS: Final = (
-    ("beginning", rf"^([A-Z][A-Za-z-]*|[a-z][a-z]?|({_METHODS})[a-z]*)(\ [^[:cntrl:]]*)?\r?$"),
-    ("bytes", r"\n"),
-    ("request", r"^[A-Za-z-]+\ [^\r\n]*\ HTTP/1[.][0-9]\r?\n"),
+    ("beginning", rf"^[\r\n]*({_METHOD}(\ [^[:cntrl:]]*)?)?\r?$"),
+    ("bytes", r"[^\r\n]\r*\n"),
+    ("request", r"^[\r\n]*[A-Za-z-]+\ [^\r\n]*\ HTTP/1[.][0-9]\r?\n"),
+    ("similar", r"^[^\r\n]*\ (HTTP/2[.]0|RTSP/[0-9.]+)\r?\n"),
 )
 """Patterns for the first bytes; the last match counts. An incomplete first line may become a
-request. A method in lower case must be a common one. HTTP/2 without TLS does not count as HTTP:
-older targets could not answer it."""
+request. Web servers skip empty lines before it. A method in lower case must be a common one.
+HAProxy would take `similar` protocols for HTTP/1, but they must pass unchanged: RTSP, and HTTP/2
+without TLS, which gRPC uses."""
 _IS: Final = "{{ var(txn.first) -m str {} }}"
 
 
@@ -59,6 +62,7 @@ def rules(frontend: Frontend, *, can_hold: bool, on_demand: bool) -> Iterator[st
         yield f"    tcp-request content reject if {late}"
     if can_hold:
         yield half_closed.BACKEND_RULE
+    yield f"    use_backend {frontend.tcp} if {_IS.format('similar')}"
     yield from late_requests.port_rules()
     yield f"    use_backend {frontend.http} if HTTP"
     yield f"    default_backend {frontend.tcp}"

@@ -1,6 +1,7 @@
 """A real HAProxy and requests that come as they should not: late, slowly, as something else."""
 
 import asyncio
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -153,3 +154,61 @@ def test_a_request_to_a_server_that_speaks_first_does_not_close_its_port_to_othe
         listening.cancel()
 
     with_bench(tmp_path, story, log_socket=socket)
+
+
+RTSP = (
+    b"OPTIONS rtsp://camera/door RTSP/1.0\r\nCSeq: 1\r\n\r\n",
+    b"PLAY rtsp://camera/door RTSP/1.0\r\nCSeq: 2\r\n\r\n",
+    b"$\0\0\4data",
+)
+HTTP2 = (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", bytes(3) + b"\x04" + bytes(5))
+
+
+@pytest.mark.parametrize("port", [80, 8554])
+def test_protocols_that_look_like_http_pass_unchanged(tmp_path: Path, port: int) -> None:
+    async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while data := await reader.read(1_000):
+            writer.write(data)
+
+    async def story(bench: Bench) -> None:
+        server = await start_server(echo, HERE, 0)
+        target = a_target(1, server.sockets[0].getsockname()[1], address=HERE, container=port)
+        route = a_route("web", target, listens=[Listen(target=port, published=bench.port)])
+        await bench.proxy.put(layout_of(a_table(route), Machine(addresses=(HERE,))))
+        for messages in (HTTP2, RTSP):
+            reader, writer = await asyncio.open_connection(HERE, bench.port)
+            with closing(writer):
+                for message in messages:
+                    writer.write(message)
+                    assert await reader.readexactly(len(message)) == message
+        server.close()
+
+    with_bench(tmp_path, story)
+
+
+@pytest.mark.parametrize("first", [b"\r\n", b"\n\r\nGE", b"\r\nGET / HTTP/1.1\r\n"])
+def test_a_request_after_an_empty_line_cannot_name_another_client(
+    tmp_path: Path, first: bytes
+) -> None:
+    """Web servers skip such a line (RFC 9112, 2.2)."""
+    head = b"GET / HTTP/1.1\r\nX-Forwarded-For: 192.0.2.66\r\nHost: x\r\n\r\n"
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        said = (await reader.readuntil(b"\r\n\r\n")).lower()
+        told = said.partition(b"x-forwarded-for: ")[2].partition(b"\r\n")[0]
+        writer.write(b"HTTP/1.0 200 OK\r\n\r\n" + told)
+
+    async def story(bench: Bench) -> None:
+        server = await start_server(serve, HERE, 0)
+        target = a_target(1, server.sockets[0].getsockname()[1], address=HERE)
+        route = a_route("web", target, listens=[Listen(target=80, published=bench.port)])
+        await bench.proxy.put(layout_of(a_table(route), Machine(addresses=(HERE,))))
+        reader, writer = await asyncio.open_connection(HERE, bench.port)
+        with closing(writer):
+            writer.write(first)
+            await bench.has_clients(1)
+            writer.write(head.removeprefix(first.lstrip()))
+            assert (await reader.read()).rpartition(b"\r\n")[2] == HERE.encode()
+        server.close()
+
+    with_bench(tmp_path, story)
