@@ -1,0 +1,33 @@
+"""Recorded answers of HAProxy 3.0.11, which has replaced a running 2.6.12."""
+
+from pathlib import Path
+
+from agent.network.layout import Place
+from agent.network.proxy.busy_servers import Row, read_rows
+from agent.network.proxy.changes import Known
+from agent.network.proxy.socket import Processes, read_processes, read_servers, read_sessions
+
+WEB = "default.shop.web.80"
+
+
+def answer_to(command: str) -> str:
+    return (Path(__file__).parent / "haproxy-3.0" / f"{command.replace(' ', '-')}.txt").read_text()
+
+
+def test_its_workers_are_told_from_those_of_the_former_version() -> None:
+    assert read_processes(answer_to("show proc")) == Processes(130, 0, (158,), (132,))
+
+
+def test_its_servers_have_their_weights_and_states() -> None:
+    assert read_servers(answer_to("show servers state")) == {
+        (WEB, "t3"): Known(Place("127.0.0.1", 43559), 1),
+        (WEB, "t4"): Known(Place("127.0.0.1", 33503), 90, is_draining=True),
+        (WEB, "t5"): Known(Place("127.0.0.1", 36735), 99),
+    }
+
+
+def test_its_statistics_are_read_despite_further_columns() -> None:
+    servers = [(WEB, name) for name in ("t3", "t4", "t5")]
+    idle = Row(waiting=0, sessions=0, retries=0, check="L4OK", chances=3)
+    assert read_rows(answer_to("show stat")) == dict.fromkeys(servers, idle)
+    assert read_sessions(answer_to("show stat")) == dict.fromkeys(servers, 0)
