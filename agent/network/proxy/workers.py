@@ -35,6 +35,8 @@ class Workers:
         self._clock = clock
         self.known: dict[int, Worker] = {}
         """The workers by their process IDs."""
+        self._layout: Layout | None = None
+        """What the workers were last told."""
         self._idle: dict[tuple[str, str], float] = {}
         """Since when departing servers have been idle."""
         self._leaving: dict[tuple[str, str], float] = {}
@@ -59,6 +61,7 @@ class Workers:
 
     async def apply(self, pid: int, layout: Layout, *, spares_gone: bool = False) -> bool:
         """Change a worker's servers to those of *layout*. Returns whether all commands worked."""
+        self._layout = layout
         try:
             return await self._apply(pid, layout, spares_gone=spares_gone)
         except ProxyFailure:
@@ -72,6 +75,9 @@ class Workers:
         found: dict[TaskId, int] = {}
         answering: set[TaskId] = set()
         for pid in processes.all_workers:
+            if pid in processes.former and pid not in self.known and self._layout is not None:
+                # It refuses to drain servers, so its own state does not show which ones leave.
+                self.known[pid] = changes.after(await self._worker(pid), self._layout)
             leaving = (await self._worker(pid)).leaving
             names = [*dict.fromkeys(name for name, _ in leaving)]
             sessions = await self._process.socket.sessions(pid, names)

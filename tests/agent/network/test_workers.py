@@ -1,9 +1,13 @@
 """What the proxy's workers are told about tasks that leave."""
 
+import contextlib
 from collections.abc import Mapping, Sequence
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
+from agent.network.base import ProxyFailure
 from agent.network.layout import Machine, layout_of
 from agent.network.proxy.changes import Order, Worker, after, of_file
 from agent.network.proxy.socket import Processes
@@ -53,6 +57,35 @@ def test_a_drained_server_is_not_checked_any_more_once_its_task_may_end() -> Non
         await clock.sleep(DELETE_SECONDS)
         await workers.busy(processes)
         assert f"del server {HTTP}/t1" in worker.told
+
+    run(main())
+
+
+@pytest.mark.parametrize("answers", [True, False])
+def test_requests_of_a_former_worker_count_although_its_commands_have_failed(
+    *, answers: bool
+) -> None:
+    """It cannot drain servers. After an upgrade, it does not know all options of new ones."""
+    machine = Machine(addresses=(ANYWHERE,), network="10.210.0.0/16")
+    old, new = (layout_of(a_table(a_route("web", a_target(n))), machine) for n in (1, 2))
+
+    class Former(FakeWorker):
+        async def order(self, _: int, orders: Sequence[Order]) -> list[str]:
+            if not answers:
+                raise ProxyFailure("HAProxy does not answer")
+            return ["unknown keyword" * order.text.startswith("add ") for order in orders]
+
+    async def has_ended(_: int) -> bool:
+        return False
+
+    async def main() -> None:
+        worker = Former()
+        worker.state = of_file(old)
+        process: Any = SimpleNamespace(socket=worker, has_ended=has_ended)
+        workers = Workers(process, LoopClock())
+        with contextlib.suppress(ProxyFailure):
+            await workers.apply(7, new)
+        assert await workers.busy(Processes(1, 0, (), (7,))) == {1: 1}
 
     run(main())
 
