@@ -21,14 +21,13 @@ _METHODS: Final = "get|hea|pos|put|pat|del|opt|tra|con"
 _METHOD: Final = f"([A-Z][A-Za-z-]*|[a-z][a-z]?|({_METHODS})[a-z]*)"
 _PATTERNS: Final = (
     ("beginning", rf"^[\r\n]*({_METHOD}(\ [^[:cntrl:]]*)?)?\r?$"),
-    ("bytes", r"[^\r\n]\r*\n"),
-    ("request", r"^[\r\n]*[A-Za-z-]+\ [^\r\n]*\ HTTP/1[.][0-9]\r?\n"),
-    ("similar", r"^[^\r\n]*\ (HTTP/2[.]0|RTSP/[0-9.]+)\r?\n"),
+    ("line", r"[^\r\n]\r*\n"),
+    ("request", r"^[\r\n]*[!-~]+[[:blank:]][^\r\n]*[[:blank:]]HTTP/1[.][0-9]\r?\n"),
 )
 """Patterns for the first bytes; the last match counts. An incomplete first line may become a
-request. Web servers skip empty lines before it. A method in lower case must be a common one.
-HAProxy would take `similar` protocols for HTTP/1, but they must pass unchanged: RTSP, and HTTP/2
-without TLS, which gRPC uses."""
+request. Web servers skip empty lines before it. A method in lower case must be a common one. Any
+other `line` begins plain TCP, although HAProxy would take some for HTTP/1: those of RTSP, SIP, or
+HTTP/2 without TLS, which gRPC uses."""
 _IS: Final = "{{ var(txn.first) -m str {} }}"
 
 
@@ -62,7 +61,7 @@ def rules(frontend: Frontend, *, can_hold: bool, on_demand: bool) -> Iterator[st
         yield f"    tcp-request content reject if {late}"
     if can_hold:
         yield half_closed.BACKEND_RULE
-    yield f"    use_backend {frontend.tcp} if {_IS.format('similar')}"
+    yield f"    use_backend {frontend.tcp} if {_IS.format('line')}"
     yield from late_requests.port_rules()
     yield f"    use_backend {frontend.http} if HTTP"
     yield f"    default_backend {frontend.tcp}"

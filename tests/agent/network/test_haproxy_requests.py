@@ -162,6 +162,8 @@ RTSP = (
     b"$\0\0\4data",
 )
 HTTP2 = (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", bytes(3) + b"\x04" + bytes(5))
+SIP = (b"OPTIONS sip:door@example.com SIP/2.0\r\nCSeq: 1 OPTIONS\r\n\r\n",)
+ICAP = (b"OPTIONS icap://scanner/scan ICAP/1.0\r\nHost: scanner\r\n\r\n",)
 
 
 @pytest.mark.parametrize("port", [80, 8554])
@@ -175,7 +177,7 @@ def test_protocols_that_look_like_http_pass_unchanged(tmp_path: Path, port: int)
         target = a_target(1, server.sockets[0].getsockname()[1], address=HERE, container=port)
         route = a_route("web", target, listens=[Listen(target=port, published=bench.port)])
         await bench.proxy.put(layout_of(a_table(route), Machine(addresses=(HERE,))))
-        for messages in (HTTP2, RTSP):
+        for messages in (HTTP2, RTSP, SIP, ICAP):
             reader, writer = await asyncio.open_connection(HERE, bench.port)
             with closing(writer):
                 for message in messages:
