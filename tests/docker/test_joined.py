@@ -103,6 +103,20 @@ def test_what_is_joined_must_run(cluster: str) -> None:
     on(cluster, steps)
 
 
+@pytest.mark.usefixtures("engine")
+def test_the_remedy_for_a_pruned_container_with_mounts_names_its_service(cluster: str) -> None:
+    async def steps(made: DockerRuntime) -> None:
+        with pytest.raises(RuntimeFailure) as caught:
+            await made.start(assignment(2, "web", beside={"data": 1}, volumes_from=("data:ro",)))
+        why = (
+            "it needs the mounts of data, which has no container. If that has completed and was "
+            "pruned, `orbctl restart shop.data` runs it again"
+        )
+        assert (str(caught.value), caught.value.temporary) == (why, True)
+
+    on(cluster, steps)
+
+
 def test_a_container_sees_the_processes_and_the_memory_of_another(
     engine: docker.DockerClient, cluster: str
 ) -> None:

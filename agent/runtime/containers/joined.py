@@ -35,6 +35,12 @@ async def joined_containers(here: TaskContainers, assignment: Assignment) -> Map
     ids: dict[str, str] = {}
     for service in joined_by(container):
         found = await here.find(TaskId(joined_task(assignment, service)))
+        if found is None and not must_run(container, service):
+            message = (
+                f"it needs the mounts of {service}, which has no container. If that has completed "
+                f"and was pruned, `orbctl restart {assignment.replica.app}.{service}` runs it again"
+            )
+            raise RuntimeFailure(message, temporary=True)
         if found is None or (must_run(container, service) and found["State"] != "running"):
             message = f"the container of {service}, which it joins, does not run"
             raise RuntimeFailure(message, temporary=True)
