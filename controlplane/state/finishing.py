@@ -12,7 +12,7 @@ from controlplane.state import diffs, indexes
 from controlplane.state.commands import Answer, Applied
 from controlplane.state.drafts import changed
 from controlplane.state.former_revisions import earlier_spec
-from controlplane.state.lost_work import abandoned, is_awaited
+from controlplane.state.lost_work import abandoned
 from controlplane.state.own_commands import MarkWorkers
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Service, State, Task
@@ -91,8 +91,7 @@ def judged(state: State, stamp: Stamp, task: Task, *, unseen: bool) -> Task:
     if unseen and _was_interrupted(state, task):
         if spec.restart.condition is RestartCondition.ON_FAILURE:
             return changed(task, state=TaskState.FAILED, exit_code=None, message=INTERRUPTED)
-        is_once = spec.restart.condition is RestartCondition.NONE
-        if is_once and (spec.is_job or is_awaited(state, service)):
+        if spec.restart.condition is RestartCondition.NONE:
             return abandoned(changed(task, message=MAYBE_INTERRUPTED))
     if not (service.may_finish and spec.may_finish):
         return task

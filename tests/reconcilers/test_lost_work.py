@@ -280,3 +280,17 @@ def test_under_earlier_rules_work_that_its_engine_has_stopped_counts_as_complete
     toy.apply_app(*ONLY_ONCE[0])
     toy.run(30)
     assert [(task.state, task.exit_code) for task in runs(toy)] == [(TaskState.STOPPED, 0)]
+
+
+def test_a_server_without_restarts_that_its_engine_has_stopped_is_down_until_apply() -> None:
+    """Redis ends with 0 on its signal. It counted as completed, so nothing named or started it."""
+    toy, server = Toy(), migrate(ONCE)
+    toy.apply_app(server)
+    toy.run(60)
+    toy.behaviour = ends_on_its_signal
+    toy.run(30)
+    assert [(task.state, task.exit_code) for task in runs(toy)] == [(TaskState.FAILED, None)]
+    toy.behaviour = runs_well
+    toy.apply_app(server)
+    toy.run(30)
+    assert [task.state for task in runs(toy)] == [TaskState.FAILED, TaskState.RUNNING]
