@@ -287,11 +287,11 @@ class Runner:
     def _publish_health(self, *, is_asked: bool, seen: Running | None = None) -> None:
         """Report that the task runs, with its health and any remark for users; also what is new in
         *seen*."""
-        health = self._prober.health
-        remark = "" if self._container is None else self._container.remark
+        health, last = self._prober.health, self._container
+        remark, is_gone = ("", False) if last is None else (last.remark, last.is_gone)
         parts = (health.answer if is_asked else "", self._prober.remark, remark)
-        ready, message = health.ready or not is_asked, "; ".join(filter(None, parts))
-        report = with_facts(self._report, seen)
+        ready = (health.ready or not is_asked) and not is_gone
+        report, message = with_facts(self._report, seen), "; ".join(filter(None, parts))
         report = replace(report, state=TaskState.RUNNING, ready=ready, message=message)
         self._publish(replace(report, unhealthy=is_asked and self._prober.is_given_up))
 

@@ -9,6 +9,7 @@ from typing import Final
 
 from agent.files import Files
 from agent.images import Images
+from agent.main_processes import MainProcesses
 from agent.reporter import Reporter
 from agent.runner import RETRY_FIRST_MS, RETRY_MAX_MS, Runner, Tools
 from agent.runtime.base import Running, Runtime, RuntimeFailure
@@ -66,6 +67,7 @@ class Worker:
         """The containers at the last listing, also those whose start has not ended."""
         self._ended: Mapping[TaskId, Running] = {}
         """The containers that did not run at the last listing."""
+        self._processes = MainProcesses()
         self._being_removed: set[TaskId] = set()
         self._shared: dict[TaskId, Mapping[ServiceKey, Sequence[str]]] = {}
         """For a running task that the servers have given up: the bound paths to which other
@@ -275,11 +277,17 @@ class Worker:
         wait = RETRY_FIRST_MS
         while True:
             try:
-                return await self._runtime.list()
+                listed = await self._runtime.list()
             except RuntimeFailure as failure:
                 log.warning("cannot list containers", why=failure)
             except Exception as error:  # noqa: BLE001 - the agent needs this list to start
                 log.failure("unexpected error while listing containers", error)
+            else:
+                self._processes.note(listed)
+                return listed
+            for runner in self._runners.values():
+                if runner.is_watching and (gone := self._processes.if_gone(runner.running)):
+                    runner.observe(gone)
             await self._clock.sleep(wait / 1000)
             wait = min(RETRY_MAX_MS, wait * 2)
 

@@ -45,6 +45,8 @@ class Running:
     None: unknown."""
     pid: int = 0
     """The main process, as the runtime numbers it; 0: none."""
+    is_gone: bool = False
+    """The main process has ended, but the runtime cannot say how: it still counts as running."""
     has_network: bool = False
     """Whether it has its own network namespace, so that its traffic can be measured."""
     sources: tuple[str, ...] = ()
