@@ -89,10 +89,9 @@ def judged(state: State, stamp: Stamp, task: Task, *, unseen: bool) -> Task:
     is_old = task.revision != service.revision
     spec = (earlier_spec(state, service, task.revision) if is_old else None) or service.spec
     if unseen and _was_interrupted(state, task):
-        if spec.restart.condition is RestartCondition.ON_FAILURE:
-            return changed(task, state=TaskState.FAILED, exit_code=None, message=INTERRUPTED)
         if spec.restart.condition is RestartCondition.NONE:
             return abandoned(changed(task, message=MAYBE_INTERRUPTED))
+        task = changed(task, state=TaskState.FAILED, exit_code=None, message=INTERRUPTED)
     if not (service.may_finish and spec.may_finish):
         return task
     if _has_worker(state, stamp, service, task):

@@ -294,3 +294,21 @@ def test_a_server_without_restarts_that_its_engine_has_stopped_is_down_until_app
     toy.apply_app(server)
     toy.run(30)
     assert [task.state for task in runs(toy)] == [TaskState.FAILED, TaskState.RUNNING]
+
+
+def test_a_database_that_its_engine_stops_while_it_starts_was_not_healthy() -> None:
+    """Its exit code 0 counted as completed work, which meets every condition of `depends_on`."""
+
+    def never_ready(task: Task) -> Report | None:
+        if task.id == min(toy.state.tasks):
+            return Report(task=task.id, state=TaskState.STOPPED, exit_code=0, unseen=True)
+        return Report(task=task.id, state=TaskState.RUNNING)
+
+    toy = Toy(behaviour=never_ready)
+    needs = (Dependency(service="db", condition=Condition.HEALTHY),)
+    toy.apply_app(a_service_spec("db", replicas=1), replace(migrate(ONCE), depends_on=needs))
+    toy.run(20)
+    assert [(one.replica.name, one.state, one.message) for one in toy.state.tasks.values()] == [
+        ("db/1", TaskState.FAILED, "something outside of Orb stopped it"),
+        ("db/1", TaskState.RUNNING, ""),
+    ]
