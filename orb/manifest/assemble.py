@@ -243,7 +243,8 @@ class Assembly:
             return node
         base_name, base, others, base_origin = found
         base = self._extended(base_name, base, others, base_origin, (*stack, here))
-        base = Anchor(base_origin.folder, origin.folder).service(without_directives(base) or base)
+        anchor = Anchor(base_origin.folder, origin.folder, is_project=False)
+        base = anchor.service(without_directives(base) or base)
         plain = replace(own, directive=Directive.NONE)
         return _with_directives(merge(base, plain, ("services", name), self.problems), own)
 

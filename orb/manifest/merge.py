@@ -89,7 +89,7 @@ def merge_maps(base: MapNode, over: MapNode, where: Where, problems: Problems) -
 
 
 def _refuse_other_form(base: Node, over: Node, where: Where, problems: Problems) -> Node:
-    what = ".".join(where)
+    what = ".".join(where).replace(f".build.{EVERY}", ".build")
     problems.error(
         over.place,
         f"`{what}` is {describe(over)} here and {describe(base)} in {base.place}",
@@ -341,9 +341,9 @@ _TOP_RULES: Final[Mapping[Where, Rule]] = {
 def rule_for(where: Where) -> Rule | None:
     """The rule for a path; None: there is no exception."""
     if where[:1] == ("services",) and len(where) > 2:
-        if len(where) == 4 and where[2] == "ulimits":
-            return _limit
         below = where[2:]
+        if below[:-1] in {("ulimits",), ("build", EVERY, "ulimits")}:
+            return _limit
         if below[0] == "networks" and len(below) == 3:
             below = (below[0], EVERY, below[2])
         return _SERVICE_RULES.get(below)

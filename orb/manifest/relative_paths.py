@@ -25,6 +25,9 @@ class Anchor:
     """The folder of the file with the paths."""
     target: Path
     """The folder that they become relative to."""
+    is_project: bool = True
+    """Whether a `build` without `context` means *origin*. As in Compose, an included file is a
+    project of its own, and an extended one is not."""
 
     def service(self, node: Node) -> Node:
         """A service with rewritten paths."""
@@ -74,14 +77,15 @@ class Anchor:
         return replace(node, entries={**node.entries, "driver_opts": moved})
 
     def _build(self, node: Node) -> Node:
-        """`context` defaults to the folder of its file."""
         if is_null(node):
             return node
         if not isinstance(node, MapNode):
             return self._source(node)
-        here = Entry(node.place, text_scalar(node.place, DEFAULT_CONTEXT))
-        entries = {**node.entries, "context": node.entries.get("context", here)}
-        entries["context"] = self._entry(entries["context"], self._source)
+        entries = dict(node.entries)
+        if self.is_project and "context" not in entries:
+            entries["context"] = Entry(node.place, text_scalar(node.place, DEFAULT_CONTEXT))
+        if "context" in entries:
+            entries["context"] = self._entry(entries["context"], self._source)
         for name in ("additional_contexts", "ssh"):
             if name in entries:
                 entries[name] = self._entry(entries[name], self._named_sources)

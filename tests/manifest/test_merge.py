@@ -107,6 +107,8 @@ def merged(*bodies: str) -> Value:
          {"ulimits": {"core": {"soft": 1, "hard": 2}, "nproc": 2}}),
         ("ulimits: {core: {soft: 1, hard: 2}}", "ulimits: {core: {hard: 3}}",
          {"ulimits": {"core": {"soft": 1, "hard": 3}}}),
+        ("build: {ulimits: {core: 1}}", "build: {ulimits: {core: {soft: 1, hard: 2}}}",
+         {"build": {"ulimits": {"core": {"soft": 1, "hard": 2}}}}),
         ("ports: ['80:80']", "ports: !reset []", {}),
         ("environment: {A: 1, B: 2}", "environment: {A: !reset null}", {"environment": {"B": 2}}),
         ("ports: ['80:80']", "ports: !override ['81:81']", {"ports": ["81:81"]}),
@@ -223,3 +225,15 @@ services:
 def test_a_mount_replaces_one_with_another_spelling_of_its_target(target: str, form: str) -> None:
     over = f"volumes: [{form % target}]"
     assert merged("volumes: ['old:/srv/data']", over) == merged(over)
+
+
+def test_two_forms_of_a_key_of_build_are_named_by_its_path() -> None:
+    problems = Problems()
+    base, over = (
+        parse(f"services: {{web: {{build: {{ssh: {ssh}}}}}}}", "f", problems)[0]
+        for ssh in ("[default]", "{key: id}")
+    )
+    merge(base, over, (), problems)
+    assert [found.message for found in problems.found] == [
+        "`services.web.build.ssh` is a map here and a list in f:1:31"
+    ]

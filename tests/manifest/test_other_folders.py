@@ -42,6 +42,21 @@ def test_an_image_is_built_from_the_folder_of_its_own_file(tmp_path: Path) -> No
     }
 
 
+def test_an_extended_build_without_context_uses_that_of_the_project(tmp_path: Path) -> None:
+    extends = "{extends: {file: %sbase.yaml, service: base}}"
+    write(
+        tmp_path,
+        common__base="services:\n  base: {build: {target: prod}}\n",
+        jobs__compose=f"services:\n  job: {extends % '../common/'}\n",
+        compose=(
+            "include: [jobs/compose.yaml]\n"
+            f"services:\n  web: {extends % 'common/'}\n  api: {{build: ./api}}\n"
+            f"---\nservices:\n  api: {extends % 'common/'}\n"
+        ),
+    )
+    assert contexts(tmp_path) == {"api": "api", "job": "jobs", "web": "."}
+
+
 def test_what_a_builder_fetches_is_no_folder(tmp_path: Path) -> None:
     contexts = "{base: docker-image://x, lib: ./lib, api: 'service:b'}"
     write(
