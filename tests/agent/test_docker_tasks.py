@@ -287,3 +287,13 @@ def test_a_container_whose_image_names_a_signal_that_there_is_not_is_stopped_all
     run(Listed(engine).stop(TaskId(1), "", Millis(1_000)))
 
     assert engine.killed == [("task", "SIGTERM")]
+
+
+@pytest.mark.parametrize("error", [ConnectionResetError(), TimeoutError()])
+def test_events_of_a_broken_connection_end_without_an_error(error: OSError) -> None:
+    async def hears() -> bool:
+        reader = asyncio.StreamReader()
+        reader.set_exception(error)
+        return await DockerRuntime("unix:///nowhere", OWNER, "127.0.0.1")._hears(reader)
+
+    assert not run(hears())

@@ -230,14 +230,14 @@ class DockerRuntime:
     async def _hears(self, reader: asyncio.StreamReader) -> bool:
         """Wait for an event, a changed port or network, or the time limit; False: no more come."""
         for _ in range(LOOK_AGAIN_SECONDS):
-            with contextlib.suppress(TimeoutError):
+            with contextlib.suppress(OSError):  # a second has passed, or the connection is broken
                 async with asyncio.timeout(1):
                     if UPDATED in (told := await reader.read(65_536)):  # also ended containers
                         self._shown = {key: one for key, one in self._shown.items() if one.running}
                     return bool(told)
             if self._former.has_changed or (self._openings and self._openings.have_changed):
                 break
-        return True
+        return reader.exception() is None
 
     def logs(
         self, task: TaskId, *, tail: int | None, since: Millis | None, follow: bool
