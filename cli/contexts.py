@@ -224,7 +224,7 @@ def _refuse_local_cluster(
 def _parse(name: str, path: Path, text: str) -> Context:
     try:
         table = tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
+    except (ValueError, RecursionError) as error:  # also endless numbers and brackets
         raise _damaged(path, str(error)) from None
     servers, certificates = table.get("servers"), table.get("certificates")
     environment, folder = table.get("environment", ""), table.get("folder")
