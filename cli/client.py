@@ -164,8 +164,9 @@ class Client:
         )
 
     async def logs(self, query: LogQuery) -> AsyncIterator[LogLine]:
-        """Log lines in order of time. With `follow`, continues after a change of leader."""
-        received = ReceivedLog(query.since)
+        """Log lines in order of time. With `follow`, continues after a restart of servers."""
+        received, now = ReceivedLog(query.since), asyncio.get_running_loop().time
+        until = now()
         while True:
             request = pb.LogsRequest(
                 environment=query.environment,
@@ -183,8 +184,9 @@ class Client:
                     line = to_record(message, LogLine)
                     if received.is_new(line):
                         yield line
-            except Unavailable:
-                if not (query.follow and begun):
+            except (Unavailable, Unreachable):
+                until = now() + RETURN_S if begun else until
+                if not query.follow or now() >= until:
                     raise
             else:
                 return

@@ -1,0 +1,50 @@
+"""`logs -f` while all servers restart."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cli.channels import Channels
+from cli.client import RETURN_S, Client
+from cli.contexts import Context
+from cli.queries import LogQuery, Unreachable
+from orb.errors import Unavailable
+from orb.v1 import types_pb2
+from tests.virtual_time import run
+
+CONTEXT = Context(name="prod", servers=("127.0.0.1:1",), certificates=Path())
+
+
+class Restarting(Channels):
+    """Servers that stop after the first line and return after *away* seconds."""
+
+    def __init__(self, away: float) -> None:
+        self.away = away
+        self.back_at: float | None = None
+
+    async def stream(self, *_: Any, **__: Any) -> AsyncIterator[Any]:
+        now = asyncio.get_running_loop().time()
+        if self.back_at is not None and now < self.back_at:
+            raise Unreachable("no server can be reached")
+        yield types_pb2.LogLine(stream="stdout", text="before", time=1)
+        if self.back_at is None:
+            self.back_at = now + self.away
+            raise Unavailable("the server stops")
+        yield types_pb2.LogLine(stream="stdout", text="after", time=2)
+
+
+async def followed(away: float) -> list[str]:
+    query = LogQuery(environment="default", name="web", follow=True)
+    return [line.text async for line in Client(CONTEXT, Restarting(away)).logs(query)]
+
+
+def test_every_line_appears_once_after_a_restart_of_the_servers() -> None:
+    assert run(followed(RETURN_S - 1)) == ["before", "after"]
+
+
+def test_it_ends_if_the_servers_stay_away() -> None:
+    with pytest.raises(Unreachable):
+        run(followed(RETURN_S + 1))
