@@ -78,7 +78,7 @@ def _recover(config: ServerConfig) -> int:
         sys.stderr.write(f"orb-server: {error}\n")
         return EXIT_DAMAGED if isinstance(error, StorageDamaged) else EXIT_FAILED
     sys.stdout.write(
-        f"server {config.name} is now the only server of its cluster, with all data up to "
+        f"server {config.name} is now the only server of its cluster, with the data up to "
         f"entry {index:,}. Start it, and add the others with empty folders and `join`\n"
     )
     return 0

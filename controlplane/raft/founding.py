@@ -20,6 +20,7 @@ from controlplane.raft.settings import RaftSettings
 from controlplane.raft.snapshots import Configuration, MemberRecord, decode_config, encode_config
 from controlplane.raft.storage import FIRST_INDEX, Recovered, Storage
 from orb.errors import Conflict, NotFound
+from orb.logs import Logger
 from orb.tls import Credentials, common_name, peer_contexts
 
 ANSWER_S: Final = 3.0
@@ -36,6 +37,8 @@ equal when a data folder of one is added to the other."""
 
 RECOVERED: Final = "recovered"
 """An empty file that `recover` leaves in the data folder: nodes may be ahead of that data."""
+
+logger = Logger("storage")
 
 
 class Founding(Core):
@@ -140,6 +143,17 @@ def go_on_alone(
             f"server {name} has no data to continue with",
             remedy="run this on the server with the newest data; add an empty server with `join`",
         )
+    newest = found.entries[-1].term if found.entries else found.anchor[1]
+    if found.cut is not None or found.hard.term < newest:  # the log files have the term
+        # Loading has repaired the log, so the server will not notice it.
+        logger.error(
+            "the end of the log is missing: later changes are lost, and their apps would end",
+            last_entry=last,
+            remedy=(
+                "if this is a copy that was interrupted or filled its disk, do not start the "
+                "server: delete the folder, and recover from a complete copy"
+            ),
+        )
     members = _configuration(found)
     for other, known in members.items():
         if other != name and runs(other, known.address):
@@ -152,7 +166,6 @@ def go_on_alone(
             )
     mine = members.get(name, member)
     alone = {name: mine._replace(votes=True, identity=found.identity)}
-    newest = found.entries[-1].term if found.entries else found.anchor[1]
     skipped = int.from_bytes(salt()) % TERMS_SKIPPED_MAX
     term = max(found.hard.term, newest) + 1 + skipped
     command = bytes([Kind.MEMBERSHIP]) + encode_config(alone)

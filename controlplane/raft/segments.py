@@ -60,9 +60,9 @@ _encode: Final = msgpack.Encoder().encode
 _decode: Final = msgpack.Decoder(list[Record]).decode
 
 REMEDY: Final = (
-    "do not start this server with an empty folder or an old copy of its folder: both "
-    "lack votes and changes that it has confirmed to the others. Remove it from the "
-    "cluster and add it again; only the single server of a cluster can use a copy"
+    "move the data folder away. If a majority of the servers has its data, start this one with an "
+    "empty folder and `join`, and run `orbctl server replace`. Otherwise continue with another "
+    "server or an intact copy: see `orb-server recover` in docs/install.md"
 )
 
 

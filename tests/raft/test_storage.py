@@ -186,7 +186,7 @@ def test_a_damaged_middle_is_refused_with_what_to_do() -> None:
     data[data.find(b"command 4")] ^= 1
     with pytest.raises(StorageDamaged, match="later data is intact") as caught:
         load(disk)
-    assert "do not start this server with an empty folder" in caught.value.remedy
+    assert "start this one with an empty folder and `join`" in caught.value.remedy
 
 
 def test_a_missing_segment_is_refused() -> None:

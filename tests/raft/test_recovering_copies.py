@@ -1,0 +1,74 @@
+"""`orb-server recover` says when a copy of a data folder has lost its end."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from controlplane.raft.core import Kind
+from controlplane.raft.disk import FolderDisk
+from controlplane.raft.founding import recover
+from controlplane.raft.segments import Entry, HardState
+from controlplane.raft.settings import RaftSettings
+from controlplane.raft.snapshots import MemberRecord
+from controlplane.raft.storage import Storage
+from tests.raft.world import World
+
+MEMBER = MemberRecord("s1:1", votes=True)
+LOG = "log-0000000000000001"
+LOST = "the end of the log is missing: later changes are lost, and their apps would end"
+
+
+def a_copy(folder: Path) -> int:
+    """Write a log that ends with entry 4; returns the length of its data in bytes."""
+    disk = FolderDisk(folder)
+    storage = Storage(disk, RaftSettings().segment_bytes, lambda: b"saltsalt")
+    storage.load()
+    for index in (2, 3, 4):
+        storage.append([HardState(1, None), Entry(index, 1, bytes([Kind.REGULAR]) + b"change")])
+    disk.close()
+    return len((folder / LOG).read_bytes().rstrip(b"\0"))
+
+
+def recovered(folder: Path) -> int:
+    return recover(folder, "s1", MEMBER, lambda: b"saltsalt", lambda _name, _address: False)
+
+
+@pytest.mark.parametrize(
+    ("more_bytes", "last", "told"), [(-3, 3, [LOST]), (0, 4, [LOST]), (4096, 4, [])]
+)
+def test_a_log_file_that_was_copied_in_part_is_reported_if_it_may_lack_entries(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, more_bytes: int, last: int, told: list[str]
+) -> None:
+    length = a_copy(tmp_path)
+    os.truncate(tmp_path / LOG, length + more_bytes)
+
+    assert (recovered(tmp_path), caplog.messages) == (last, told)
+
+
+def test_a_complete_copy_is_recovered_without_a_warning_also_twice(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    a_copy(tmp_path)
+
+    assert (recovered(tmp_path), recovered(tmp_path), caplog.messages) == (4, 5, [])
+
+
+def test_a_copy_with_a_snapshot_but_without_log_files_is_reported(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    world = World(4, 3)
+    world.run(5.0)
+    disk = world.hosts["s1"].disk
+    while not any(name.startswith("snapshot-") for name in disk.names()):
+        world.propose(world.leader())
+        world.run(0.1)
+    world.run(1.0)
+    for name in disk.names():
+        if not name.startswith("log-"):
+            (tmp_path / name).write_bytes(disk.read(name))
+    caplog.clear()
+
+    recovered(tmp_path)
+
+    assert caplog.messages == [LOST]
