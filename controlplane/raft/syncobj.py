@@ -361,6 +361,11 @@ def _writable(name: str, directory: Path) -> Iterator[None]:
                 "mount the disk for writing; or if systemd protects the folder, add "
                 f"`ReadWritePaths={directory}` with `systemctl edit orb-server`"
             )
+        elif error.errno == errno.EACCES:
+            remedy = (
+                "the folder and all its files must belong to the user of the server, for example "
+                f"by `chown -R orb: {directory}`"
+            )
         raise StorageFull(
             f"server {name} cannot write in {directory}: {error.strerror}", remedy=remedy
         ) from error

@@ -248,3 +248,20 @@ async def test_a_folder_that_systemd_protects_is_told_with_the_option(
     with pytest.raises(StorageFull) as caught:
         one_server(contexts, tmp_path / "data", 1)
     assert f"`ReadWritePaths={tmp_path}/data`" in caught.value.remedy
+
+
+async def test_files_of_another_user_are_told_with_the_command(
+    contexts: Contexts, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`orb-server recover` leaves such files if root runs it."""
+
+    def refuse(*_: object, **__: object) -> None:
+        raise OSError(errno.EACCES, "Permission denied")
+
+    monkeypatch.setattr(Path, "mkdir", refuse)
+    with pytest.raises(StorageFull) as caught:
+        one_server(contexts, tmp_path / "data", 1)
+    assert caught.value.remedy == (
+        "the folder and all its files must belong to the user of the server, for example by "
+        f"`chown -R orb: {tmp_path}/data`"
+    )
