@@ -182,10 +182,18 @@ def _with_counts_of(now: AppSpec, then: AppSpec) -> AppSpec:
 
 
 # --- after a failure ----------------------------------------------------------------------------
+def good_before(state: State, release: Release) -> Release | None:
+    """The last release before this one that was done and that no rollback has left."""
+    good = last_done(state, release.app, release.number)
+    while good is not None and has_failed(state, good):
+        good = last_done(state, release.app, good.number)
+    return good
+
+
 def is_restored(state: State, now: Release, name: str) -> bool:
     """Whether the service already has its version from the last good release, so that another
     rollback would change nothing. True for an empty name, which means the whole app."""
-    good, part = last_done(state, now.app, now.number), _version_of(name)
+    good, part = good_before(state, now), _version_of(name)
     return not name or good is None or part(good.spec) == part(now.spec)
 
 

@@ -25,6 +25,7 @@ from controlplane.state.former_revisions import last_done
 from controlplane.state.releases import Blame, Origin
 from controlplane.state.restored import (
     IGNORES_NOTATION_RULES,
+    good_before,
     has_failed,
     is_other_version,
     is_restored,
@@ -237,14 +238,10 @@ class _WayBack(NamedTuple):
 
 
 def _last_good(state: State, now: Release) -> Release | None:
-    """The release to which a failure of *now* returns. It is none that a rollback has left, even if
-    that was replaced before it was done; only a rollback that fails returns to such a one."""
+    """The release to which a failure of *now* returns."""
     was_done = now.status is ReleaseStatus.DONE  # if it was done, its version is at fault
     first = counts.introduced_by(state, now) if was_done else now
-    good = last_done(state, now.app, first.number)
-    while good is not None and not now.automatic and has_failed(state, good):
-        good = last_done(state, now.app, good.number)
-    return good
+    return good_before(state, first)
 
 
 def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:

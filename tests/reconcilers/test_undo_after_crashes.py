@@ -78,3 +78,20 @@ def test_it_does_not_return_if_a_release_replaces_the_rollback_and_fails(*, was_
     cluster.run(300, 1_000)
 
     assert (image(cluster), cluster.release()) == ("web:v1", (6, ReleaseStatus.DONE, ""))
+
+
+def test_a_rollback_that_fails_is_paused_and_does_not_declare_it_good() -> None:
+    cluster = Toy()
+    dies_again_and_again(cluster, 2, lives_s=60)
+    for version in (1, 2):
+        cluster.apply_app(replace(plain(f"web:v{version}"), name="web"))
+        cluster.run(25, 1_000)
+    crashes = cluster.behaviour
+    assert crashes is not None
+    cluster.behaviour = lambda task: failed(task) if task.revision == 4 else crashes(task)
+
+    cluster.do(ScaleService(service=WEB, replicas=3))
+    cluster.run(300, 1_000)
+
+    why = "going back has failed too: web/2 failed 4 times, last on n1: exit code 1"
+    assert cluster.release() == (4, ReleaseStatus.PAUSED, why)
