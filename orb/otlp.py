@@ -7,7 +7,7 @@ accepts. OpenTelemetry is imported only when a collector is used.
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
 from orb.errors import InvalidInput, Unavailable
@@ -39,6 +39,13 @@ Attributes = Mapping[str, str]
 
 class Exhausted(Unavailable):
     """The collector is overloaded, or the message is too large for it: one code stands for both."""
+
+
+class PartlyRejected(InvalidInput):
+    """The collector has taken a message, but dropped some of its content."""
+
+    def __init__(self, why: str) -> None:
+        super().__init__(f"the OpenTelemetry collector answers: {why or 'partial success'}")
 
 
 class Written(NamedTuple):
@@ -97,11 +104,14 @@ class _Connected:
         )
 
         send = MetricsServiceStub(self._channel).Export  # type: ignore[no-untyped-call]  # generated
+        rejected = None
         for request in requests(source, tables, since, now):
             if request is None:
                 await asyncio.sleep(0)
-            else:
-                await self._send(send, request)
+            elif (part := await self._send(send, request)).rejected_data_points:
+                rejected = part
+        if rejected is not None:
+            raise PartlyRejected(rejected.error_message)
 
     async def logs(self, written: Sequence[tuple[Attributes, Sequence[Written]]]) -> None:
         from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
@@ -119,18 +129,20 @@ class _Connected:
                 record.body.string_value = line.text.encode(errors="replace").decode()
                 record.attributes.extend(_pairs({"log.iostream": line.stream}))
         send = LogsServiceStub(self._channel).Export  # type: ignore[no-untyped-call]  # generated
-        await self._send(send, request)
+        if (part := await self._send(send, request)).rejected_log_records:
+            raise PartlyRejected(part.error_message)
 
     async def close(self) -> None:
         await self._channel.close(None)
 
-    async def _send(self, send: Callable[..., object], request: object) -> None:
+    async def _send(self, send: Callable[..., Any], request: object) -> Any:
+        """Send a message; returns what the answer says about rejected parts."""
         import grpc
 
         loop = asyncio.get_running_loop()
         began = loop.time()
         try:
-            await send(request, timeout=SEND_S)  # type: ignore[misc]  # on this channel it waits
+            return (await send(request, timeout=SEND_S)).partial_success
         except grpc.aio.AioRpcError as error:
             code = error.code().name
             passing = Exhausted if code == "RESOURCE_EXHAUSTED" else Unavailable

@@ -16,14 +16,18 @@ class Receiver:
         self.metrics: list[Any] = []
         self.logs: list[Any] = []
         self.address = ""
+        self.rejects = ""
+        """Why it drops one item of each message; empty if it keeps all."""
 
     async def take_metrics(self, request: Any, _context: Any) -> Any:
         self.metrics.append(request)
-        return metrics_service_pb2.ExportMetricsServiceResponse()
+        part = {"rejected_data_points": int(bool(self.rejects)), "error_message": self.rejects}
+        return metrics_service_pb2.ExportMetricsServiceResponse(partial_success=part)
 
     async def take_logs(self, request: Any, _context: Any) -> Any:
         self.logs.append(request)
-        return logs_service_pb2.ExportLogsServiceResponse()
+        part = {"rejected_log_records": int(bool(self.rejects)), "error_message": self.rejects}
+        return logs_service_pb2.ExportLogsServiceResponse(partial_success=part)
 
     @property
     def points(self) -> dict[str, list[tuple[dict[str, str], Any]]]:

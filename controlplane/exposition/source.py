@@ -16,7 +16,7 @@ from orb.errors import InvalidInput, Unavailable
 from orb.ids import Millis
 from orb.logs import Logger
 from orb.metric_tables import Table
-from orb.otlp import Collector, connect
+from orb.otlp import Collector, PartlyRejected, connect
 
 SEND_EVERY_S: Final = 30.0
 PAUSE_PER_SENDING: Final = 20
@@ -69,7 +69,7 @@ async def send_metrics(
     `orb.telemetry` already sends the process's own counters."""
     if not endpoint:
         return
-    collector, is_told = dial(endpoint), False
+    collector, told = dial(endpoint), ""
     who = {"service.name": "orb-server", "service.instance.id": name}
     try:
         while True:
@@ -78,13 +78,15 @@ async def send_metrics(
                 tables = await source.tables(with_instruments=False)
                 await collector.metrics(who, tables, source.since, clock.now())
             except (Unavailable, InvalidInput) as error:
-                if not is_told:
-                    log.warning("no metrics are sent", why=error)
-                is_told = True
+                is_part = isinstance(error, PartlyRejected)
+                trouble = "the collector rejects some metrics" if is_part else "no metrics are sent"
+                if trouble != told:
+                    log.warning(trouble, why=error)
+                told = trouble
             except Exception as error:  # noqa: BLE001 - metrics are not worth a server
                 log.failure("the metrics of this moment are not sent", error)
             else:
-                is_told = False
+                told = ""
             took = clock.monotonic() - collector.waited_s - started
             await clock.sleep(max(SEND_EVERY_S, took * PAUSE_PER_SENDING))
     finally:

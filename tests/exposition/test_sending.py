@@ -8,9 +8,10 @@ import pytest
 
 from controlplane.exposition.source import send_metrics
 from orb.clock import SystemClock
+from orb.errors import InvalidInput, Unavailable
 from orb.ids import Millis
 from orb.metric_tables import Distribution, Family, Kind, Table
-from orb.otlp import POINTS_MAX, Written, connect
+from orb.otlp import POINTS_MAX, PartlyRejected, Written, connect
 from tests.receiver import Receiver, pairs, receiving
 from tests.serving import Serving, serve, until
 from tests.virtual_time import LoopClock, run
@@ -147,3 +148,44 @@ def test_lines_come_with_who_wrote_them() -> None:
     assert pairs(group.resource) == {"service.name": "web"}
     assert (record.time_unix_nano, record.body.string_value) == (5_000_000, "no")
     assert pairs(record) == {"log.iostream": "stderr"}
+
+
+def test_a_partial_success_is_an_error_but_holds_back_no_other_message() -> None:
+    async def story() -> Receiver:
+        async with receiving() as receiver:
+            receiver.rejects = "too old"
+            collector = connect(receiver.address)
+            rows = [([str(number)], [number]) for number in range(POINTS_MAX + 1)]
+            tables = [Table(["n"], [Family("a", "A.")], rows)]
+            with pytest.raises(InvalidInput, match="collector answers: too old"):
+                await collector.metrics({}, tables, Millis(1), Millis(2))
+            with pytest.raises(InvalidInput, match="collector answers: too old"):
+                await collector.logs([({}, [Written(Millis(5), "stderr", "no")])])
+            await collector.close()
+            return receiver
+
+    receiver = asyncio.run(story())
+    assert (len(receiver.metrics), len(receiver.logs)) == (2, 1)
+
+
+def test_rejected_metrics_and_a_later_outage_are_each_logged_once(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    errors = [PartlyRejected("too old")] * 2 + [Unavailable("it is gone")] * 2
+
+    class Failing(Slow):
+        async def metrics(self, *_: object) -> None:
+            raise errors.pop(0)
+
+    failing: Any = Failing(0, 0)
+
+    async def story() -> None:
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(100):
+                await send_metrics("http://c", "s1", failing, LoopClock(), lambda _: failing)
+
+    run(story())
+    assert [record.message for record in caplog.records] == [
+        "the collector rejects some metrics",
+        "no metrics are sent",
+    ]
