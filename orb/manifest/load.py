@@ -58,6 +58,12 @@ from orb.validate import findings
 FALLBACK_NAME: Final = "app"
 """The name of an app whose folder's name has no letter or digit."""
 
+_WITHOUT_FOLDER = (
+    "Unlike in Compose, `${PWD}/data` is then `/data`, as under `sudo`. Write `./data`; if the app "
+    "has already run, move its data there."
+)
+"""Filling in the variable would move the binds of running apps to empty folders."""
+
 
 @dataclass(frozen=True, slots=True)
 class Loaded:
@@ -340,7 +346,8 @@ def _assembled(
     root = assembly.model(documents, origin)
     for unset, place in assembly.unset.items():
         message = f"the variable {unset} is not set: its value is empty"
-        problems.warn(place, message, f"Set it, or write `${{{unset}:-default}}`.")
+        usual = f"Set it, or write `${{{unset}:-default}}`."
+        problems.warn(place, message, _WITHOUT_FOLDER if unset == "PWD" else usual)
     plain = root and without_directives(root)
     if not isinstance(plain, MapNode):
         return MapNode(Place("."))

@@ -155,3 +155,16 @@ def test_variables_in_a_named_pipe_are_not_ignored_in_silence(
     assert [(each.place.file, each.message) for each in found] == [
         (str(tmp_path / pipe), "this is a named pipe, not a file: its variables are not read")
     ]
+
+
+def test_a_missing_pwd_is_explained(tmp_path: Path) -> None:
+    (tmp_path / "compose.yaml").write_text("services: {web: {image: web, command: '${PWD}/a'}}")
+    assert [
+        str(each).partition("warning: ")[2] for each in load([tmp_path], environment={}).warnings
+    ] == [
+        (
+            "the variable PWD is not set: its value is empty\n  Unlike in Compose, `${PWD}/data` "
+            "is then `/data`, as under `sudo`. Write `./data`; if the app has already run, move "
+            "its data there."
+        )
+    ]
