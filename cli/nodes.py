@@ -105,6 +105,7 @@ def drain(
                 await client.set_availability(view.name, Availability.CORDONED)
         for node in nodes:
             await client.set_availability(node, Availability.DRAINING, job_timeout_ms=limit)
+            _warn_of_last_images(await _node(client, node))
         if detach:
             click.echo(f"{', '.join(nodes)}: draining")
             return
@@ -208,12 +209,22 @@ def _confirm_removal(view: NodeView, *, yes: bool) -> None:
             f"{node} answers; only a silent node can be forgotten",
             remedy=f"drain it with `orbctl drain {node}`, stop its agent, then forget it",
         )
+    _warn_of_last_images(view)
     confirm(
         f"{node} is {view.state}. Its tasks are replaced on other nodes. Replicas with named "
         "volumes there still wait for it. If it returns, its tasks end, and it needs a new "
         "certificate to join.",
         yes=yes,
     )
+
+
+def _warn_of_last_images(view: NodeView) -> None:
+    if view.last_images:
+        note(
+            f"warning: {view.name} may have the last copy of the image of these services, which "
+            f"are scaled to 0: {plain(', '.join(view.last_images))}. To start them without this "
+            "node, apply them again from a machine that has or builds the image"
+        )
 
 
 def read_labels(words: tuple[str, ...]) -> LabelChange:

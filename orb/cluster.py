@@ -87,12 +87,13 @@ class NodeView:
     """None: the servers' option `mesh` is off, or the leader has no data yet."""
     tied_tasks: int = 0
     """While it is drained: the number of tasks that stay because of their data."""
+    last_images: tuple[str, ...] = ()
+    """While it is drained: services scaled to 0 whose image no registry or staying node has."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PublishedView:
-    """A port of a service. *published* is empty for a port that is only exposed inside the
-    cluster."""
+    """A port of a service. *published* is empty if it is only exposed inside the cluster."""
 
     target: int
     published: int | None = None
@@ -174,8 +175,7 @@ class ServiceView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicaView:
-    """A replica, described by its main task: the one that has been ready longest, else the
-    newest."""
+    """A replica, described by its main task: the one ready for longest, else the newest."""
 
     environment: str
     app: str

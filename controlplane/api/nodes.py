@@ -21,7 +21,7 @@ from orb.ids import ReplicaKey, ServiceKey
 from orb.images import is_identity
 from orb.lifecycle import Availability, NodeStatus
 from orb.resources import Resources
-from orb.spec import REPLICAS_MAX
+from orb.spec import DEFAULT_ENVIRONMENT, REPLICAS_MAX
 
 NAMES_MAX: Final = 5
 """Names in one sentence; the rest are counted."""
@@ -73,6 +73,7 @@ def node_view(look: Look, node: Node) -> NodeView:
         without_blocks=why_without_blocks(look.state, node),
         mesh=mesh_of(look, node),
         tied_tasks=sum(homes.ties_to_node(look.state, each) for each in _to_move(look, node)),
+        last_images=tuple(_turned_off_with_image(look, node)),
     )
 
 
@@ -147,7 +148,7 @@ def with_last_image(look: Look, node: Node) -> Iterator[ServiceKey]:
         return
     for key, service in state.services.items():
         pin = service.spec.task.container.image_digest
-        if service.spec.replicas or service.spec.autoscale is None or not is_identity(pin):
+        if service.spec.replicas or service.spec.is_global or not is_identity(pin):
             continue
         made = (task for task in state.tasks_in(ReplicaKey(*key, 1)) if task.container_id)
         ran = [task.node for task in made if state.spec_of(task).container.image_digest == pin]
@@ -156,6 +157,15 @@ def with_last_image(look: Look, node: Node) -> Iterator[ServiceKey]:
         may_have_it = not copies or node.name in (*ran, *copies)  # a new leader knows no copies
         if may_have_it and all(one.availability is Availability.DRAINING for one in holders):
             yield key
+
+
+def _turned_off_with_image(look: Look, node: Node) -> Iterator[str]:
+    """The services that a person has scaled to 0, and whose image may leave with a draining node.
+    They do not start by themselves, so they are no obstacle."""
+    for key in with_last_image(look, node) if node.availability is Availability.DRAINING else ():
+        if look.state.services[key].spec.autoscale is None:
+            where = "" if key.environment == DEFAULT_ENVIRONMENT else f" in {key.environment}"
+            yield f"{key.app}.{key.service}{where}"
 
 
 def obstacles(look: Look, node: Node) -> Iterator[str]:
@@ -178,7 +188,8 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
             "volumes they wait for the node also after `orbctl forget`"
         )
     with_data = {key.owner for key in needed}  # they cannot start on another node anyway
-    if idle := [key for key in with_last_image(look, node) if key not in with_data]:
+    waking = (key for key in with_last_image(look, node) if look.state.services[key].spec.autoscale)
+    if idle := [key for key in waking if key not in with_data]:
         yield (
             "no registry, and no other node as far as is known, has the image of "
             f"{listed([f'{key.app}.{key.service}' for key in idle])}, which has no replica now: "

@@ -138,3 +138,27 @@ def test_a_drain_names_an_idle_service_whose_image_would_leave_with_the_node(
         "no replica now: `orbctl scale shop.db=1` copies it"
     )
     assert view.obstacles == ((expected,) if is_named else ())
+
+
+@pytest.mark.parametrize(
+    ("availability", "holders", "named"),
+    [
+        (Availability.DRAINING, ("n1",), ("shop.db",)),
+        (Availability.DRAINING, ("n1", "n2"), ()),
+        (Availability.ACTIVE, (), ()),
+    ],
+)
+def test_the_last_image_of_a_service_scaled_to_zero_is_named_but_is_no_obstacle(
+    availability: Availability, holders: tuple[NodeName, ...], named: tuple[str, ...]
+) -> None:
+    task = a_task_spec()
+    task = replace(task, container=replace(task.container, image_digest=BUILT))
+    state = a_state_with(
+        a_service("db", spec=replace(DB, replicas=0, task=task)),
+        a_node("n1", availability=availability),
+        a_node("n2"),
+    )
+
+    (view,) = nodes(replace(a_look(state), image_holders={BUILT: holders}), Filter(name="n1"))
+
+    assert (view.last_images, view.obstacles) == (named, ())

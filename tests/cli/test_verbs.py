@@ -433,6 +433,22 @@ def test_forget_names_the_labels_that_are_lost(orbctl: Orbctl, cluster: FakeClus
     )
 
 
+@pytest.mark.parametrize("verb", ["drain", "forget"])
+def test_the_last_copy_of_an_image_gets_a_warning(
+    orbctl: Orbctl, cluster: FakeCluster, verb: str
+) -> None:
+    cluster.nodes = [a_node_view("n1", state="down", tasks=0, labels={}, last_images=("shop.db",))]
+    result = orbctl(verb, "n1", "-y")
+    assert (result.exit_code, result.stderr) == (
+        0,
+        (
+            "warning: n1 may have the last copy of the image of these services, which are scaled "
+            "to 0: shop.db. To start them without this node, apply them again from a machine that "
+            "has or builds the image\n"
+        ),
+    )
+
+
 def test_a_node_that_answers_is_not_forgotten(orbctl: Orbctl, cluster: FakeCluster) -> None:
     cluster.nodes = [a_node_view("n1")]
     assert orbctl("forget", "n1", "-y").exit_code == 1
