@@ -21,7 +21,7 @@ from cli.naming import COUNT_MAX
 from cli.other_tools import usual
 from cli.queries import AppliedRelease, StillGoing
 from cli.read_notes import unread
-from cli.release_state import ReleaseState, awaited_parts, successor
+from cli.release_state import ReleaseState, awaited_parts, is_scaled_again, successor
 from cli.rollbacks import Declared, warn_of_lost_parts
 from cli.safe_output import outlast_readers
 from cli.scope import SCOPE, Scope, timeout_option, with_scope
@@ -382,7 +382,9 @@ async def wait_for_release(
         ended = await follow_until_timeout(client, known, screen, seconds)
         while (number := successor(ended)) is not None:
             warn_of_lost_parts(ended)
-            screen.say(f"release {number} replaced this one and continues its changes")
+            is_other = is_scaled_again(ended, number)
+            what = "has other numbers of replicas" if is_other else "continues its changes"
+            screen.say(f"release {number} replaced this one and {what}")
             known = replace(known, number=number, brings=awaited_parts(ended))
             left = until - asyncio.get_running_loop().time()
             ended = await follow_until_timeout(client, known, screen, left)

@@ -129,8 +129,8 @@ def _has_only_scaled(known: ReleaseState) -> bool:
 
 def successor(known: ReleaseState) -> int | None:
     """The release that continues a superseded one, or one that failed because of an earlier one's
-    service: later releases only scaled services or changed others. A rollback that takes back its
-    own scaling is none. The first of them that was done has completed it."""
+    service: later releases only scaled services or changed others. A rollback or undo that takes
+    back its own scaling is none. The first of them that was done has completed it."""
     later = [view for view in known.releases or () if view.number > known.number]
     if done := [view.number for view in later if view.status == "done"]:
         later = [view for view in later if view.number <= min(done)]
@@ -141,10 +141,21 @@ def successor(known: ReleaseState) -> int | None:
     mine = awaited_parts(known)
     own_scaling = _has_only_scaled(known)
     goes_on = all(
-        _changes_others(view, mine) or (is_scaled(view) and not (view.automatic and own_scaling))
+        _changes_others(view, mine) or (is_scaled(view) and not (_goes_back(view) and own_scaling))
         for view in later
     )
     return max(view.number for view in later) if goes_on else None
+
+
+def _goes_back(release: ReleaseView) -> bool:
+    return release.automatic or bool(release.restores)
+
+
+def is_scaled_again(known: ReleaseState, number: int) -> bool:
+    """Whether the release only scaled, and a later one up to *number* scaled the same service."""
+    later = (view for view in known.releases or () if known.number < view.number <= number)
+    mine = awaited_parts(known)
+    return _has_only_scaled(known) and any(mine & changed_parts(view) for view in later)
 
 
 def later_rollback(releases: Sequence[ReleaseView], number: int) -> ReleaseView | None:

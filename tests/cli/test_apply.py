@@ -498,6 +498,33 @@ def test_who_is_scaled_meanwhile_is_followed_to_the_end(
     assert "release 3 replaced this one and continues its changes" in result.stdout
 
 
+@pytest.mark.parametrize(
+    ("restores", "code", "line"),
+    [
+        (1, 1, "error: release 2 of shop was replaced by release 3 before it was done"),
+        (0, 0, "release 3 replaced this one and has other numbers of replicas"),
+    ],
+)
+def test_scaling_that_somebody_takes_back_does_not_count_as_continued(
+    orbctl: Orbctl, cluster: FakeCluster, restores: int, code: int, line: str
+) -> None:
+    _rolling(cluster)
+
+    def taken_back(after: FakeCluster) -> None:
+        _it_is_done(after)
+        after.releases = [
+            a_release_view(3, restores=restores, changes=("web: replicas 5 -> 3",)),
+            a_release_view(
+                2, status="superseded", current=False, changes=("web: replicas 3 -> 5",)
+            ),
+        ]
+
+    cluster.steps += [taken_back]
+    result = orbctl("apply")
+    assert result.exit_code == code
+    assert line in result.output.splitlines()
+
+
 def test_what_is_already_so_is_said_and_waits_only_for_health(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
