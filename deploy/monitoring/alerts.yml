@@ -49,7 +49,7 @@ groups:
           description: No task can start there, and its replicas may count as ready although they have ended. See `orbctl status`.
 
       - alert: OrbEvictionsPaused
-        expr: orb_brake_engaged == 1
+        expr: max(orb_brake_engaged) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -98,7 +98,7 @@ groups:
           description: See `orbctl -e {{ $labels.environment }} rollout history {{ $labels.app }}`.
 
       - alert: OrbReplicaRestarts
-        expr: increase(orb_replica_restarts_total[15m]) > 3
+        expr: max by (environment, app, service, replica) (increase(orb_replica_restarts_total[15m])) > 3
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.app }}.{{ $labels.service }}/{{ $labels.replica }} in {{ $labels.environment }} restarts repeatedly"

@@ -161,3 +161,26 @@ tests:
               description: See `orbctl -e prod rollout history blog`.
       - alertname: OrbReleaseRolledBack
         eval_time: 65m
+
+  # Another server becomes the leader: the alerts stay, and none comes twice.
+  - interval: 1m
+    input_series:
+      - { series: 'orb_brake_engaged{server="s1"}', values: "1x5 stale" }
+      - { series: 'orb_brake_engaged{server="s2"}', values: "_x6 1x6" }
+      - { series: 'orb_replica_restarts_total{server="s1",environment="prod",app="shop",service="web",replica="1"}', values: "0+1x5 stale" }
+      - { series: 'orb_replica_restarts_total{server="s2",environment="prod",app="shop",service="web",replica="1"}', values: "_x6 6+1x6" }
+    alert_rule_test:
+      - alertname: OrbEvictionsPaused
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: More than half of the nodes are unreachable
+              description: Evictions are paused until some of them return. See `orbctl status`.
+      - alertname: OrbReplicaRestarts
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, environment: prod, app: shop, service: web, replica: "1" }
+            exp_annotations:
+              summary: shop.web/1 in prod restarts repeatedly
+              description: See `orbctl -e prod describe shop.web/1`.
