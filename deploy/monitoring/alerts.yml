@@ -9,7 +9,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The cluster has no leader
-          description: Tasks keep running, but nothing can be changed, and tasks of lost nodes are not replaced. See `orbctl status`.
+          description: Tasks keep running, but nothing can be changed, and tasks of lost nodes are not replaced. See `orbctl status`. If that names a leader, Prometheus reaches no server that knows it.
 
       # Only the leader reports nodes and services.
       - alert: OrbLeaderNotScraped

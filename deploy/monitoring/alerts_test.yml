@@ -21,7 +21,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: The cluster has no leader
-              description: Tasks keep running, but nothing can be changed, and tasks of lost nodes are not replaced. See `orbctl status`.
+              description: Tasks keep running, but nothing can be changed, and tasks of lost nodes are not replaced. See `orbctl status`. If that names a leader, Prometheus reaches no server that knows it.
       - alertname: OrbNodeDown
         eval_time: 10m
         exp_alerts:

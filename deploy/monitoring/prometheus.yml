@@ -1,4 +1,5 @@
-# An example for Prometheus: it finds all servers through one of them.
+# An example for Prometheus: it finds all servers through one of them. In both jobs, add a `url` for
+# each further server, or a Prometheus that starts while this one is down finds nothing.
 global:
   scrape_interval: 15s
 rule_files:
