@@ -10,7 +10,7 @@ from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import tasks_joining
 from controlplane.scheduler.data_nodes import data_nodes, kept_sidecars
-from controlplane.scheduler.split_volumes import why_it_waits
+from controlplane.scheduler.split_volumes import another_key, why_it_waits
 from controlplane.state import colocation, last_uses, own_copies
 from controlplane.state.former_revisions import is_outgoing, own_name
 from controlplane.state.homes import data_home, has_local_data, home_of
@@ -35,7 +35,7 @@ def why_data_is_apart(survey: Survey, place: Place, revision: int, home: NodeNam
             continue
         nodes = list(_nodes(survey, place, mount, revision))
         if nodes and home not in nodes:
-            return _is_elsewhere(place, f"volume {mount.source}", home, nodes[0])
+            return _is_elsewhere(place, f"volume {mount.source}", home, nodes[0], mount.source)
         other = None if nodes else _bound_elsewhere(state, place.replica.key, mount, home)
         if other is not None:
             return (
@@ -44,7 +44,7 @@ def why_data_is_apart(survey: Survey, place: Place, revision: int, home: NodeNam
                 "a volume that all nodes reach, such as NFS, or a volume for each"
             )
     for data, node in last_uses.missing_at(state, place.replica.key, spec, home):
-        return _is_elsewhere(place, data.words, home, node)
+        return _is_elsewhere(place, data.words, home, node, data.rekeyed)
     return _why_it_would_wait(state, place, revision, home)
 
 
@@ -125,11 +125,10 @@ def _why_it_would_wait(state: State, place: Place, revision: int, home: NodeName
     return why and f"{place.replica.key.name} must run on {home}, so the old one stays: {why}"
 
 
-def _is_elsewhere(place: Place, volume: str, home: NodeName, node: NodeName) -> str:
+def _is_elsewhere(place: Place, volume: str, home: NodeName, node: NodeName, rekeyed: str) -> str:
     return (
         f"{place.replica.key.name} must run on {home}, but the data of its {volume} is on {node},"
-        " so the old one stays: use another key for one of its volumes, which is then empty, and"
-        " copy the data into it"
+        f" so the old one stays: use {another_key(rekeyed)}"
     )
 
 

@@ -3,17 +3,12 @@ services: it would start with an empty volume."""
 
 from collections.abc import Collection, Iterator
 from itertools import chain
-from typing import Final
 
 from controlplane.state import colocation, last_uses, own_copies, taken_over
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName
 from orb.lifecycle import NodeStatus
 from orb.spec import TaskSpec
-
-_ANOTHER_KEY: Final = (
-    "Use another key for one of its volumes, which is then empty, and copy the data into it"
-)
 
 
 def why_it_waits(state: State, task: Task, home: NodeName | None) -> str:
@@ -29,9 +24,10 @@ def why_it_waits(state: State, task: Task, home: NodeName | None) -> str:
         taken_over.of_others(state, task.replica, spec, home),
         _missing_for_sharers(state, task, home),
     ):
-        return _would_be_empty(data.words, home, node)
+        return _would_be_empty(data.words, home, node, data.rekeyed)
     for data, node in own_copies.left_behind(state, task.replica, spec, home):
-        return f"its own copy of {data.words} is on {node}, not on {home}. {_ANOTHER_KEY}"
+        remedy = another_key(data.rekeyed)
+        return f"its own copy of {data.words} is on {node}, not on {home}. Use {remedy}"
     if not state.left_on:
         return ""
     is_shared = bool(colocation.sharing(state, task.replica))  # its home may be that of others
@@ -43,8 +39,13 @@ def why_it_waits(state: State, task: Task, home: NodeName | None) -> str:
     for volume in _on_one_node(spec):
         nodes = [] if volume in used else list(_nodes_with(state, task, volume))
         if nodes and home not in nodes and not _is_shared_at(state, task, volume, home, nodes):
-            return _would_be_empty(f"volume {volume}", home, nodes[0])
+            return _would_be_empty(f"volume {volume}", home, nodes[0], volume)
     return ""
+
+
+def another_key(volume: str) -> str:
+    """What to use if the data of a volume is on another node."""
+    return f"another key for {volume}, which is then empty, and copy the data into it"
 
 
 def _missing_for_sharers(
@@ -64,8 +65,9 @@ def _missing_for_sharers(
             yield from ((data, node) for data, node in missing if data.reported in new)
 
 
-def _would_be_empty(volume: str, home: NodeName, node: NodeName) -> str:
-    return f"its {volume} would be empty on {home}: that data is on {node}. {_ANOTHER_KEY}"
+def _would_be_empty(volume: str, home: NodeName, node: NodeName, rekeyed: str) -> str:
+    remedy = another_key(rekeyed)
+    return f"its {volume} would be empty on {home}: that data is on {node}. Use {remedy}"
 
 
 def _is_shared_at(

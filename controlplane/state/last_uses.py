@@ -41,6 +41,11 @@ class Data(NamedTuple):
         """Its name for people."""
         return f"volume {self.name}" if self.reported else f"anonymous volume at {self.name}"
 
+    @property
+    def rekeyed(self) -> str:
+        """What needs another key if this data is apart from the rest. An unnamed one has no key."""
+        return self.name if self.reported else "its named volume"
+
 
 def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
     """Record the volumes of a task that runs or has run. *folders* have unnamed volumes; None if
