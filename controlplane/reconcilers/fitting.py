@@ -89,11 +89,13 @@ def fits_after(survey: Survey, place: Place, others: Iterable[Place]) -> bool:
     return not any(objections(survey, [place], others))
 
 
-def objections(survey: Survey, places: Sequence[Place], others: Iterable[Place]) -> Iterator[str]:
+def objections(
+    survey: Survey, places: Sequence[Place], others: Iterable[Place], *, is_repair: bool = False
+) -> Iterator[str]:
     """Why no node could run the newest revision of each place once all these have stopped."""
     going = _tasks_of([*places, *others])
-    successors = (_Successor(survey, place, place.service.revision, going) for place in places)
-    return filter(None, (each.objection for each in successors))
+    new = (_Successor(survey, p, p.service.revision, going, is_repair=is_repair) for p in places)
+    return filter(None, (each.objection for each in new))
 
 
 def prevents_return(survey: Survey, place: Place) -> bool:
@@ -218,6 +220,8 @@ class _Successor:
     """The new tasks of the group that already have a planned node."""
     is_patient: bool = False
     """Whether it may wait until its only allowed node takes tasks again."""
+    is_repair: bool = False
+    """Whether it may take the room of replicas that are down: their failed versions claim that."""
 
     @cached_property
     def spec(self) -> TaskSpec:
@@ -363,7 +367,7 @@ class _Successor:
     def displaces(self, node: Node) -> bool:
         """Whether it grows into room that others need for their next task."""
         survey = self.survey
-        if not grows(survey, self.place, self.revision):
+        if self.is_repair or not grows(survey, self.place, self.revision):
             return False
         room = self.room_on(node)
         own = (task for task in self.place.wanted if task.node in {None, node.name})

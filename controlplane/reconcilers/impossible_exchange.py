@@ -1,6 +1,6 @@
 """Finds reasons not to begin an exchange of data: its services all stop before any starts."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import chain
 
 from controlplane.reconcilers.data_moves import Services
@@ -15,34 +15,57 @@ from orb.ids import ServiceKey
 
 def why_exchange_waits(survey: Survey, ring: Services) -> str | None:
     """Why the services may not begin to exchange data: one of them would find its new data on
-    several nodes, or no node after it has stopped. The latter does not hold up a repair."""
+    several nodes, or no node after it has stopped."""
     kept = [place for key in ring for place in survey.kept.get(key, ()) if place.wanted]
     for why in filter(None, (why_it_finds_no_data(survey, place) for place in kept)):
         return f"waits for its data: {why}"
-    if any(_may_be_repaired(survey, key) for key in ring):
-        return None
     stopping = [place for place in kept if _runs_with_left_data(survey, place)]
+    if down := [place for key in ring for place in _to_repair(survey, key)]:
+        why = _why_no_repair(survey, down, stopping, [*kept, *down, *_changing(survey)])
+        return f"waits for a node: {why}" if why else None
     if not any(objections(survey, stopping, kept)):
         return None
     going = chain(kept, _changing(survey))  # these may wait for the exchange in turn
     return next((f"waits for a node: {why}" for why in objections(survey, stopping, going)), None)
 
 
-def _may_be_repaired(survey: Survey, key: ServiceKey) -> bool:
-    """Whether the exchange may bring a service back: it is down, or a rollback or an undo finds one
-    of its replicas down."""
+def _to_repair(survey: Survey, key: ServiceKey) -> list[Place]:
+    """The replicas that the exchange may bring back: those of a service that is down, and any that
+    a rollback or an undo finds down."""
     places = survey.kept.get(key, ())
-    if not any(_is_down(survey, place) for place in places):
-        return False
+    counts = _is_return(survey, key) or not any(map(_serves, places))
+    return [place for place in places if counts and _is_down(survey, place)]
+
+
+def _why_no_repair(
+    survey: Survey, down: Sequence[Place], stopping: Sequence[Place], going: Sequence[Place]
+) -> str:
+    """Why the exchange would stop replicas that serve, and bring none back that is *down*; or would
+    leave one of them without a node. A rollback or an undo only has to keep one of each service."""
+    serving: dict[ServiceKey, list[Place]] = {}
+    for place in filter(_serves, stopping):
+        serving.setdefault(place.service.key, []).append(place)
+    for key, places in serving.items():
+        whys = list(objections(survey, places, going, is_repair=True))
+        if whys and (len(whys) == len(places) or not _is_return(survey, key)):
+            return whys[0]
+    whys = list(objections(survey, down, going, is_repair=True)) if serving else []
+    return whys[0] if len(whys) == len(down) else ""
+
+
+def _is_return(survey: Survey, key: ServiceKey) -> bool:
     release = releases.current(survey.state, key.owner)
-    is_return = release is not None and release.restores > 0
-    return is_return or not any(task.ready for place in places for task in place.wanted)
+    return release is not None and release.restores > 0
+
+
+def _serves(place: Place) -> bool:
+    return any(task.ready for task in place.wanted)
 
 
 def _is_down(survey: Survey, place: Place) -> bool:
     """Whether the replica does not serve. Work that has completed is not down, nor is a replica
     that was added with the exchange, also if it had tasks before a scale-down."""
-    if any(task.ready for task in place.wanted) or was_scaled_away(survey.state, place):
+    if _serves(place) or was_scaled_away(survey.state, place):
         return False
     if runs_once(place.service.spec) and place.last is not None and has_succeeded(place.last):
         return False
