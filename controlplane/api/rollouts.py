@@ -15,6 +15,7 @@ from controlplane.reconcilers.deadlines import way_out, why_it_stays
 from controlplane.reconcilers.dependencies import why_it_cannot_complete
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.health import health_of
+from controlplane.reconcilers.impossible_exchange import why_exchange_waits
 from controlplane.reconcilers.releases import is_settled, watched_until
 from controlplane.reconcilers.replica_tasks import stops_first
 from controlplane.reconcilers.survey import Survey
@@ -97,6 +98,8 @@ def _why_it_stays(survey: Survey, service: Service, release: Release) -> str:
     taken; empty if neither is so."""
     if release.status is not ReleaseStatus.ROLLING:
         return ""
+    if why := why_exchange_waits(survey, survey.data_moves.exchanging(service)):
+        return why
     places = survey.kept.get(service.key, ())
     stays = next((why for place in places if (why := why_it_stays(survey, place))), "")
     taken = None if stays else taken_room(survey, release)
@@ -164,8 +167,7 @@ def _listed(look: Look, survey: Survey, release: Release) -> str:
         elif phase:
             is_problem = count.ready < count.desired  # `status` tells why below
             obstacle = "" if is_problem else _obstacle(look, service, release).message
-            if look.why_data_waits and not obstacle:
-                obstacle = _why_it_stays(survey, service, release)
+            obstacle = obstacle or _why_it_stays(survey, service, release)
             said = "; ".join(filter(None, (obstacle, _way_out(survey, service, release))))
             phases.append(f"{name} {phase}{f' ({said})' if said else ''}")
     more = f" and {len(phases) - PHASES_MAX} more" if len(phases) > PHASES_MAX else ""
