@@ -92,14 +92,23 @@ def _pass_on_last_uses(
     state: State, old: Service, heirs: Mapping[str, Sequence[tuple[str, bool]]]
 ) -> None:
     """Put the data of each replica before the older copies of its new name, also those of other
-    volumes. `note` records no own copies for a service with a single replica."""
+    volumes, and before the data of volumes that it gets with that name. `note` records no own
+    copies for a service with a single replica."""
     for number in range(1, max(1, old.spec.replicas) + 1):
         for data in last_uses.named(ReplicaKey(*old.key, number), old.spec.task):
             node = last_uses.node_with(state, data.key)
             for name, _ in heirs.get(data.reported, ()):
                 key = ReplicaKey(*old.key.owner, name, number)
-                if node is not None and node_of(state, key, state.services[key.owner].spec.task):
+                if node is not None and _may_be_drawn_away(state, key, old.spec.task, node):
                     last_uses.record(state, node, [Use(key=own_key(data.key, name))])
+
+
+def _may_be_drawn_away(state: State, key: ReplicaKey, old: TaskSpec, node: NodeName) -> bool:
+    """Whether a renamed replica has own copies, or gets a volume with data on another node."""
+    spec = state.services[key.owner].spec.task
+    added = (one for one in spec.local_volumes if one not in old.local_volumes)
+    nodes = (there for one in added for there in last_uses.nodes_of_volume(state, key, spec, one))
+    return node_of(state, key, spec) is not None or any(there != node for there in nodes)
 
 
 def move_waiting(state: State, before: Sequence[Service]) -> None:
@@ -132,22 +141,23 @@ def left_behind(
 ) -> Iterator[tuple[Data, NodeName]]:
     """Its own copies on other nodes than *home*, each with its node. It may have gone on with the
     volume at *home* while its service was global, which is not recorded."""
-    for data, node in _copies(state, key, spec):
+    for data, node in of_replica(state, key, spec):
         if node != home and not last_uses.was_placed_with(state, key, data, home):
             yield data, node
 
 
 def volumes_at(state: State, key: ReplicaKey, spec: TaskSpec, node: NodeName) -> Iterator[str]:
     """The volumes of *spec* of which the replica has its own copy on the node."""
-    return (data.name for data, there in _copies(state, key, spec) if there == node)
+    return (data.name for data, there in of_replica(state, key, spec) if there == node)
 
 
 def node_of(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
     """The node with an own copy of a volume of *spec*."""
-    return next((node for _, node in _copies(state, key, spec)), None)
+    return next((node for _, node in of_replica(state, key, spec)), None)
 
 
-def _copies(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[tuple[Data, NodeName]]:
+def of_replica(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[tuple[Data, NodeName]]:
+    """Its own copies of the volumes of *spec*, each with its node."""
     for data in () if state.services[key.owner].spec.is_global else last_uses.named(key, spec):
         node = last_uses.node_with(state, own_key(data.key, key.service))
         if node is not None and last_uses.may_still_have(state, key, data, node):

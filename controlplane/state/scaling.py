@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import choices, events, indexes, own_copies, replicas
+from controlplane.state import choices, events, indexes, own_copies, replicas, unclear_copies
 from controlplane.state.choices import Choice, ChooseReplicas
 from controlplane.state.commands import Answer, Applied, Refused
 from controlplane.state.former_revisions import is_outgoing
@@ -103,6 +103,7 @@ def about_replicas(state: State, release: Release, earlier: AppSpec | None) -> I
     yield from left_without(state, release, earlier)
     yield from own_copies.warnings(state, release, earlier)
     yield from own_copies.of_unused(state, release, earlier)
+    yield from unclear_copies.warnings(state, release, earlier)
 
 
 def that_stay(state: State, release: Release) -> Iterator[str]:
