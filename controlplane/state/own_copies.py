@@ -97,16 +97,18 @@ def _pass_on_last_uses(
     for number in range(1, max(1, old.spec.replicas) + 1):
         for data in last_uses.named(ReplicaKey(*old.key, number), old.spec.task):
             node = last_uses.node_with(state, data.key)
+            is_own = last_uses.node_with(state, own_key(data.key, old.key.service)) == node
+            had = (data.name,) if is_own else old.spec.task.local_volumes  # it may wait for others
             for name, _ in heirs.get(data.reported, ()):
                 key = ReplicaKey(*old.key.owner, name, number)
-                if node is not None and _may_be_drawn_away(state, key, old.spec.task, node):
+                if node is not None and _may_be_drawn_away(state, key, had, node):
                     last_uses.record(state, node, [Use(key=own_key(data.key, name))])
 
 
-def _may_be_drawn_away(state: State, key: ReplicaKey, old: TaskSpec, node: NodeName) -> bool:
+def _may_be_drawn_away(state: State, key: ReplicaKey, had: Sequence[str], node: NodeName) -> bool:
     """Whether a renamed replica has own copies, or gets a volume with data on another node."""
     spec = state.services[key.owner].spec.task
-    added = (one for one in spec.local_volumes if one not in old.local_volumes)
+    added = (one for one in spec.local_volumes if one not in had)
     nodes = (there for one in added for there in last_uses.nodes_of_volume(state, key, spec, one))
     return node_of(state, key, spec) is not None or any(there != node for there in nodes)
 

@@ -51,6 +51,13 @@ def test_another_key_for_the_added_volume_lets_each_replica_run_with_its_data() 
     assert nodes_of(disks, "db") == [["n1"], ["n2"]]
 
 
+def test_a_waiting_replica_stays_with_its_data_through_a_second_rename() -> None:
+    disks = with_y_apart()
+    for name in ("db", "pg"):
+        disks.release(60, **{name: Version("xy", 2)})
+    assert disks.cluster.living() == ["pg/1@n1 r4 RUNNING", "pg/2@None r4 NEW"]
+
+
 def test_the_rollback_of_such_a_rename_returns_each_replica_to_its_data() -> None:
     disks = with_y_apart()
     disks.release(900, db=Version("xy", 2))
