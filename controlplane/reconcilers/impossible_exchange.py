@@ -40,8 +40,8 @@ def _to_repair(survey: Survey, key: ServiceKey) -> list[Place]:
 def _why_no_repair(
     survey: Survey, down: Sequence[Place], stopping: Sequence[Place], going: Sequence[Place]
 ) -> str:
-    """Why the exchange would stop replicas that serve, and bring none back that is *down*; or would
-    leave one of them without a node. A rollback or an undo only has to keep one of each service."""
+    """Why the exchange would leave a replica that serves without a node, or stop it and bring back
+    no service that is down. A rollback or an undo only has to keep one replica of each service."""
     serving: dict[ServiceKey, list[Place]] = {}
     for place in filter(_serves, stopping):
         serving.setdefault(place.service.key, []).append(place)
@@ -49,8 +49,9 @@ def _why_no_repair(
         whys = list(objections(survey, places, going, is_repair=True))
         if whys and (len(whys) == len(places) or not _is_return(survey, key)):
             return whys[0]
-    whys = list(objections(survey, down, going, is_repair=True)) if serving else []
-    return whys[0] if len(whys) == len(down) else ""
+    out = [place for place in down if serving and place.service.key not in serving]
+    whys = list(objections(survey, out, going, is_repair=True))
+    return whys[0] if out and len(whys) == len(out) else ""
 
 
 def _is_return(survey: Survey, key: ServiceKey) -> bool:

@@ -115,3 +115,15 @@ def test_the_former_manifest_repairs_a_service_whose_failed_version_claims_the_r
     toy.apply_app(sized("a", "x", 40), sized("b", "y", 2))
     toy.run(30)
     assert ready(toy) == [("a/1", 3), ("b/1", 3)]
+
+
+def test_an_undo_goes_on_for_the_other_replicas_while_a_node_is_down() -> None:
+    cluster = Real(nodes=2)
+    for v, w in ("xy", "yx"):
+        cluster.apply_app(scaled(with_volume("a", v), 2), scaled(with_volume("b", w), 2))
+        cluster.run(60, 2_000)
+    cluster.silent.append("n1")
+    cluster.run(60, 5_000)
+    cluster.do(UndoRelease(app=AppKey("default", "shop")))
+    cluster.run(60, 2_000)
+    assert [(name[0], revision) for name, revision in ready(cluster)] == [("a", 3), ("b", 3)]
