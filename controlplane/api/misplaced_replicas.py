@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from controlplane.api.look import Look
 from controlplane.api.nodes import listed
-from controlplane.reconcilers.drain import is_bound
+from controlplane.reconcilers.drain import is_bound, why_it_is_kept
 from controlplane.reconcilers.replica_tasks import runs_once
 from controlplane.reconcilers.survey import NO_NODE_MS, Survey
 from controlplane.reconcilers.survey import look as survey
@@ -43,8 +43,9 @@ def why_misplaced(look: Look, key: ServiceKey) -> str:
 
 
 def _finds_no_node(seen: Survey, task: Task) -> bool:
-    """Whether its successor has waited for a while: the nodes that suit it have no room."""
-    return any(
+    """Whether the nodes that suit it have no room: its successor has waited for a while, or is not
+    created because this task would have to stop first."""
+    return bool(why_it_is_kept(seen, task)) or any(
         one.wanted and one.node is None and one.since <= seen.now - NO_NODE_MS
         for one in seen.state.tasks_in(task.replica)
     )

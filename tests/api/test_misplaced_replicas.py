@@ -1,12 +1,14 @@
 """`status` names a replica that would not start again because the labels of its node changed."""
 
+from dataclasses import replace
+
 import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.status import status
 from controlplane.state.commands import SetLabels
 from orb.ids import NodeName
-from orb.spec import Placement, ServiceSpec
+from orb.spec import Placement, ServiceSpec, UpdateConfig, UpdateOrder
 from tests.api.looks import a_look
 from tests.factories import a_service_spec, a_volume
 from tests.reconcilers.test_joiners import Real
@@ -65,12 +67,14 @@ def test_other_constraints_of_a_release_are_left_to_that_release() -> None:
     assert problems(cluster) == ()
 
 
-def test_a_replica_is_named_if_the_node_that_suits_it_cannot_take_it() -> None:
+@pytest.mark.parametrize("order", [UpdateOrder.START_FIRST, UpdateOrder.STOP_FIRST])
+def test_a_replica_is_named_if_the_node_that_suits_it_cannot_take_it(order: UpdateOrder) -> None:
     cluster = Real(nodes=2)
     label(cluster, "n1", "ssd")
     label(cluster, "n2", "ssd")
     one_each = Placement(constraints=ON_SSD.constraints, max_replicas_per_node=1)
-    cluster.apply_app(a_service_spec("db", replicas=2, placement=one_each))
+    spec = a_service_spec("db", replicas=2, placement=one_each)
+    cluster.apply_app(replace(spec, update=UpdateConfig(order=order)))
     cluster.run(10, 2_000)
 
     label(cluster, "n1", "hdd")
