@@ -95,9 +95,6 @@ def _believed(balancers: tuple[str, ...], condition: str) -> Generator[str, None
     yield f"    http-request replace-value X-Forwarded-For {_WITHOUT_PORT} {by}"
     by += f" {_IS_NAMED}"
     yield f"    http-request set-src req.hdr_ip(X-Forwarded-For) {by}"
-    # Many balancers pass on the client's own X-Real-IP.
-    yield f"    http-request del-header ^x[-_]real[-_]ip$ -m reg {by}"
-    yield f"    http-request set-header X-Real-IP %[src] {by}"
     yield f"    http-request del-header X-Forwarded-For {by} {{ {count} eq 1 }}"
     yield f"    http-request replace-header X-Forwarded-For {rest} {by} !{_HAS_LINES}"
     return only

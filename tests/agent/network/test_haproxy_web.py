@@ -170,14 +170,13 @@ def test_the_client_is_the_last_address_of_a_balancer_in_any_notation(
 
 
 @pytest.mark.parametrize("address", [HERE, pytest.param(ADDRESS, marks=needs_root)])
-def test_the_real_address_is_the_client_that_a_balancer_names(tmp_path: Path, address: str) -> None:
+def test_the_real_address_from_a_balancer_stays(tmp_path: Path, address: str) -> None:
     client = "203.0.113.7"
-    named = f"X-Forwarded-For: {FAKED}, {client}"
+    real = f"X-Real-IP: {client}"
     expected = {
-        (named,): [client],
-        (named, f"X-Real-IP: {FAKED}"): [client],
-        (named, f"X_Real_IP: {FAKED}"): [client],
-        (f"X-Real-IP: {client}",): [client],  # of a balancer that sets no other header
+        (real,): [client],
+        (real, f"X-Forwarded-For: {FAKED}"): [client],  # it passes on the client's header
+        (real, f"X-Forwarded-For: {client}, 198.51.100.1"): [client],  # the second of two
     }
 
     async def story(bench: Bench) -> None:
