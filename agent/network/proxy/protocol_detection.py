@@ -19,15 +19,22 @@ SEEN_BYTES: Final = 16
 """The number of first bytes that are checked for a zero byte."""
 _METHODS: Final = "get|hea|pos|put|pat|del|opt|tra|con"
 _METHOD: Final = f"([A-Z][A-Za-z-]*|[a-z][a-z]?|({_METHODS})[a-z]*)"
+_START: Final = r"([A-Za-z-]+\ [^\r\n]*|[!-~]+[[:blank:]]+[^[:space:]]+[[:blank:]]*)"
+"""A method and a path. Only one of them may be unusual: a line of a log can end like a request."""
 _PATTERNS: Final = (
     ("beginning", rf"^[\r\n]*({_METHOD}(\ [^[:cntrl:]]*)?)?\r?$"),
     ("line", r"[^\r\n]\r*\n"),
-    ("request", r"^[\r\n]*[!-~]+[[:blank:]][^\r\n]*[[:blank:]]HTTP/1[.][0-9]\r?\n"),
+    ("request", rf"^[\r\n]*{_START}[[:blank:]]HTTP/1[.][0-9]\r?\n"),
 )
 """Patterns for the first bytes; the last match counts. An incomplete first line may become a
 request. Web servers skip empty lines before it. A method in lower case must be a common one. Any
 other `line` begins plain TCP, although HAProxy would take some for HTTP/1: those of RTSP, SIP, or
 HTTP/2 without TLS, which gRPC uses."""
+_ANY_VERSION: Final = (
+    "request",
+    r"^[\r\n]*(GET|HEAD|POST|PUT|PATCH|DELETE)\ +[^[:space:]]+(\ +[A-Z]+/[0-9.]+)?\r?\n",
+)
+"""A further pattern for HTTP ports. Node.js also answers a request with another version or none."""
 _IS: Final = "{{ var(txn.first) -m str {} }}"
 
 
@@ -40,7 +47,7 @@ def rules(frontend: Frontend, *, can_hold: bool, on_demand: bool) -> Iterator[st
     yield f"    tcp-request inspect-delay {REQUEST_MS if is_http else SNIFF_MS}"
     yield "    tcp-request content set-var(txn.head) req.payload(0,0)"
     yield "    tcp-request content set-var(txn.first) str(bytes)"
-    for word, pattern in _PATTERNS:
+    for word, pattern in (*_PATTERNS, _ANY_VERSION) if is_http else _PATTERNS:
         seen = f"{{ var(txn.head) -m reg {pattern} }}"
         yield f"    tcp-request content set-var(txn.first) str({word}) if {seen}"
     # HAProxy strings end at a zero byte. No request contains one, but some other protocols begin
@@ -59,6 +66,8 @@ def rules(frontend: Frontend, *, can_hold: bool, on_demand: bool) -> Iterator[st
         # This rule comes last: HAProxy waits at rules that depend on time.
         late = f"{{ date(0,ms),sub(sess.began) ge {REQUEST_MS - SNIFF_MS} }}"
         yield f"    tcp-request content reject if {late}"
+    else:
+        yield "    tcp-request content accept if WAIT_END"  # waits for the rest of a first line
     if can_hold:
         yield half_closed.BACKEND_RULE
     yield f"    use_backend {frontend.tcp} if {_IS.format('line')}"

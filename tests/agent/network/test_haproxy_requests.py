@@ -164,6 +164,8 @@ RTSP = (
 HTTP2 = (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", bytes(3) + b"\x04" + bytes(5))
 SIP = (b"OPTIONS sip:door@example.com SIP/2.0\r\nCSeq: 1 OPTIONS\r\n\r\n",)
 ICAP = (b"OPTIONS icap://scanner/scan ICAP/1.0\r\nHost: scanner\r\n\r\n",)
+SYSLOG = (b"<134>Jan  5 10:00:00 web: GET / HTTP/1.1\n",)
+LOG = (b"2026-01-05T10:00:00Z INFO GET /cart HTTP/1.1\n",)
 
 
 @pytest.mark.parametrize("port", [80, 8554])
@@ -177,7 +179,7 @@ def test_protocols_that_look_like_http_pass_unchanged(tmp_path: Path, port: int)
         target = a_target(1, server.sockets[0].getsockname()[1], address=HERE, container=port)
         route = a_route("web", target, listens=[Listen(target=port, published=bench.port)])
         await bench.proxy.put(layout_of(a_table(route), Machine(addresses=(HERE,))))
-        for messages in (HTTP2, RTSP, SIP, ICAP):
+        for messages in (HTTP2, RTSP, SIP, ICAP, SYSLOG, LOG):
             reader, writer = await asyncio.open_connection(HERE, bench.port)
             with closing(writer):
                 for message in messages:
@@ -210,6 +212,43 @@ def test_a_request_after_an_empty_line_cannot_name_another_client(
             writer.write(first)
             await bench.has_clients(1)
             writer.write(head.removeprefix(first.lstrip()))
+            assert (await reader.read()).rpartition(b"\r\n")[2] == HERE.encode()
+        server.close()
+
+    with_bench(tmp_path, story)
+
+
+@pytest.mark.parametrize(
+    ("port", "first", "rest"),
+    [
+        (9999, b"GET /long", b"/path HTTP/1.1"),
+        (9999, b"", b"RPC_IN_DATA / HTTP/1.1"),
+        (80, b"", b"GET / HTTP/2.0"),
+        (80, b"", b"POST / RTSP/1.0"),
+        (80, b"", b"GET /"),
+    ],
+)
+def test_a_request_with_an_unusual_first_line_names_its_client(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, port: int, first: bytes, rest: bytes
+) -> None:
+    """A long line comes in several packets. Node.js answers requests with any of these versions."""
+    monkeypatch.setattr("agent.network.proxy.protocol_detection.SNIFF_MS", 30_000)
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        said = (await reader.readuntil(b"\r\n\r\n")).lower()
+        told = said.partition(b"x-forwarded-for: ")[2].partition(b"\r\n")[0]
+        writer.write(b"HTTP/1.0 200 OK\r\n\r\n" + told)
+
+    async def story(bench: Bench) -> None:
+        server = await start_server(serve, HERE, 0)
+        target = a_target(1, server.sockets[0].getsockname()[1], address=HERE, container=port)
+        route = a_route("web", target, listens=[Listen(target=port, published=bench.port)])
+        await bench.proxy.put(layout_of(a_table(route), Machine(addresses=(HERE,))))
+        reader, writer = await asyncio.open_connection(HERE, bench.port)
+        with closing(writer):
+            writer.write(first)
+            await bench.has_clients(1)
+            writer.write(rest + b"\r\nX-Forwarded-For: 192.0.2.66\r\nHost: x\r\n\r\n")
             assert (await reader.read()).rpartition(b"\r\n")[2] == HERE.encode()
         server.close()
 
