@@ -20,9 +20,9 @@ from orb.config_kinds import Address
 from orb.errors import NotFound
 from orb.spec import Port, Protocol
 
-OF_CONTAINERS: Final = re.compile("orb-|veth|br-[0-9a-f]{12}$")
+OF_CONTAINERS: Final = re.compile("(orb-[0-9a-f]{10}|br-[0-9a-f]{12}|veth[0-9A-Za-z]{6,})$")
 """Network interfaces of containers. They come and go with apps, so no port is published there. The
-machine's own bridge may have a name like `br-lan`."""
+machine's own interfaces may have names like `br-lan` or `veth0`."""
 CARDS_MAX: Final = 512
 """Interfaces that are examined."""
 HOLDERS_MAX: Final = 5
