@@ -231,7 +231,9 @@ class Haproxy:
         return good if good == texts.shape_of(self._process.read(FILE)) else REPLACED
 
     async def _apply_to_all(self, layout: Layout) -> None:
-        for pid in (await self._process.socket.processes()).all_workers:
+        processes = await self._process.socket.processes()
+        self._workers.keep(processes)
+        for pid in processes.all_workers:
             await self._workers.apply(pid, layout)
 
     def _text(self, layout: Layout) -> str:

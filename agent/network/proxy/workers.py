@@ -35,6 +35,7 @@ class Workers:
         self._clock = clock
         self.known: dict[int, Worker] = {}
         """The workers by their process IDs."""
+        self._former: Collection[int] = ()
         self._layout: Layout | None = None
         """What the workers were last told."""
         self._idle: dict[tuple[str, str], float] = {}
@@ -51,7 +52,8 @@ class Workers:
         self.known.clear()
 
     def keep(self, processes: Processes) -> None:
-        """Drop the state of workers that have ended."""
+        """Drop the state of workers that have ended, and note the former ones."""
+        self._former = processes.former
         for pid in self.known.keys() - {*processes.all_workers}:
             del self.known[pid]
 
@@ -96,7 +98,9 @@ class Workers:
             self.known.pop(pid, None)  # until its state is read again
             wrong = [text for text in await self._process.socket.order(pid, orders) if text]
             if wrong:
-                log.warning("HAProxy did not execute all commands", why=wrong[0], count=len(wrong))
+                # A former worker of an older version does not know all options of new servers.
+                report = log.debug if pid in self._former else log.warning
+                report("HAProxy did not execute all commands", why=wrong[0], count=len(wrong))
                 return False
         self.known[pid] = changes.after(worker, layout, spares_gone=spares_gone)
         return True

@@ -90,6 +90,30 @@ def test_requests_of_a_former_worker_count_although_its_commands_have_failed(
     run(main())
 
 
+@pytest.mark.parametrize(("pid", "warnings"), [(6, 1), (7, 0)])
+def test_only_refusals_of_the_current_worker_are_worth_a_warning(
+    caplog: pytest.LogCaptureFixture, pid: int, warnings: int
+) -> None:
+    """A former worker of an older HAProxy refuses new servers for as long as it lives."""
+    machine = Machine(addresses=(ANYWHERE,), network="10.210.0.0/16")
+    old, new = (layout_of(a_table(a_route("web", a_target(n))), machine) for n in (1, 2))
+
+    class Refusing(FakeWorker):
+        async def order(self, _: int, orders: Sequence[Order]) -> list[str]:
+            return ["unknown keyword" for _ in orders]
+
+    async def main() -> None:
+        worker = Refusing()
+        worker.state = of_file(old)
+        process: Any = SimpleNamespace(socket=worker)
+        workers = Workers(process, LoopClock())
+        workers.keep(Processes(1, 0, (6,), (7,)))
+        assert not await workers.apply(pid, new)
+
+    run(main())
+    assert [record.levelname for record in caplog.records].count("WARNING") == warnings
+
+
 def test_a_drained_program_can_close_its_port_before_it_has_answered_all_requests() -> None:
     async def main() -> None:
         worker, clock = FakeWorker(), LoopClock()
