@@ -1,7 +1,6 @@
 """`orbctl apply`: creates or updates an app from its manifest, and waits for the release."""
 
 import contextlib
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -21,7 +20,7 @@ from cli.naming import COUNT_MAX
 from cli.other_tools import usual
 from cli.queries import AppliedRelease, StillGoing
 from cli.read_notes import unread
-from cli.release_state import ReleaseState, awaited_parts, is_scaled_again, successor
+from cli.release_state import ReleaseState, continued_by, is_scaled_again, successor
 from cli.rollbacks import Declared, warn_of_lost_parts
 from cli.safe_output import outlast_readers
 from cli.scope import SCOPE, Scope, timeout_option, with_scope
@@ -385,7 +384,7 @@ async def wait_for_release(
             is_other = is_scaled_again(ended, number)
             what = "has other numbers of replicas" if is_other else "continues its changes"
             screen.say(f"release {number} replaced this one and {what}")
-            known = replace(known, number=number, brings=awaited_parts(ended))
+            known = continued_by(known, ended, number)
             left = until - asyncio.get_running_loop().time()
             ended = await follow_until_timeout(client, known, screen, left)
         await report_result(client, ended, screen, until)

@@ -20,6 +20,8 @@ class ReleaseState:
     """False if there was nothing to change; the release is then done when all is healthy."""
     brings: frozenset[str] = frozenset()
     """The parts that an earlier release changed and this one continues."""
+    brings_scaling: bool = False
+    """Whether that release only scaled them."""
     releases: tuple[ReleaseView, ...] | None = None
     services: tuple[ServiceView, ...] | None = None
     replicas: tuple[ReplicaView, ...] | None = None
@@ -124,7 +126,9 @@ def _unchanged_parts(known: ReleaseState) -> frozenset[str]:
 
 
 def _has_only_scaled(known: ReleaseState) -> bool:
-    return not known.brings and known.release is not None and is_scaled(known.release)
+    if known.brings:
+        return known.brings_scaling
+    return known.release is not None and is_scaled(known.release)
 
 
 def successor(known: ReleaseState) -> int | None:
@@ -145,6 +149,12 @@ def successor(known: ReleaseState) -> int | None:
         for view in later
     )
     return max(view.number for view in later) if goes_on else None
+
+
+def continued_by(first: ReleaseState, ended: ReleaseState, number: int) -> ReleaseState:
+    """The state with which to follow the successor of *ended*; nothing is known of it yet."""
+    parts, is_scaling = awaited_parts(ended), _has_only_scaled(ended)
+    return replace(first, number=number, brings=parts, brings_scaling=is_scaling)
 
 
 def _goes_back(release: ReleaseView) -> bool:

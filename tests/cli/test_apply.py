@@ -525,6 +525,27 @@ def test_scaling_that_somebody_takes_back_does_not_count_as_continued(
     assert line in result.output.splitlines()
 
 
+def test_scaling_that_is_undone_after_another_release_fails(
+    orbctl: Orbctl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _rolling(cluster)
+    own = a_release_view(2, status="superseded", current=False, changes=("web: replicas 3 -> 5",))
+    other = a_release_view(3, status="rolling", changes=("api: replicas 1 -> 2",))
+    undo = a_release_view(4, restores=1, changes=("api: replicas 2 -> 1", "web: replicas 5 -> 3"))
+
+    def undo_once_the_other_is_followed(_: object) -> None:
+        _it_is_done(cluster)
+        cluster.releases = [undo, replace(other, status="superseded", current=False), own]
+
+    cluster.steps += [lambda after: setattr(after, "releases", [other, own])]
+    monkeypatch.setattr("cli.apply.warn_of_lost_parts", undo_once_the_other_is_followed)
+    result = orbctl("apply")
+    assert (result.exit_code, result.stderr.splitlines()[-2]) == (
+        1,
+        "error: release 3 of shop was replaced by release 4 before it was done",
+    )
+
+
 def test_what_is_already_so_is_said_and_waits_only_for_health(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
