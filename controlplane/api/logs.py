@@ -19,13 +19,16 @@ from orb.v1 import agent_pb2
 from orb.v1 import control_pb2 as pb
 
 SOURCES_MAX: Final = 200
-"""Tasks that are read at the same time; more are refused."""
+"""Tasks that are read at the same time; more are refused, or wait if they start later."""
 LOOK_FOR_TASKS_S: Final = 1.0
 """How often to look for new tasks while following, in seconds."""
 ORB: Final = "orb"
 """The stream name of Orb's own messages between the lines."""
 END: Final = "end"
 """The stream name of the marker between the output of a task and that of its successor."""
+_AT_THE_LIMIT: Final = (
+    f"only {SOURCES_MAX} tasks are read at once; the others follow when some have ended"
+)
 
 
 class _Refused(Conflict):
@@ -62,12 +65,19 @@ class LogReader:
         self._passed_over: frozenset[TaskId] = frozenset()
         """Earlier tasks that are skipped because only the last lines are wanted."""
         self._said = 0
+        self._waiting: list[Task] = []
+        """New tasks that are not read yet because of the limit."""
 
     async def write_to(self, write: Callable[[LogLine], Awaitable[None]]) -> None:
         """Write all lines. Raises NotFound, InvalidInput; Unavailable if nothing can be read."""
         look = await self._reading.look(stale=False)
         self._asked = exactly(resolve(look.state, self._asked))
         first = self._new_tasks(look.state)
+        if self._waiting:
+            raise InvalidInput(
+                f"{self._asked.name} has more than {SOURCES_MAX} tasks to read from",
+                remedy="name one replica: web/3",
+            )
         try:
             async with asyncio.TaskGroup() as group:
                 self._start(group, first, from_start=False)
@@ -94,14 +104,9 @@ class LogReader:
         keys = replicas_of(state, self._asked)
         newest = [task for key in keys for task in self._tasks_of(state, key)]
         found = [task for task in newest if task.id not in self._readers]
-        reading = sum(not reader.ended for reader in self._readers.values())
-        if len(found) + reading > SOURCES_MAX:
-            raise InvalidInput(
-                f"{self._asked.name} has more than {SOURCES_MAX} tasks to read from",
-                remedy="name one replica: web/3",
-            )
-        room = SOURCES_MAX - len(found) - reading
-        before = self._earlier(state, keys, newest)[:room]
+        room = SOURCES_MAX - sum(not reader.ended for reader in self._readers.values())
+        found, self._waiting = found[:room], found[room:]
+        before = self._earlier(state, keys, newest)[: room - len(found)]
         return dict.fromkeys(before, True) | dict.fromkeys(found, False)
 
     def _tasks_of(self, state: State, replica: ReplicaKey) -> list[Task]:
@@ -134,6 +139,7 @@ class LogReader:
 
     async def _find_more(self, group: asyncio.TaskGroup) -> None:
         """Follow replicas from task to task until nothing with that name is left."""
+        is_told = False
         while True:
             await self._parts.clock.sleep(LOOK_FOR_TASKS_S)
             look = await self._reading.look(stale=False)
@@ -142,6 +148,10 @@ class LogReader:
             except NotFound:
                 self._merge.finish()
                 return
+            if self._waiting and not is_told:
+                is_told, source = True, self._merge.source()
+                await source.put(self._word(self._waiting[0], _AT_THE_LIMIT))
+                source.end()
 
     async def _read(self, reader: _Reader, *, from_start: bool) -> None:
         """Read one task to its end; report errors between the lines."""

@@ -9,7 +9,7 @@ from typing import Any, cast
 
 from controlplane.api.logs import SOURCES_MAX, LogReader
 from controlplane.dispatcher.relays import Pipe, lost
-from controlplane.state.tables import Task
+from controlplane.state.tables import State, Task
 from orb.cluster import LogLine
 from orb.errors import OrbError
 from orb.ids import Millis, NodeName, ServiceKey, TaskId
@@ -111,6 +111,28 @@ def test_it_follows_a_replica_over_more_tasks_than_are_read_at_once() -> None:
         return {line.task for line in await following}
 
     assert len(run(story())) > SOURCES_MAX
+
+
+def test_tasks_above_the_limit_wait_until_others_have_ended() -> None:
+    def with_tasks(numbers: range) -> State:
+        replicas = (a_replica(f"web/{number}") for number in numbers)
+        tasks = (a_task(number, f"web/{number}", node="n1") for number in numbers)
+        return a_state_with(a_service(replicas=numbers[-1]), a_node("n1"), *replicas, *tasks)
+
+    async def story() -> list[LogLine]:
+        agents = Agents(away_after=10_000)
+        following = asyncio.ensure_future(followed(agents, 7))
+        await asyncio.sleep(0.5)
+        agents.state = with_tasks(range(1, SOURCES_MAX + 2))
+        await asyncio.sleep(3)
+        agents.state = with_tasks(range(2, SOURCES_MAX + 2))
+        return await following
+
+    lines = run(story())
+    assert [line.text for line in lines if line.stream == "orb"] == [
+        "only 200 tasks are read at once; the others follow when some have ended"
+    ]
+    assert len({line.task for line in lines if (line.stream, line.time) == ("stdout", 0)}) == 201
 
 
 def test_another_app_with_a_service_of_the_same_name_does_not_end_it() -> None:
