@@ -65,6 +65,8 @@ def resolve(chosen: str | None, environ: Mapping[str, str], standing_in: Path) -
         return here
     _refuse_local_cluster(known, standing_in, environ)
     current = current_name(environ)
+    if current and not CONTEXT_NAME.fullmatch(current):
+        raise _damaged(home(environ) / "current", "it has no valid name of a context")
     if current:
         return load(current, environ)
     if len(known) == 1:

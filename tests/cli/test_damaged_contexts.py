@@ -1,10 +1,11 @@
-"""Context files at which the TOML reader gives up in other ways than with its own error."""
+"""Damaged context files are named."""
 
 from pathlib import Path
 
 import pytest
 
-from cli.contexts import Context, all_contexts, save
+from cli.contexts import Context, all_contexts, resolve, save
+from orb.errors import InvalidInput
 
 
 @pytest.mark.parametrize("value", ["[" * 3_000, "9" * 5_000], ids=["deep", "long"])
@@ -17,3 +18,14 @@ def test_such_a_file_is_named_and_left_out(
     (tmp_path / "orb/contexts/bad.toml").write_text(f"servers = {value}")
     assert all_contexts(environ) == [good]
     assert "bad.toml cannot be read" in capsys.readouterr().err
+
+
+def test_a_garbled_name_of_the_current_context_names_its_file(tmp_path: Path) -> None:
+    current = tmp_path / "orb/current"
+    current.parent.mkdir()
+    current.write_bytes(b"\0\0\0\0\0")
+    with pytest.raises(InvalidInput) as raised:
+        resolve(None, {"XDG_CONFIG_HOME": str(tmp_path)}, tmp_path)
+    assert raised.value.message == (
+        f"the context file {current} cannot be read: it has no valid name of a context"
+    )
