@@ -5,6 +5,7 @@ agents for the rest.
 """
 
 import asyncio
+import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -44,6 +45,8 @@ FAILING_S_MAX: Final = 300.0
 TRY_AGAIN_S: Final = 1.0
 OTHERS_FIRST_S: Final = 60.0
 """After a node failed to send an image, others are preferred for this long, in seconds."""
+FAILURES_KEPT_MAX: Final = 10_000
+"""Failed senders that are remembered, so that all holders get their turn."""
 
 log = Logger("images")
 
@@ -127,7 +130,7 @@ class Images:
         self._running: dict[tuple[str, NodeName], NodeName] = {}
         """The sender of each running transfer, by pin and receiver."""
         self._failed: dict[tuple[str, NodeName], float] = {}
-        """Until when other senders are preferred, by pin and failed sender."""
+        """Until when other senders are preferred, by pin and failed sender; the oldest first."""
         self._asking: dict[str, float] = {}
         """When nodes were last asked for each pin."""
         self._wake = asyncio.Event()
@@ -277,14 +280,24 @@ class Images:
                 self._search(group, key, now)
                 continue
             need.searched_s, need.looked_s = 0.0, None
+            if all((pin, one) in self._failed for one in others):
+                self._ask_again(group, pin, now)  # nodes that do not run it may have it too
             if source := room.source(self._likely(pin, others, now)):
                 room.take(source, node)
                 self._running[key] = source
                 group.create_task(self._serve(key, need, source), name=f"image to {node}")
 
     def _likely(self, pin: str, holders: list[NodeName], now: float) -> list[NodeName]:
-        """The holders without those that failed recently, unless all did."""
-        return [one for one in holders if self._failed.get((pin, one), now) <= now] or holders
+        """The holders without those that failed recently, unless all did. Those that have never
+        failed come first, then the one that failed longest ago."""
+        in_turn = sorted(holders, key=lambda one: self._failed.get((pin, one), -math.inf))
+        return [one for one in in_turn if self._failed.get((pin, one), now) <= now] or in_turn
+
+    def _all_failed(self, key: tuple[str, NodeName]) -> bool:
+        """Whether every known holder that suits the node has failed to send the image."""
+        pin, node = key
+        others = (one for one in self.holders(pin) if self._suits(one, key))
+        return node not in self._state.nodes or all((pin, one) in self._failed for one in others)
 
     def _suits(self, source: NodeName, key: tuple[str, NodeName]) -> bool:
         """Whether the image of *source* has the platform that the node needs: a registry may have
@@ -300,16 +313,19 @@ class Images:
         try:
             await self.bring(pin, need.image, (source, node), need.received)
             self._needs.pop(key, None)
+            self._failed.pop((pin, source), None)
         except SourceFailed as error:
             log.warning("an image was not received", image=need.image, source=source, why=error)
             self._known.get(pin, {}).pop(source, None)
             now = self._clock.monotonic()
-            self._failed = {each: until for each, until in self._failed.items() if until > now}
+            self._failed.pop((pin, source), None)
+            if len(self._failed) >= FAILURES_KEPT_MAX:
+                del self._failed[next(iter(self._failed))]
             self._failed[pin, source] = now + OTHERS_FIRST_S
             need.again_s = now + TRY_AGAIN_S
             if need.failing_s is None:
                 need.failing_s = now
-            elif now - need.failing_s > FAILING_S_MAX:
+            elif now - need.failing_s > FAILING_S_MAX and self._all_failed(key):
                 self._refuse(key, f"{source} has it and cannot send it: {error}")
         except OrbError as error:
             log.warning("an image did not arrive", image=need.image, node=node, why=error)
@@ -326,6 +342,10 @@ class Images:
         need.searching(now)
         if need.searched_s > NOBODY_AFTER_S:
             self._refuse(key, f"no connected node has {short(pin)}")
+        self._ask_again(group, pin, now)
+
+    def _ask_again(self, group: asyncio.TaskGroup, pin: str, now: float) -> None:
+        """Ask all nodes for the image, unless that was just done."""
         if now - self._asking.get(pin, -ASK_AGAIN_S) >= ASK_AGAIN_S:
             self._asking[pin] = now
             group.create_task(self._ask(pin), name="image search")

@@ -7,7 +7,12 @@ from dataclasses import replace
 import pytest
 
 from controlplane.dispatcher import images as broker
-from controlplane.dispatcher.image_transfers import SourceFailed, Told
+from controlplane.dispatcher.image_transfers import (
+    PREPARING_S_MAX,
+    STALLED_S_MAX,
+    SourceFailed,
+    Told,
+)
 from controlplane.dispatcher.images import Images
 from controlplane.dispatcher.relays import Relays
 from controlplane.state.tables import State
@@ -318,3 +323,29 @@ def test_a_node_that_is_removed_while_it_waits_costs_no_other_its_image() -> Non
 
     story(bench, tell)
     assert [(source, sink) for _, source, sink in bench.routes] == [("n2", "n3")]
+
+
+@pytest.mark.parametrize("seconds", [STALLED_S_MAX, PREPARING_S_MAX])
+def test_senders_that_hang_in_turn_do_not_hide_one_that_works(seconds: float) -> None:
+    bench = Bench(a_cluster(4, running=3), having={"n1", "n2", "n3"})
+    bench.seconds, bench.failing = seconds, {"n1", "n2"}
+
+    async def tell(bench: Bench) -> None:
+        bench.need(4)
+        await asyncio.sleep(4 * seconds)
+
+    story(bench, tell)
+    assert ([source for _, source, _ in bench.routes], bench.refused()) == (["n1", "n2", "n3"], [])
+
+
+def test_other_holders_are_searched_for_when_the_known_one_cannot_send() -> None:
+    """A new leader knows only the nodes that run the image."""
+    bench = Bench(a_cluster(3, running=1), having={"n1", "n2"})
+    bench.failing = {"n1"}
+
+    async def tell(bench: Bench) -> None:
+        bench.need(3)
+        await asyncio.sleep(10)
+
+    story(bench, tell)
+    assert (bench.routes[-1][1:], bench.having) == (("n2", "n3"), {"n2", "n3"})
