@@ -308,8 +308,9 @@ class Keeper:
         mark = pem.thumbprint(key)
         command = PutAccount(directory=need.directory, url=url, key=key, thumbprint=mark)
         answer = await self._propose(command)
-        if isinstance(answer, Refused):
-            log.warning("the account could not be stored", why=answer.why)
+        stored = self._state.account  # a repeated proposal is refused, too
+        if isinstance(answer, Refused) and (stored is None or stored.directory != need.directory):
+            await self._fail_all(need.directory, f"no account: {answer.why}")
 
     async def _order(self, need: NeedCertificate) -> None:
         """Order a certificate from the directory, or record why that failed."""

@@ -243,6 +243,16 @@ def test_no_account_is_a_trouble_of_every_host() -> None:
     assert scene.acme.requests.count("/directory") <= 6
 
 
+def test_an_account_without_room_is_reported_and_registered_again_later_each_time(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("controlplane.state.room.BLOBS_BYTES_MAX", 0)
+    scene = Scene(directory_is_set=True)
+    after(scene, 300)
+    assert scene.acme.requests.count("/newAccount") == 2
+    assert scene.of().message.startswith("no account: the cluster keeps 0 bytes of configs")
+
+
 def test_a_directory_that_has_enough_is_asked_no_sooner_than_it_says() -> None:
     scene = Scene(directory_is_set=True)
     scene.acme.bad.limit_s = 7_200
