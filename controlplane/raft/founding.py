@@ -136,6 +136,7 @@ def go_on_alone(
 ) -> int:
     """Like `recover`, on an open disk."""
     storage = Storage(disk, RaftSettings().segment_bytes, salt)
+    is_shortened = storage.is_shortened()
     found = storage.load()
     last = found.entries[-1].index if found.entries else found.anchor[0]
     if last == FIRST_INDEX:
@@ -144,7 +145,7 @@ def go_on_alone(
             remedy="run this on the server with the newest data; add an empty server with `join`",
         )
     newest = found.entries[-1].term if found.entries else found.anchor[1]
-    if found.cut is not None or found.hard.term < newest:  # the log files have the term
+    if (found.cut and is_shortened) or found.hard.term < newest:  # the log files have the term
         # Loading has repaired the log, so the server will not notice it.
         logger.error(
             "the end of the log is missing: later changes are lost, and their apps would end",
@@ -153,6 +154,11 @@ def go_on_alone(
                 "if this is a copy that was interrupted or filled its disk, do not start the "
                 "server: delete the folder, and recover from a complete copy"
             ),
+        )
+    elif found.cut:
+        logger.warning(
+            "an unfinished write was removed, as is normal after a crash or a copy during a write",
+            last_entry=last,
         )
     members = _configuration(found)
     for other, known in members.items():

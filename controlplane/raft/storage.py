@@ -52,6 +52,7 @@ class Storage:
     def __init__(self, disk: Disk, segment_bytes: int, salt: Callable[[], bytes]) -> None:
         self._disk = disk
         self._salt = salt
+        self._segment_bytes = segment_bytes
         self._segments = Segments(disk, segment_bytes, salt)
         self.snapshots = Snapshots(disk)
 
@@ -80,6 +81,11 @@ class Storage:
         elif first <= index:
             anchor, kept = (entries[0].index, entries[0].term), entries[1:]
         return Recovered(log.hard, snapshot, anchor, kept, identity, replaced, log.cut)
+
+    def is_shortened(self) -> bool:
+        """Whether the newest log file is shorter than it was created; `load` may shorten it."""
+        names = self._segments.names()
+        return bool(names) and self._disk.size(names[-1]) < self._segment_bytes
 
     def _warn_of_other_files(self) -> None:
         """Warn about files that look like ours but are not, such as copies."""

@@ -72,3 +72,17 @@ def test_a_copy_with_a_snapshot_but_without_log_files_is_reported(
     recovered(tmp_path)
 
     assert caplog.messages == [LOST]
+
+
+def test_a_write_that_was_under_way_during_a_copy_or_a_crash_is_no_loss(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    length = a_copy(tmp_path)
+    with (tmp_path / LOG).open("r+b") as file:
+        file.seek(length - 3)
+        file.write(bytes(3))
+
+    assert (recovered(tmp_path), caplog.messages) == (
+        3,
+        ["an unfinished write was removed, as is normal after a crash or a copy during a write"],
+    )
