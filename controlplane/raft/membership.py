@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from controlplane.raft.core import Core, Kind, Progress, RaftState
+from controlplane.raft.core import Core, Kind, Phase, Progress, RaftState
 from controlplane.raft.messages import (
     AppendReply,
     Message,
@@ -178,7 +178,7 @@ class Membership(Core):
 
     def _check_healthy(self, voters: list[str]) -> None:
         """Raise Conflict if the change would leave no majority of servers that answer and can
-        write; Unavailable while a new leader does not know that yet."""
+        write; Unavailable while that is not known yet."""
         if not voters:
             raise Conflict(
                 "the last voting server cannot be removed",
@@ -188,8 +188,16 @@ class Membership(Core):
         new = {name for name in heard if name != self.name and not self.progress[name].answered}
         full = {name for name in heard - new if self.is_full(name)}
         able = heard - new - full
-        if 2 * len(able) > len(voters):
+        behind = {
+            name for name in able - {self.name} if self.progress[name].phase is Phase.SNAPSHOT
+        }
+        if 2 * len(able - behind) > len(voters):
             return
+        if 2 * len(able) > len(voters):  # only the end of a transfer shows that it has room
+            raise Unavailable(
+                f"a majority would need {', '.join(sorted(behind))}, which has not caught up",
+                remedy="try again once it has received the state",
+            )
         if 2 * len(able | new) > len(voters):
             raise Unavailable("this leader is new, and not all servers have answered it yet")
         raise Conflict(

@@ -293,12 +293,18 @@ class Receiver(Core):
     def _apart(self, leader: str) -> NotMember:
         """*leader* leads a cluster that lacks changes which this server has committed."""
         name = self.name
-        recover = "" if self.voters == [name] else f"run `orb-server recover` on {name}, "
+        former = recover = ""
+        if self.voters != [name]:
+            former = (
+                f"if {leader} is left over from a former cluster, stop the servers of that one for "
+                f"good and start {name} again. Otherwise, "
+            )
+            recover = f"run `orb-server recover` on {name}, "
         return NotMember(
             f"server {leader} leads a cluster that lacks changes which only server {name} has",
             remedy=(
-                f"to keep the data of {name}, stop all other servers for good, {recover}then start "
-                f"{name}; to keep theirs, empty the folder of {name}, start it with `join`, and "
-                f"run `orbctl server replace {name} {name}=HOST`"
+                f"{former}to keep the data of {name}, stop all other servers for good, {recover}"
+                f"then start {name}; to keep theirs, empty the folder of {name}, start it with "
+                f"`join`, and run `orbctl server replace {name} {name}=HOST`"
             ),
         )

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.raft.core import RaftState
+from controlplane.raft.core import Kind, RaftState
 from controlplane.raft.messages import Append, AppendReply, SnapshotChunk
 from controlplane.raft.snapshots import INCOMING, OWN, Snapshots
 from controlplane.raft.storage import FIRST_INDEX
@@ -252,6 +252,33 @@ def test_a_snapshot_without_room_at_its_sync_leaves_no_file() -> None:
     assert INCOMING not in away.disk.names()
 
 
+def test_no_majority_is_left_to_a_server_that_still_needs_a_snapshot() -> None:
+    """Some file systems find only at the end of each transfer that they have no room."""
+
+    class Late(SimDisk):
+        def sync(self, name: str) -> None:
+            if name == INCOMING:
+                raise OSError(errno.ENOSPC, "no space left")
+            super().sync(name)
+
+    world = World(3, 3)
+    world.run(5.0)
+    away = written_meanwhile(world)
+    away.disk.__class__ = Late
+    away.start()
+    world.run(1.0)
+    leader = leader_of(world)
+    (other,) = (one for one in others(world, leader) if one is not away)
+    for _ in range(100):
+        with pytest.raises((Conflict, Unavailable)):
+            remove(leader, other.name)
+        world.run(0.05)
+
+    away.disk.__class__ = SimDisk
+    world.run(5.0)
+    remove(leader, other.name)
+
+
 def test_a_server_that_needs_no_snapshot_any_more_does_not_count_as_full() -> None:
     """The next leader may still have the entries that it lacks, and may need it for a majority."""
 
@@ -273,3 +300,16 @@ def test_a_server_that_needs_no_snapshot_any_more_does_not_count_as_full() -> No
     lone.write()
     assert is_full_after("s2", Append(1, 0, 0, 50, 0, [])) == [True]
     assert is_full_after("s3", Append(2, FIRST_INDEX, 0, 0, 0, [])) == [False]
+
+
+def test_a_member_that_a_former_cluster_stops_is_told_how_to_keep_its_own() -> None:
+    lone = Lone()
+    lone.say("s2", Append(5, FIRST_INDEX, 0, 2, 0, [(5, bytes([Kind.NO_OP]))]))
+    lone.say("s9", Append(6, 2, 1, 2, 0, []))
+    assert lone.server.failure is not None
+    assert lone.server.failure.remedy == (
+        "if s9 is left over from a former cluster, stop the servers of that one for good and start "
+        "s1 again. Otherwise, to keep the data of s1, stop all other servers for good, run "
+        "`orb-server recover` on s1, then start s1; to keep theirs, empty the folder of s1, start "
+        "it with `join`, and run `orbctl server replace s1 s1=HOST`"
+    )
