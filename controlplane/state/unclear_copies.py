@@ -37,15 +37,16 @@ def _why(
         for volume in new.task.local_volumes
         for node in last_uses.nodes_of_volume(state, key, new.task, volume)
     }
-    nodes = last | own
+    nodes = dict(_shared(state, release, key, new)) | last | own
     if len({*nodes.values()}) > 1:
         where = ", ".join(f"volume {volume} on {node}" for volume, node in nodes.items())
         home = next(iter(own.values()), None)
         apart = [volume for volume, node in nodes.items() if node != home]
+        which = "" if home else ". Once it runs, it stays: then choose the volume on another node"
         return (
             f"{key.name} has data on several nodes: {where}. On one of them it waits, or gets "
             f"other data than this. Use another key for {(' and ' if home else ' or ').join(apart)}"
-            ", which is then empty, and copy the data into it"
+            f", which is then empty, and copy the data into it{which}"
         )
     for volume, home in own.items():
         node = last.get(volume, home)
@@ -56,6 +57,19 @@ def _why(
                 f"data, as after a rename, stop it and copy the data from {node} to {home}"
             )
     return ""
+
+
+def _shared(
+    state: State, release: Release, key: ReplicaKey, new: ServiceSpec
+) -> Iterator[tuple[str, NodeName]]:
+    """The volumes that the replica shares with one of a lower number, each with its node."""
+    for volume in new.task.local_volumes:
+        users = (one for one in release.spec.services if volume in one.task.local_volumes)
+        count = min(one.replicas for one in users if one.replicas and not one.is_global)
+        if count < key.number:
+            other = ReplicaKey(*key.owner, (key.number - 1) % count + 1)
+            for node in last_uses.nodes_of_volume(state, other, new.task, volume):
+                yield volume, node
 
 
 def _is_for(state: State, release: Release, key: ReplicaKey, volume: str, node: NodeName) -> bool:

@@ -10,6 +10,7 @@ from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.volume_histories import Disks, Version
 
 COPY = "which is then empty, and copy the data into it"
+EITHER = f"x or y, {COPY}. Once it runs, it stays: then choose the volume on another node"
 
 
 def warnings_of(disks: Disks, **services: Version) -> list[str]:
@@ -70,7 +71,7 @@ def test_after_down_a_warning_names_the_nodes_of_both_volumes() -> None:
     disks.release(20)
     warning = (
         "warning: db/2 has data on several nodes: volume x on n1, volume y on n2. On one of them "
-        f"it waits, or gets other data than this. Use another key for x or y, {COPY}"
+        f"it waits, or gets other data than this. Use another key for {EITHER}"
     )
     assert warnings_of(disks, db=Version("xy", 2)) == [warning]
 
@@ -96,3 +97,17 @@ def test_there_is_no_warning_after_down_if_each_replica_finds_its_last_data(name
     disks = with_y_apart()
     disks.release(20)
     assert warnings_of(disks, **{name: Version("y", 2)}) == []
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+def test_a_rename_that_adds_the_volume_of_a_single_replica_gets_a_warning(*, is_down: bool) -> None:
+    disks = Disks(Real(nodes=2))
+    disks.release(60, db=Version("x"), api=Version("y", 2))
+    if is_down:
+        disks.release(20)
+    warning = (
+        "warning: web/2 has data on several nodes: volume x on n1, volume y on n2. On one of them "
+        f"it waits, or gets other data than this. Use another key for {EITHER}"
+    )
+    assert warnings_of(disks, db=Version("x"), web=Version("xy", 2)) == [warning]
+    assert nodes_of(disks, "web") == [["n1"], ["n1" if is_down else "-"]]
