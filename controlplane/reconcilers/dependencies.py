@@ -5,6 +5,7 @@ them. `what_next` explains what a replica without a task waits for.
 """
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from controlplane.reconcilers.data_in_use import (
@@ -30,6 +31,7 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import OpenService, StopTasks
 from controlplane.state.diffs import by_name
+from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import (
     PROVEN_FIRST_RULES,
     is_off,
@@ -282,6 +284,10 @@ def _is_met(survey: Survey, other: Service, condition: Condition) -> bool:
 
 
 def _meets(place: Place, condition: Condition) -> bool:
+    """A server that has ended with exit code 0 and is started again has shown no health."""
+    if condition is Condition.HEALTHY:
+        done = (task for task in place.ended if is_meant_to_end(place.service.spec, task))
+        place = replace(place, ended=tuple(done))
     return _has_completed(place) or _runs(place, condition)
 
 

@@ -14,6 +14,8 @@ from orb.spec import (
     Mode,
     Mount,
     MountKind,
+    RestartCondition,
+    RestartPolicy,
     UpdateConfig,
     UpdateOrder,
     VolumeSpec,
@@ -282,3 +284,13 @@ def test_after_scaling_to_0_the_old_version_does_not_run_during_a_migration() ->
     toy.apply_app(a_service_spec("web", image="app:v2", replicas=1, depends_on=needs), job)
     toy.run(10)
     assert toy.living() == ["migrate/1@n1 r3 RUNNING"]
+
+
+@pytest.mark.parametrize(
+    ("restart", "expected"), [(RestartCondition.ANY, []), (RestartCondition.NONE, [WEB])]
+)
+def test_an_end_with_0_counts_as_healthy_only_if_the_service_is_meant_to_end(
+    restart: RestartCondition, expected: list[ServiceKey]
+) -> None:
+    spec = a_service_spec("db", replicas=1, restart=RestartPolicy(condition=restart))
+    assert opens(web(C.HEALTHY), a_service("db", spec=spec), ended(code=0)) == expected
