@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from controlplane.reconcilers.replica_tasks import has_succeeded, repeats_work
+from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import earlier_spec, last_done
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.tables import (
@@ -151,10 +152,16 @@ def fail_together(state: State, service: Service) -> bool:
     replica only counts if something that it needs is down."""
     wanted = [task for task in _tasks(state, service.key) if task.wanted]
     running = [task for task in wanted if task.state is TaskState.RUNNING]
-    had = [task for task in running if task.served_since is not None]
+    had = [task for task in running if task.served_since is not None and _has_engine(state, task)]
     if not had or any(task.ready or is_unproven(state, service, task) for task in running):
         return False
     return len(wanted) > 1 or bool(likely_causes(state, service))
+
+
+def _has_engine(state: State, task: Task) -> bool:
+    """Whether the engine of the task answers. If not, the task may have ended with it."""
+    node = None if task.node is None else state.nodes.get(task.node)
+    return node is None or not node.facts.trouble
 
 
 def serves(state: State, service: Service) -> bool:
@@ -163,7 +170,7 @@ def serves(state: State, service: Service) -> bool:
 
 
 def likely_causes(state: State, service: Service) -> Sequence[str]:
-    """The services of its app that it needs and that have no healthy replica: those in
+    """The services of its app that it needs and that have no healthy or completed replica: those in
     `depends_on`, and those that its container's settings name."""
     declared = [one.service for one in service.spec.depends_on]
     told = _words(service.spec.task)
@@ -197,6 +204,9 @@ _HOST: Final = re.compile(r"(?<![\w.-])[A-Za-z0-9_-]+(?![\w-])")
 def _has_no_healthy(state: State, key: ServiceKey) -> bool:
     service = state.services.get(key)
     if service is None or service.spec.is_job:
+        return False
+    lasts = (task for one in state.replicas_in(key) for task in state.tasks_in(one.key)[-1:])
+    if any(has_succeeded(task) and is_meant_to_end(service.spec, task) for task in lasts):
         return False
     return not any(_serves(state, task) for task in _tasks(state, key))
 

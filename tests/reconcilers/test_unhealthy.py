@@ -308,3 +308,14 @@ def test_a_worker_that_hangs_at_each_start_is_ended_also_if_no_release_is_done()
 def test_a_server_that_is_never_restarted_is_ended_for_the_check_of_its_image() -> None:
     spec = a_service_spec(replicas=1, restart=ONCE, task=a_task_spec(ports=(Port(target=80),)))
     assert ended(a_state(a_service(spec=spec), replacement(1, 1), done=False), 1) == [1]
+
+
+@pytest.mark.parametrize(("restart", "causes"), [(ONCE, []), (RestartPolicy(), ["db"])])
+def test_a_service_that_has_completed_is_no_cause_and_delays_no_replacement(
+    restart: RestartPolicy, causes: list[str]
+) -> None:
+    web = a_service(spec=a_service_spec(replicas=1, depends_on=(Dependency(service="db"),)))
+    other = a_service("db", spec=a_service_spec("db", replicas=1, restart=restart))
+    done = a_task(2, "db/1", node="n1", state=TaskState.STOPPED, exit_code=0)
+    state = a_state(web, other, was_ready(1), replace(done, desired=Desired.RUN))
+    assert (list(likely_causes(state, web)), ended(state, 1)) == (causes, [] if causes else [1])
