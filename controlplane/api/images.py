@@ -82,7 +82,8 @@ class _Finder:
         self, images: Images, nodes: Sequence[NodeName], state: State, environment: str
     ) -> None:
         self._images = images
-        self._nodes = nodes
+        self._without_engine = [name for name, node in state.nodes.items() if node.facts.trouble]
+        self._nodes = sorted(nodes, key=self._without_engine.__contains__)
         self._state = state
         self._environment = environment
         self._turn = asyncio.Semaphore(QUESTIONS_AT_ONCE)
@@ -120,6 +121,9 @@ class _Finder:
         for answer in answers:
             if answer.found.pin:
                 pins.setdefault(answer.found.pin, []).append(answer.node)
+        if not pins and self._without_engine:
+            why = f"the engine of {self._without_engine[0]} may have it, but does not answer"
+            return pb.ImageAnswer(why=f"{why}: start it first")
         if not pins:
             return pb.ImageAnswer(why="no node has it under that name")
         if len(pins) > 1:

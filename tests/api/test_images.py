@@ -120,3 +120,16 @@ def test_an_image_counts_as_received_unless_a_person_put_it_on_some_node(loaded_
         return await find_images(agents.parts, cast("Any", agents), request)
 
     assert list(run(story()).answers) == [pb.ImageAnswer(pin=PIN, received=not loaded_on)]
+
+
+def test_an_engine_that_does_not_answer_is_named_when_an_image_is_not_found() -> None:
+    async def story() -> pb.FindImagesReply:
+        node = a_node("n1")
+        node = replace(node, facts=replace(node.facts, trouble="it does not answer"))
+        agents = Agents(a_state_with(node, a_node("n2")), holder="nobody")
+        question = pb.ImageQuestion(image="app", pull_policy="never")
+        request = pb.FindImagesRequest(questions=[question])
+        return await find_images(agents.parts, cast("Any", agents), request)
+
+    why = "the engine of n1 may have it, but does not answer: start it first"
+    assert list(run(story()).answers) == [pb.ImageAnswer(why=why)]
