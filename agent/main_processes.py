@@ -11,7 +11,7 @@ from typing import Final
 
 from agent.runtime.base import Running
 
-GONE: Final = "its program has ended; it is replaced or completes when the engine answers again"
+GONE: Final = "its program has ended; the engine does not answer, so it is not known how"
 
 
 class MainProcesses:

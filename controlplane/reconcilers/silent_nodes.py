@@ -1,7 +1,7 @@
 """Detects nodes that do not answer (suspect, down, ready again), and brakes when most are silent.
 
-Stateless replicas on a suspect node get a second task elsewhere at once. Tasks are lost if their
-node is down or gone, or never accepted them.
+Stateless replicas on a suspect node get a second task elsewhere at once, and so do those that have
+ended with their engine. Tasks are lost if their node is down or gone, or never accepted them.
 """
 
 from collections.abc import Iterator
@@ -9,8 +9,10 @@ from typing import Final
 
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.replica_tasks import (
+    Place,
     creation,
     has_completed,
+    is_over,
     merged,
     next_try_at,
     runs_once,
@@ -163,11 +165,10 @@ def _asked_since(survey: Survey, task: Task, node: Node) -> Millis:
 
 
 def stand_ins(survey: Survey) -> Iterator[CreateTasks]:
-    """Create stand-ins for replicas that only run on silent nodes, unless the brake is on.
-
-    A replica with COPIES_MAX tasks on silent nodes gets no further one.
-    """
-    if survey.silent and survey.state.brake_since is None:
+    """Create stand-ins for replicas that only run on silent nodes or are out with their engine,
+    unless the brake is on. A replica with COPIES_MAX such tasks gets no further one."""
+    has_trouble = any(node.facts.trouble for node in survey.state.nodes.values())
+    if (survey.silent or has_trouble) and survey.state.brake_since is None:
         yield from merged(_stand_ins(survey))
 
 
@@ -175,15 +176,28 @@ def _stand_ins(survey: Survey) -> Iterator[CreateTasks]:
     for place in survey.kept_places():
         nodes = (task.node for task in place.wanted)
         silent = tuple(name for name in nodes if name is not None and name in survey.silent)
-        if not silent or len(silent) < len(place.wanted) or len(silent) >= COPIES_MAX:
+        out = (*silent, *_out_with_engine(survey, place))
+        if not out or len(out) < len(place.wanted) or len(out) >= COPIES_MAX:
             continue
         if survey.data_home(place.replica.key) is not None or has_completed(place, survey.now):
             continue
         if may_still_finish(place.service) or starts_no_tasks(survey, place.service):
             continue
         if may_have_stand_in(place.service) and survey.now >= next_try_at(place):
-            names = tuple(dict.fromkeys(silent))
-            yield creation(place, Cause.STAND_IN, f"stand-in for {', '.join(names)}", avoid=names)
+            reason = f"stand-in for {', '.join(dict.fromkeys(out))}"
+            yield creation(place, Cause.STAND_IN, reason, avoid=tuple(dict.fromkeys(silent)))
+
+
+def _out_with_engine(survey: Survey, place: Place) -> Iterator[NodeName]:
+    """The nodes of tasks that are not ready any more while their engine does not answer, if another
+    node could run the replica. Only the engine can tell of their end, so they are not restarted."""
+    for task in place.wanted:
+        node = survey.node_of(task)
+        if node is None or not node.facts.trouble or node.name in survey.silent:
+            continue
+        is_out = task.served_since is not None and not task.ready and not is_over(place, survey.now)
+        if is_out and survey.has_other_node(place.service, ()):
+            yield node.name
 
 
 def may_have_stand_in(service: Service) -> bool:
