@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import homes, indexes, lent_data
+from controlplane.state import colocation, homes, indexes, lent_data
 from controlplane.state.former_folders import UNNAMED_VOLUMES_STAY_RULES, contents_of, covered
 from controlplane.state.tables import Service, State, Task
 from orb.ids import TaskId
@@ -13,6 +13,8 @@ NO_DATA_NO_HOME_RULES: Final = 3
 """Since these rules, the replicas of a service that has lost its last volume have no homes."""
 LATE_FOLDERS_RULES: Final = 3
 """Since these rules, the first data of a service also counts if a release has come before it."""
+SAME_NODE_RULES: Final = 3
+"""Since these rules, of two new copies of a sidecar the one beside its group's data counts."""
 
 Folders = tuple[str, ...] | None
 """The folders that a task reports; None if its node cannot tell."""
@@ -77,7 +79,18 @@ def _makes_home(state: State, service: Service, task: Task) -> bool:
     """Whether the node of a task with unnamed volumes becomes the home of its replica: it has none
     yet, or its node was removed."""
     home = state.replicas[task.replica].home
-    return home is None or (home not in state.nodes and not service.spec.is_global)
+    is_free = home is None or (home not in state.nodes and not service.spec.is_global)
+    return is_free and not has_better_copy(state, task)
+
+
+def has_better_copy(state: State, task: Task) -> bool:
+    """Whether the replica also has a task on the node with the data of those that it must be with,
+    as beside a stand-in. With homes on both nodes, neither copy could ever stop."""
+    nodes = {one.node for one in state.tasks_in(task.replica) if one.wanted} - {None, task.node}
+    if not nodes or state.rules < SAME_NODE_RULES:
+        return False
+    theirs = {homes.data_home(state, key) for key in colocation.group(state, task.replica)}
+    return task.node not in theirs and not nodes.isdisjoint(theirs)
 
 
 def _drop_homes_without_data(state: State, service: Service) -> None:

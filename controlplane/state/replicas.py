@@ -20,6 +20,7 @@ from controlplane.state.commands import (
     Refused,
 )
 from controlplane.state.drafts import changed
+from controlplane.state.kept_folders import has_better_copy
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import (
     ATTEMPTS_COUNTED_MAX,
@@ -113,7 +114,8 @@ def _with_home(state: State, replica: Replica, task: Task, *, is_unseen: bool) -
     """The replica with the node of its first data as its home. While the first container starts,
     this may still change: if it never runs, there is no data."""
     has_run = is_unseen or _may_have_run(state, task) or state.rules < NEEDS_A_START_RULES
-    if replica.home is None and _has_data(state, task) and (has_run or not task.ended):
+    is_first = replica.home is None and _has_data(state, task) and not has_better_copy(state, task)
+    if is_first and (has_run or not task.ended):
         is_certain = has_run or _had_volumes(state, task)
         replica = replace(replica, home=task.node, home_since=NO_TASK if is_certain else task.id)
         _share_home(state, replica)

@@ -40,6 +40,7 @@ from tests.factories import (
     a_task_spec,
     a_volume,
     an_app_spec,
+    joining,
     some_facts,
 )
 
@@ -377,3 +378,26 @@ def test_a_service_that_gets_the_volume_of_another_one_goes_there_and_finds_its_
 
     do(state, ApplyApp(environment="default", spec=an_app_spec(a_database(a_volume()), web)))
     assert homes.data_home(state, DB) == "n2"
+
+
+@pytest.mark.parametrize("first", [3, 4])
+def test_of_two_new_copies_of_a_sidecar_the_one_beside_the_data_of_its_group_counts(first) -> None:
+    sidecar = joining("side", "web", replicas=2)
+    unnamed = Mount(kind=MountKind.ANONYMOUS, source="", target="/data")
+    container = replace(sidecar.task.container, mounts=(unnamed,))
+    sidecar = replace(sidecar, task=replace(sidecar.task, container=container))
+    state = a_state_with(
+        a_node("n1"),
+        a_node("n2"),
+        a_service("web", replicas=1),
+        replace(a_service("side"), spec=sidecar, keeps=("/data",)),
+        a_replica("side/1", home="n2"),
+        a_task(1, "web/1", node="n1"),
+        a_task(2, "web/1", node="n2"),
+        a_task(3, "side/2", node="n1", state=TaskState.PREPARING),
+        a_task(4, "side/2", node="n2", state=TaskState.PREPARING),
+    )
+    for task in (first, 7 - first):
+        report = replace(a_report(task), keeps=("/data",))
+        do(state, ReportTasks(node=state.tasks[TaskId(task)].node, reports=(report,)))
+    assert state.replicas[a_replica_key("side/2")].home == "n2"
