@@ -149,6 +149,7 @@ def come_to_rest(world: World) -> None:
     world.people.rest()
     world.control.tick_ms = QUIET_TICK_MS
     world.run(RETRY_MS)
+    _await_late_nodes(world)
     if _may_be_late(world.control.state):
         world.run(LOOK_MS)
     world.people.rest()
@@ -159,6 +160,16 @@ def come_to_rest(world: World) -> None:
     world.control.tick_ms = TICK_MS
     if left:
         raise Violated(f"after {QUIET_MS // 1000} s of quiet: {'; '.join(left[:5])}")
+
+
+def _await_late_nodes(world: World) -> None:
+    """Wait for running agents whose engine still hangs: releases may fail until they are back."""
+    end = world.clockwork.now + QUIET_MS
+    while world.clockwork.now < end and any(
+        world.agents[name].up and node.status is not NodeStatus.READY
+        for name, node in world.control.state.nodes.items()
+    ):
+        world.run(RETRY_MS)
 
 
 def _may_be_late(state: State) -> bool:
