@@ -213,6 +213,11 @@ async def _paused(client: "Client", known: ReleaseState) -> OrbError:
         f"continue with `orbctl rollout resume {known.app}`, or return to the previous "
         f"release with `orbctl undo {known.app}{_to_former_secrets(known)}`"
     )
+    if release is not None and release.automatic:  # there may be none before the one it restores
+        remedy = (
+            f"continue with `orbctl rollout resume {known.app}`, or choose a release from `orbctl "
+            f"rollout history {known.app}` for `orbctl undo {known.app} NUMBER`"
+        )
     if release is not None and (person := paused_by(release)):
         return StillGoing(f"{what} by {plain(person)}", remedy=remedy)
     lines = [f"{what}: {why}", *await last_log_lines(client, known)]

@@ -21,7 +21,9 @@ from controlplane.reconcilers.replica_tasks import stops_first
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
 from controlplane.reconcilers.taken_room import taken_room
-from controlplane.state.former_revisions import last_done, status_for
+from controlplane.state.commands import UndoRelease
+from controlplane.state.former_revisions import last_done, left_by_rollback, status_for
+from controlplane.state.restored import target
 from controlplane.state.shares import is_in_steps, step_count, steps_of
 from controlplane.state.tables import Release, Service, State
 from controlplane.state.view import View
@@ -142,9 +144,28 @@ def _ways_on(look: Look, release: Release) -> str:
     if release.status is not ReleaseStatus.PAUSED:
         return ""
     app, option = release.app.app, option_for(look.state, release.app.environment)
+    resume = f"; `orbctl rollout resume {app}{option}` tries again"
+    left = look.state.releases[release.app].get(release.number - 1)
+    if release.automatic and left is not None and left.was_done:
+        undo = f"orbctl undo {app} {left.number}{option}"
+        names = list(_not_rolled_back(look.state, release.app))
+        runs = f"; release {left.number} still serves for {listed(names)}" if names else ""
+        return f"{runs}{resume}, `{undo}` returns to the release that was rolled back"
     good = before_new_secrets(look.state, release)
+    if good is None and target(look.state, UndoRelease(app=release.app)) is None:
+        return resume
     undo = f"orbctl undo {app}{'' if good is None else f' {good.number} --with-secrets'}{option}"
-    return f"; `orbctl rollout resume {app}{option}` tries again, `{undo}` goes back"
+    return f"{resume}, `{undo}` goes back"
+
+
+def _not_rolled_back(state: State, app: AppKey) -> Iterator[str]:
+    """The services with a ready task of the version that an unfinished rollback should replace."""
+    for name in state.services_of_app.get(app, ()):
+        service = state.services[ServiceKey(*app, name)]
+        left = left_by_rollback(state, service)
+        tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+        if any(task.wanted and task.ready and task.revision == left for task in tasks):
+            yield name
 
 
 _WORDS: Final = {ReleaseStatus.PAUSED: "is paused", ReleaseStatus.FAILED: "has failed"}

@@ -13,7 +13,7 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import ReapReplicas, ReapTasks
 from controlplane.state.finishing import is_meant_to_end
-from controlplane.state.former_revisions import good_revisions, retained_revision
+from controlplane.state.former_revisions import good_revisions, left_by_rollback, retained_revision
 from controlplane.state.replicas import BEGINS_ANEW_RULES
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Task
 from orb.ids import ReplicaKey, TaskId
@@ -53,7 +53,9 @@ def _of_use(survey: Survey, place: Place) -> Sequence[Task | None]:
     if release is None or release.status is ReleaseStatus.DONE:
         return ()
     done = next((task for task in reversed(place.ended) if has_succeeded(task)), None)
-    return _last_good(survey, place), done
+    left = left_by_rollback(survey.state, place.service)
+    before = next((task for task in reversed(place.ended) if task.revision == left), None)
+    return _last_good(survey, place), done, before
 
 
 def _last_placed(place: Place) -> Task | None:

@@ -19,6 +19,7 @@ from controlplane.state.former_revisions import (
     data_of,
     earlier_spec,
     good_revisions,
+    left_by_rollback,
 )
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import is_forbidden_copy
@@ -57,7 +58,9 @@ def returns_to(
     may_return = is_paused and not place.wanted and _has_just_failed(place)
     is_beside = _is_beside(state, place, revision, now)
     if last is not None and _was_not_replaced(state, last):
-        if last.state is TaskState.LOST or last.node is None or last.served_since is not None:
+        crashes_again = ended_by_itself(last) and revision == left_by_rollback(state, place.service)
+        was_good = last.served_since is not None and not crashes_again
+        if last.state is TaskState.LOST or last.node is None or was_good:
             return is_beside or not place.wanted
         return may_return and place.ended[-1] is not last  # they take turns until one can start
     return is_beside or may_return

@@ -35,7 +35,12 @@ from controlplane.reconcilers.unready_leaders import directed, waits_for_renamed
 from controlplane.reconcilers.withdrawn import to_replace
 from controlplane.state.colocation import leaders_of
 from controlplane.state.commands import CreateTasks, StopTasks
-from controlplane.state.former_revisions import PROVEN_FIRST_RULES, has_been_good, is_outgoing
+from controlplane.state.former_revisions import (
+    PROVEN_FIRST_RULES,
+    has_been_good,
+    is_outgoing,
+    left_by_rollback,
+)
 from controlplane.state.homes import is_spare_without_node
 from controlplane.state.records import Cause
 from controlplane.state.shares import is_in_steps
@@ -187,13 +192,15 @@ def _left_by_completed(survey: Survey) -> Iterator[StopTasks]:
 
 def _never_ready(survey: Survey) -> Iterator[Task]:
     """New tasks of a paused release that did not become ready in time, so that the old version
-    returns. Only where the old task had to stop first; elsewhere it still serves."""
+    returns. Only where the old task had to stop first or has crashed before a rollback; elsewhere
+    it still serves."""
     for key, places in survey.kept.items():
         service = survey.state.services[key]
         if survey.status_for(service) is not ReleaseStatus.PAUSED:
             continue
         returns = survey.retained_revision(service) or survey.after_exchange(service)
-        if service.stops_first and returns is not None:
+        has_crashed = returns == left_by_rollback(survey.state, service)
+        if returns is not None and (service.stops_first or has_crashed):
             for task in chain.from_iterable(place.wanted for place in places):
                 is_new = task.revision == service.revision and task.served_since is None
                 if is_new and survey.now - task.created_at > allowed_ms(service):

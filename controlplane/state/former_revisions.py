@@ -10,6 +10,7 @@ from typing import Final
 
 from controlplane.state import diffs, externals
 from controlplane.state.choices import is_as_declared
+from controlplane.state.failed_rollbacks import has_started, spec_before_rollback
 from controlplane.state.records import Rollout
 from controlplane.state.shares import is_in_steps, withdrawn_with
 from controlplane.state.tables import RELEASES_PER_APP_MAX, Release, Service, State, Task
@@ -97,11 +98,15 @@ def spec_before(state: State, service: Service, number: int) -> TaskSpec | None:
 
 def retained_revision(state: State, service: Service) -> int | None:
     """The older revision of a service that stays while the newest one rolls out, is paused or has
-    failed: that of the last good release. None if none stays."""
+    failed: that of the last good release, or the one that a failed rollback has left. None if none
+    stays."""
     app = state.apps.get(service.key.owner)
     if app is None or service.spec.is_job:
         return None
     status = status_for(state, service, state.releases[app.key][app.release])
+    left = left_by_rollback(state, service) if status in HELD else None
+    if left is not None and not has_started(state, service):
+        return left
     if is_in_steps(service) or status in HELD:
         was_off = _was_off(state, service)
         return None if was_off else max(good_revisions(state, service), default=None)
@@ -111,6 +116,13 @@ def retained_revision(state: State, service: Service) -> int | None:
     if service.revision in good or _was_off(state, service):
         return None
     return max(good or _once_ready(state, service), default=None)
+
+
+def left_by_rollback(state: State, service: Service) -> int | None:
+    """The revision that had been done before an unfinished rollback of the service, if any."""
+    spec = spec_before_rollback(state, service)
+    same = () if spec is None or is_off(spec) else revisions_like(state, service.key, spec)
+    return max((each for each in same if each < service.revision), default=None)
 
 
 def is_off(spec: ServiceSpec) -> bool:

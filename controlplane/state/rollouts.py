@@ -52,6 +52,10 @@ RETURNS_TO_SECRETS_RULES: Final = 3
 """Since these rules, a release that fails with new stored secrets, and has no way back, is paused
 if its service stops old tasks first: it returns to the former content. Before, it stayed down."""
 
+KNOWS_WAS_DONE_RULES: Final = 3
+"""Since these rules, a release that was done is marked when it fails, so that its version can serve
+if the rollback fails too."""
+
 _MAY_FAIL: Final = frozenset({ReleaseStatus.ROLLING, ReleaseStatus.DONE})
 
 
@@ -211,6 +215,8 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
     why = f"{command.cause}{stays}"
     is_down = way is None and _is_down_with_new_secrets(state, now, command.service)
     status = ReleaseStatus.PAUSED if is_down else ReleaseStatus.FAILED
+    if now.status is ReleaseStatus.DONE and state.rules >= KNOWS_WAS_DONE_RULES:
+        now = replace(now, was_done=True)
     releases.set_status(state, stamp, now, status, why, blame)
     if way is None or refused:
         return Applied(number=now.number)

@@ -97,8 +97,7 @@ class Release:
     paused_by: str = ""
     """The person who paused it; empty if none did, or if it is paused because it failed."""
     failed_replica: str | None = None
-    """The replica that made it fail, such as `web/1`; empty if not a single one, None if it is
-    neither failed nor paused."""
+    """The replica at fault, as `web/1`; empty if no single one; None unless failed or paused."""
     changes: tuple[str, ...] = ()
     """Its changes, one line each: `web: image my-app:v1 -> my-app:v2`."""
     parts: tuple[str, ...] | None = None
@@ -107,6 +106,8 @@ class Release:
     """The release whose spec it restored; 0 for a new spec."""
     automatic: bool = False
     """Whether it is an automatic rollback, which is never rolled back itself."""
+    was_done: bool = False
+    """Whether it had been done before it failed. Since rules 3."""
     braked_ms: int = 0
     """For how long the brake has held while it was rolling. Since rules 3."""
     braked_at: Millis = Millis(0)

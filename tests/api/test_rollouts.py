@@ -15,7 +15,7 @@ from controlplane.state import releases
 from controlplane.state.commands import ApplyApp, RollBack, SetSecret
 from controlplane.state.records import Rollout
 from controlplane.state.stamp import Stamp
-from controlplane.state.tables import Event, State, Task
+from controlplane.state.tables import Event, Release, State, Task
 from orb.cluster import ServiceView
 from orb.contents import FileKind
 from orb.errors import InvalidInput, NotFound
@@ -194,12 +194,20 @@ def test_what_is_not_kept_is_said() -> None:
         list(then(a_look(a_history()), "replicas", services, ALL, "1"))
 
 
+def with_an_earlier_version(state: State, release: Release) -> None:
+    spec = replace(release.spec, services=(a_service_spec("other"),))
+    state.releases[release.app][1] = replace(
+        release, number=1, spec=spec, status=ReleaseStatus.DONE
+    )
+
+
 def test_commands_for_a_release_name_its_environment() -> None:
     """`status` shows all environments: without it, the command would undo another `shop`."""
     state = a_state_with(a_service(environment="staging", release=2, revision=2))
     release = state.releases[AppKey("staging", "shop")][2]
     stamp = Stamp(index=101, now=LATER, author="orb")
     releases.set_status(state, stamp, release, ReleaseStatus.PAUSED, "web/1 failed")
+    with_an_earlier_version(state, release)
     state.releases[release.app][2] = replace(state.releases[release.app][2], paused_by="")
     (line,) = status(a_look(state), ALL).rollouts
     assert line == (
@@ -238,6 +246,7 @@ def test_beside_other_environments_the_default_one_is_named_too() -> None:
     release = state.releases[AppKey("default", "shop")][2]
     stamp = Stamp(index=101, now=LATER, author="orb")
     releases.set_status(state, stamp, release, ReleaseStatus.PAUSED, "web/1 failed")
+    with_an_earlier_version(state, release)
     assert status(a_look(state), ALL).rollouts[0] == (
         "shop: release 2 is paused: web/1 failed; `orbctl rollout resume shop -e default` tries "
         "again, `orbctl undo shop -e default` goes back"

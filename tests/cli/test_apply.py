@@ -395,6 +395,17 @@ def test_after_a_pause_for_secrets_the_way_back_restores_them(
     )
 
 
+def test_a_paused_rollback_offers_no_undo_without_a_number(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    _it_is_done(cluster)
+    cluster.releases = [a_release_view(3, status="paused", automatic=True, restores=1)]
+    assert orbctl("rollout", "status", "shop").stderr.splitlines()[-1] == (
+        "  → continue with `orbctl rollout resume shop`, or choose a release from "
+        "`orbctl rollout history shop` for `orbctl undo shop NUMBER`"
+    )
+
+
 def test_a_release_that_a_person_has_paused_still_goes_on(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
