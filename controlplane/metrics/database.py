@@ -142,7 +142,6 @@ class Database:
     def forget(self, now: int) -> None:
         """Delete expired moments and those in the future. Averages stay while that applies to most
         of them: the clock may be wrong now."""
-        self._reopen(now + FINE_S)
         for step, kept in KEPT_S.items():
             moments = self.moments(step)
             old = [at for at in moments if not now - kept <= at <= now + FUTURE_S]
@@ -187,16 +186,6 @@ class Database:
         return sorted({name for (number,) in rows for name in self._places(number)})
 
     # --- below --------------------------------------------------------------------------------
-    def _reopen(self, now: int) -> None:
-        """Delete the average of the step that is in progress, if it has fine moments. It is from
-        before the clock was set back, and would keep `condense` from making the right one."""
-        start = now // COARSE_S * COARSE_S
-        question = "SELECT count(*) FROM moments WHERE step = ? AND at BETWEEN ? AND ?"
-        is_averaged = self._one(question, COARSE_S, start, start)
-        if is_averaged and self._one(question, FINE_S, start, start + COARSE_S - 1):
-            with self._transaction():
-                self._delete([Moment(COARSE_S, start)])
-
     def _fine_from(self, until: int) -> int:
         """The time from which fine moments are read; averages cover what is before."""
         fine = self._file.execute(

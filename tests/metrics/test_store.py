@@ -256,17 +256,13 @@ def test_averages_from_before_a_long_pause_go_once_there_are_as_many_new_ones() 
     assert database.moments(COARSE_S) == [later, later + COARSE_S]
 
 
-@pytest.mark.parametrize("ahead_s", [COARSE_S, 3 * COARSE_S, 10**6])
-def test_an_average_is_made_again_after_the_clock_was_set_back(ahead_s: int) -> None:
-    async def story() -> list[Table]:
-        store = Store(None, 64 * MIB)
-        await store.record(T0, lambda: cpu(n1=61.0))
-        await store.record(T0 + ahead_s, lambda: cpu(n1=61.0))
-        for at in range(T0 + FINE_S, T0 + COARSE_S, FINE_S):
-            await store.record(at, lambda: cpu(n1=1.0))
-        found = await store.tables(Moment(COARSE_S, T0))
-        await store.close()
-        return found
+def test_a_clock_that_is_set_back_for_a_while_replaces_no_average() -> None:
+    database = Database(None, 64 * MIB)
+    for at in (T0, T0 + COARSE_S):
+        database.put(Moment(COARSE_S, at), cpu(n1=1.0))
 
-    has_expired = ahead_s > KEPT_S[FINE_S]
-    assert asyncio.run(story()) == cpu(n1=1.0 if has_expired else 2.0)
+    database.put(Moment(FINE_S, T0), cpu(n1=9.0))
+    database.forget(T0)
+    database.condense(T0 + COARSE_S)
+
+    assert database.tables(Moment(COARSE_S, T0)) == cpu(n1=1.0)
