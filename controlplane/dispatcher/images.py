@@ -318,10 +318,7 @@ class Images:
             log.warning("an image was not received", image=need.image, source=source, why=error)
             self._known.get(pin, {}).pop(source, None)
             now = self._clock.monotonic()
-            self._failed.pop((pin, source), None)
-            if len(self._failed) >= FAILURES_KEPT_MAX:
-                del self._failed[next(iter(self._failed))]
-            self._failed[pin, source] = now + OTHERS_FIRST_S
+            self._put_last((pin, source), now + OTHERS_FIRST_S)
             need.again_s = now + TRY_AGAIN_S
             if need.failing_s is None:
                 need.failing_s = now
@@ -330,9 +327,18 @@ class Images:
         except OrbError as error:
             log.warning("an image did not arrive", image=need.image, node=node, why=error)
             self._needs.pop(key, None)  # its agent repeats the request while a task waits
+            # The data may have been damaged. The sender stays in use, but others get their turn.
+            self._put_last((pin, source), self._clock.monotonic())
         finally:
             del self._running[key]
             self._wake.set()
+
+    def _put_last(self, sender: tuple[str, NodeName], until: float) -> None:
+        """Note a failed transfer of a pin from a node; others are preferred *until* then."""
+        until = max(until, self._failed.pop(sender, until))
+        if len(self._failed) >= FAILURES_KEPT_MAX:
+            del self._failed[next(iter(self._failed))]
+        self._failed[sender] = until
 
     def _search(self, group: asyncio.TaskGroup, key: tuple[str, NodeName], now: float) -> None:
         """Ask nodes for the image from time to time; reject the request if none has it."""

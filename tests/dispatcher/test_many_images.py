@@ -16,6 +16,7 @@ from controlplane.dispatcher.image_transfers import (
 from controlplane.dispatcher.images import Images
 from controlplane.dispatcher.relays import Relays
 from controlplane.state.tables import State
+from orb.errors import Unavailable
 from orb.ids import NodeName
 from orb.lifecycle import TaskState
 from orb.v1 import agent_pb2 as pb
@@ -349,3 +350,24 @@ def test_other_holders_are_searched_for_when_the_known_one_cannot_send() -> None
 
     story(bench, tell)
     assert (bench.routes[-1][1:], bench.having) == (("n2", "n3"), {"n2", "n3"})
+
+
+@pytest.mark.parametrize("running", [1, 2])
+def test_another_holder_is_tried_after_the_receiver_has_rejected_the_data(running: int) -> None:
+    class Damaged(Bench):
+        async def bring(
+            self, pin: str, image: str, ends: tuple[NodeName, NodeName], told: Told
+        ) -> None:
+            if ends[0] == "n1":
+                raise Unavailable("the engine has rejected a layer")
+            await super().bring(pin, image, ends, told)
+
+    bench = Damaged(a_cluster(3, running=running), having={"n1", "n2"})
+
+    async def tell(bench: Bench) -> None:
+        for _ in range(3):  # its agent repeats the request
+            bench.need(3)
+            await asyncio.sleep(20)
+
+    story(bench, tell)
+    assert (bench.having, bench.refused()) == ({"n1", "n2", "n3"}, [])
