@@ -77,6 +77,11 @@ class Founding(Core):
         """If this server founds a cluster, let it begin with a term that no other cluster has."""
         self.first_terms_skipped = self.around.rng.randrange(TERMS_SKIPPED_MAX)
 
+    def keep_own_entries(self) -> None:
+        """If this server is the only voter, stop rather than let a leader replace its entries."""
+        if self.voters == [self.name]:
+            self.agreed_alone = self.journal.last_index
+
     def listen_first(self) -> None:
         """Before this server leads alone, let the leader of a larger cluster reach it.
 
@@ -84,7 +89,7 @@ class Founding(Core):
         what is missing. Entries are never replaced by others: then this server stops.
         """
         if self.voters == [self.name] and not self.is_founding():
-            self.agreed_alone = self.journal.last_index
+            self.keep_own_entries()
             self.terms_skipped = self.around.rng.randrange(TERMS_SKIPPED_MAX)
             self.election_at = self.around.clock() + LISTEN_S
 

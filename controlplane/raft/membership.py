@@ -63,6 +63,17 @@ class Membership(Core):
                 self._configs.append((at, decode_config(command[1:])))
         self._config_changed()
 
+    def last_config_alone(self) -> int:
+        """The index of the last former configuration in which only this server voted; 0 if none.
+
+        It is committed, or no other would follow it. A server that knows this from its start does
+        not take the log of the cluster that it has left by `recover`.
+        """
+        for index, config in reversed(self._configs[:-1]):
+            if [name for name, member in config.items() if member.votes] == [self.name]:
+                return index
+        return 0
+
     def config_added(self, index: int, command: bytes) -> None:
         """A configuration was appended to the log at *index*, and applies at once."""
         self._configs.append((index, decode_config(command[1:])))

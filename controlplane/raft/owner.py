@@ -83,6 +83,8 @@ class ClusterLog:
         server.choose_first_term()
         if len(transport.configured) > 1:
             server.listen_first()
+        else:
+            server.keep_own_entries()
         transport.changed = self.wake
 
     # -- the Log

@@ -219,9 +219,11 @@ class Receiver(Core):
         continued alone, or from an old copy."""
         if self.commit_index < self.agreed_alone and message.term < self.journal.last_term:
             return True  # its log cannot have our last entry
-        count = min(len(message.entries), self.commit_index - message.prev_index)
-        if count < 0 or message.term < self.term:
+        if message.term < self.term:
             return False
+        count = min(len(message.entries), self.commit_index - message.prev_index)
+        if count < 0:  # its entry comes after ours, and terms only grow
+            return message.prev_term < (self.journal.term_at(self.commit_index) or 0)
         theirs = message.entries[count - 1][0] if count else message.prev_term
         held = self.journal.term_at(message.prev_index + count)
         if held is not None:

@@ -98,6 +98,7 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
             self.machine.restore(self.storage.snapshots.chunks(found.snapshot))
         self.commit_index = self.last_applied = index
         self.start_config(index, found.snapshot.config if found.snapshot else bootstrap)
+        self.commit_index = max(index, self.last_config_alone())
         self.choose_first_request()
         self.reset_election_timer()
 

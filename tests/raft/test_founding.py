@@ -331,3 +331,39 @@ def test_a_server_runs_where_it_proves_to_be_itself(tmp_path: Path) -> None:
         assert [runs_at(mine, name, address) for name in ("s2", "s3")] == [True, False]
         greeter.join()
     assert not runs_at(mine, "s2", address), "nothing listens there any more"
+
+
+@pytest.mark.parametrize("writes", [0, 10], ids=["log", "snapshot"])
+def test_a_recovered_server_with_new_peers_keeps_its_data_after_a_restart(writes: int) -> None:
+    """It has no snapshot yet, which would tell it what is committed."""
+    world = World(4, 3)
+    world.run(5.0)
+    survivor, *former = world.hosts.values()
+    for host in (survivor, *former):
+        host.crash()
+    go_on_alone(survivor.disk, "s1", MemberRecord("s1:1", votes=True), lambda: b"saltsalt")
+    old, world.ledger = world.ledger, Ledger()
+    survivor.start()
+    world.run(5.0)
+    server, peer = survivor.server, world.newcomer()
+    assert server is not None
+    server.propose_config(server.with_learner(peer.name, "s4:1"), lambda _result, _error: None)
+    world.run(5.0)
+    server.propose_config(server.with_voter(peer.name), lambda _result, _error: None)
+    world.run(5.0)
+    for host in (survivor, peer):
+        host.crash()
+    kept = Storage(survivor.disk, SMALL.segment_bytes, lambda: b"saltsalt").load()
+    survivor.wiped = True  # it may stop
+    world.ledger = old
+    for host in former:
+        host.start()
+    world.run(5.0)
+    for _ in range(writes):
+        write(world, 20)
+    survivor.start()
+
+    world.run(15.0)
+
+    found = Storage(survivor.disk, SMALL.segment_bytes, lambda: b"saltsalt").load()
+    assert (survivor.gone, found.snapshot, found.entries) == (True, None, kept.entries)

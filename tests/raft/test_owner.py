@@ -11,9 +11,11 @@ from pathlib import Path
 import pytest
 
 from controlplane.raft.founding import recover
-from controlplane.raft.log import ENTRY_BYTES_MAX, FIRST_RELEASE, CanRead, Role, Software
+from controlplane.raft.log import ENTRY_BYTES_MAX, FIRST_RELEASE, CanRead, NotMember, Role, Software
+from controlplane.raft.messages import Append
 from controlplane.raft.owner import ClusterLog
 from controlplane.raft.snapshots import MemberRecord
+from controlplane.raft.storage import FIRST_INDEX
 from controlplane.raft.syncobj import open_log
 from orb.errors import (
     Conflict,
@@ -151,6 +153,22 @@ async def test_the_folder_of_another_server_is_refused(contexts: Contexts, tmp_p
     async with running(log):
         await log.barrier()
         assert [entry for _, entry in machine.rows] == [b"a"]
+
+
+async def test_the_only_server_of_its_file_keeps_its_entries_from_another_leader(
+    contexts: Contexts, tmp_path: Path
+) -> None:
+    """Such as that of a former majority, which reaches it before its first election."""
+    log, _ = one_server(contexts, tmp_path, free_ports(1)[0])
+    async with running(log):
+        await log.propose(b"a")
+    term = log.status().term + 1
+    log, _ = one_server(contexts, tmp_path, free_ports(1)[0])
+
+    log._transport.receive(S2, "", Append(term, FIRST_INDEX, 0, 2, 0, [(term, b"\0b")]))
+
+    with pytest.raises(NotMember, match="lacks changes which only server s1 has"):
+        await asyncio.wait_for(log.run(), 10)
 
 
 async def test_damage_is_refused_at_the_start(contexts: Contexts, tmp_path: Path) -> None:
