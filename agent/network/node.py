@@ -102,8 +102,8 @@ class NodeNetwork:
         self._machine = Machine(addresses=parts.addresses())
         self._layout = Layout()
         """The applied layout."""
-        self._basis: tuple[Table, Machine, str, Mapping[str, str]] | None = None
-        """The inputs of the applied layout."""
+        self._basis: tuple[Table, Machine, str, Mapping[str, str], Mapping[str, str]] | None = None
+        """The inputs of the applied layout and of its troubles."""
         self._is_put = asyncio.Event()
         self._to_confirm: tuple[Table, Machine, Layout, Mapping[Place, str]]
         """What the proxy uses, and the places that it could not get."""
@@ -264,8 +264,8 @@ class NodeNetwork:
         refused = self._parts.proxy.refused(self._wanted_binds(table))
         machine = replace(self._machine, taken=frozenset(refused))
         before, self._silent = self._silent, self._parts.datagrams.put(self._ways)
-        found = self._circles.found()
-        basis = (table, machine, self._parts.services.trouble, found)
+        found, bad = self._circles.found(), dict(self._parts.certificates.bad)
+        basis = (table, machine, self._parts.services.trouble, found, bad)
         if self._basis == basis and self._silent == before:
             return
         layout = layout_of(table, machine)

@@ -310,6 +310,22 @@ def test_a_certificate_that_cannot_be_shown_is_a_trouble_of_its_service() -> Non
     with_bench(story)
 
 
+def test_a_certificate_that_proves_unusable_after_its_routes_is_reported_at_once() -> None:
+    async def story(bench: Bench) -> None:
+        rules = (Rule(host="a.example", target=80, certificate=OLD),)
+        bench.network.take(a_message(1, a_route("web", a_target(1), rules=rules)))
+        await asyncio.sleep(0.01)
+        bench.network.news()
+        bench.certificates.bad[OLD] = "its key is too short"
+        bench.certificates.changed()
+        await asyncio.sleep(0.01)
+        what = "a.example cannot show its certificate: its key is too short"
+        troubles = (Trouble(service=WEB, message=what),)
+        assert bench.network.news() == Seen(version=1, settled=1, troubles=troubles)
+
+    with_bench(story)
+
+
 def test_a_port_for_datagrams_that_is_taken_is_a_trouble_of_its_service() -> None:
     async def story(bench: Bench) -> None:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:
