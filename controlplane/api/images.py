@@ -82,7 +82,8 @@ class _Finder:
         self, images: Images, nodes: Sequence[NodeName], state: State, environment: str
     ) -> None:
         self._images = images
-        self._without_engine = [name for name, node in state.nodes.items() if node.facts.trouble]
+        troubled = {name for name, node in state.nodes.items() if node.facts.trouble}
+        self._without_engine = [name for name in nodes if name in troubled]
         self._nodes = sorted(nodes, key=self._without_engine.__contains__)
         self._state = state
         self._environment = environment
@@ -122,8 +123,8 @@ class _Finder:
             if answer.found.pin:
                 pins.setdefault(answer.found.pin, []).append(answer.node)
         if not pins and self._without_engine:
-            why = f"the engine of {self._without_engine[0]} may have it, but does not answer"
-            return pb.ImageAnswer(why=f"{why}: start it first")
+            why = f"the engine of {self._without_engine[0]} does not answer"
+            return pb.ImageAnswer(why=f"no node that answers has it under that name ({why})")
         if not pins:
             return pb.ImageAnswer(why="no node has it under that name")
         if len(pins) > 1:

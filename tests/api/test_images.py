@@ -131,5 +131,5 @@ def test_an_engine_that_does_not_answer_is_named_when_an_image_is_not_found() ->
         request = pb.FindImagesRequest(questions=[question])
         return await find_images(agents.parts, cast("Any", agents), request)
 
-    why = "the engine of n1 may have it, but does not answer: start it first"
+    why = "no node that answers has it under that name (the engine of n1 does not answer)"
     assert list(run(story()).answers) == [pb.ImageAnswer(why=why)]
