@@ -257,6 +257,10 @@ def _is_first_start(survey: Survey, task: Task) -> bool:
 
 
 def _has_had_its_time(survey: Survey, task: Task) -> bool:
+    """Never without an engine: the task may have ended, and must not outlast its stand-in."""
+    node = survey.node_of(task)
+    if node is not None and node.facts.trouble:
+        return False
     runs = task.state is TaskState.RUNNING and _is_settled(survey, task)
     return runs and survey.now - task.since >= HOPELESS_AFTER_MS
 
