@@ -16,8 +16,10 @@ from controlplane.reconcilers.replica_tasks import (
     merged,
     next_try_at,
     runs_once,
+    stops_first,
 )
 from controlplane.reconcilers.survey import Survey
+from controlplane.state import colocation
 from controlplane.state.commands import COPIES_MAX, CreateTasks, LoseTasks, SetNodeStatus
 from controlplane.state.finishing import may_still_finish
 from controlplane.state.own_commands import SetBrake
@@ -196,8 +198,16 @@ def _out_with_engine(survey: Survey, place: Place) -> Iterator[NodeName]:
         if node is None or not node.facts.trouble or node.name in survey.silent:
             continue
         is_out = task.served_since is not None and not task.ready and not is_over(place, survey.now)
-        if is_out and survey.has_other_node(place.service, ()):
+        if is_out and not _awaits_stop(survey, place) and survey.has_other_node(place.service, ()):
             yield node.name
+
+
+def _awaits_stop(survey: Survey, place: Place) -> bool:
+    """Whether the replica, or one that must share its node, stops first. Without an engine its task
+    may still run, and cannot be stopped."""
+    state = survey.state
+    others = (state.services.get(key.owner) for key in colocation.group(state, place.replica.key))
+    return stops_first(state, place) or any(each and each.stops_first for each in others)
 
 
 def may_have_stand_in(service: Service) -> bool:

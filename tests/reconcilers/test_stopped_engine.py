@@ -8,22 +8,24 @@ from controlplane.reconcilers.unhealthy import fail_together
 from controlplane.state.commands import RegisterNode
 from controlplane.state.tables import Task
 from orb.lifecycle import TaskState
-from orb.spec import RestartCondition, RestartPolicy, ServiceSpec
+from orb.spec import RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder
 from orb.work import Report
-from tests.factories import a_service_key, a_service_spec, a_volume, some_facts
+from tests.factories import a_service_key, a_service_spec, a_volume, joining, some_facts
 from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.test_joiners import Real
 
 WEB = a_service_spec(replicas=1)
+STOP_FIRST = UpdateConfig(order=UpdateOrder.STOP_FIRST)
 
 
 def tell_of_engine(toy: Toy, trouble: str) -> None:
     toy.do(RegisterNode(facts=replace(some_facts("n1", cpus=64, memory_gib=64), trouble=trouble)))
 
 
-def stop_engine(spec: ServiceSpec, *, nodes: int = 2, ready: bool = False) -> Toy:
+def stop_engine(*specs: ServiceSpec, nodes: int = 2, ready: bool = False) -> Toy:
     """A cluster whose first node has lost its engine; its tasks are then *ready* or not."""
-    toy = Toy(nodes=nodes)
-    toy.apply_app(spec)
+    toy = Real(nodes=nodes)
+    toy.apply_app(*specs)
     toy.run(60)
     tell_of_engine(toy, "the engine does not answer")
     toy.behaviour = lambda task: (
@@ -45,13 +47,31 @@ def test_a_stateless_replica_starts_on_another_node() -> None:
         (WEB, 1, False),
         (a_service_spec(replicas=1, mounts=(a_volume(),)), 2, False),
         (replace(WEB, restart=RestartPolicy(condition=RestartCondition.NONE)), 2, False),
+        (replace(WEB, update=STOP_FIRST), 2, False),
     ],
-    ids=["still runs", "no other node", "has data", "runs once"],
+    ids=["still runs", "no other node", "has data", "runs once", "stops first"],
 )
 def test_other_replicas_wait_for_the_engine(spec: ServiceSpec, nodes: int, *, ready: bool) -> None:
     toy = stop_engine(spec, nodes=nodes, ready=ready)
     toy.run(60)
     assert toy.living() == ["web/1@n1 r1 RUNNING"]
+
+
+def test_a_replica_does_not_leave_a_sidecar_behind_that_stops_first() -> None:
+    toy = stop_engine(WEB, replace(joining("side", "web", replicas=1), update=STOP_FIRST))
+    toy.run(60)
+    assert toy.living() == ["side/1@n1 r1 RUNNING", "web/1@n1 r1 RUNNING"]
+
+
+def test_a_stand_in_that_starts_slowly_does_not_give_way_to_the_ended_task() -> None:
+    toy = stop_engine(WEB)
+    toy.behaviour = lambda task: Report(
+        task=task.id,
+        state=TaskState.RUNNING,
+        ready=task.node != "n1" and toy.now - task.created_at >= 90_000,
+    )
+    toy.run(100)
+    assert (toy.living(), len(toy.state.tasks)) == (["web/1@n2 r1 RUNNING"], 2)
 
 
 def test_stand_ins_that_fail_keep_to_the_restart_policy() -> None:
