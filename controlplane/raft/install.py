@@ -141,6 +141,7 @@ class Install(Membership):
             one.sent_snapshot if one.phase is Phase.SNAPSHOT else one.match
             for name, one in self.progress.items()
             if one.answered and self.around.connected(name)
+            if name not in self.config or not self.has_lost_folder(name)
         ]
         return max(min((at for at in needed if at), default=index), self.journal.first_index)
 

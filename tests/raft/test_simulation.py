@@ -26,6 +26,11 @@ def test_a_seed_that_once_broke_a_promise_keeps_it(seed: str, kind: str) -> None
     run_seed(int(seed), members=kind != "plain", names=kind == "names" or kills, kills=kills)
 
 
+def test_a_member_that_has_lost_its_disk_does_not_keep_the_log_long() -> None:
+    counts = run_seed(5810043, seconds=10.0, pace_s=0.15)  # raises Broken if a log stays long
+    assert counts["member added"] == 1
+
+
 @pytest.mark.parametrize("block", blocks(6, tested=1))
 def test_nothing_acknowledged_is_lost_doubled_or_different(block: int) -> None:
     for seed in range(block * 10, (block + 1) * 10):
