@@ -3,7 +3,7 @@
 from typing import Final
 
 from controlplane.state import diffs
-from controlplane.state.tables import Service, State
+from controlplane.state.tables import Release, Service, State
 from orb.ids import Millis
 from orb.lifecycle import ReleaseStatus
 from orb.spec import ServiceSpec
@@ -14,13 +14,19 @@ STARTED_MS: Final = Millis(60_000)
 
 def spec_before_rollback(state: State, service: Service) -> ServiceSpec | None:
     """The spec that had been done before an unfinished rollback of the service; else None."""
+    left = release_before_rollback(state, service)
+    return None if left is None else diffs.by_name(left.spec).get(service.key.service)
+
+
+def release_before_rollback(state: State, service: Service) -> Release | None:
+    """The release that had been done before an unfinished rollback of the service; else None."""
     kept = state.releases.get(service.key.owner, {})
     if service.revision not in kept or not kept[service.revision].automatic:
         return None
     done = [n for n, each in kept.items() if each.was_done or each.status is ReleaseStatus.DONE]
     if not done or kept[max(done)].status is ReleaseStatus.DONE:
         return None
-    return diffs.by_name(kept[max(done)].spec).get(service.key.service)
+    return kept[max(done)]
 
 
 def has_started(state: State, service: Service) -> bool:

@@ -8,12 +8,13 @@ from typing import Final
 from controlplane.state import blobs, events, externals, releases, room
 from controlplane.state.commands import Answer, Applied, Refused, RemoveSecret, SetSecret
 from controlplane.state.externals import KEEPS_RESTORED_RULES, KEEPS_SECRETS_RULES
+from controlplane.state.failed_rollbacks import release_before_rollback
 from controlplane.state.former_revisions import last_done
 from controlplane.state.records import SecretKey, StoredSecret
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import SECRETS_MAX, State
 from orb.contents import digest_of
-from orb.ids import AppKey
+from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec
 
@@ -84,13 +85,19 @@ def remove(state: State, stamp: Stamp, command: RemoveSecret) -> Answer:
 
 
 def _users_to_return_to(state: State, key: SecretKey) -> Iterator[tuple[AppKey, AppSpec]]:
-    """The apps that would use the secret again if their current release fails."""
+    """The apps that would use the secret again if their current release fails, also if that is a
+    rollback."""
     for app in state.apps.values():
         if app.key.environment == key[0]:
             good = last_done(state, app.key, app.release)
             is_done = state.releases[app.key][app.release].status is ReleaseStatus.DONE
             if good is not None and not is_done:
                 yield app.key, good.spec
+            for name in () if is_done else state.services_of_app.get(app.key, ()):
+                left = release_before_rollback(state, state.services[ServiceKey(*app.key, name)])
+                if left is not None:
+                    its = tuple(one for one in left.spec.services if one.name == name)
+                    yield app.key, replace(left.spec, services=its)
 
 
 def _forget_in_history(state: State, key: SecretKey) -> None:

@@ -7,12 +7,26 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.rollouts import under_way
-from controlplane.state.commands import ScaleService, Steering, SteerRollout, UndoRelease
+from controlplane.state.apply import apply
+from controlplane.state.commands import (
+    Applied,
+    ApplyApp,
+    Entry,
+    Refused,
+    RemoveSecret,
+    ScaleService,
+    SetSecret,
+    Steering,
+    SteerRollout,
+    UndoRelease,
+)
 from controlplane.state.tables import Task
+from orb.contents import FileKind
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Mount, MountKind, ServiceSpec
 from orb.work import Report
 from tests.api.looks import a_look
+from tests.factories import a_grant, an_app_with_files, with_files
 from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_failing import plain
 from tests.reconcilers.test_steps import SHOP, WEB
@@ -120,3 +134,22 @@ def test_status_offers_no_undo_that_would_be_refused() -> None:
     assert status(toy) == [
         f"shop: release 3 is paused: {toy.release()[2]}; `orbctl rollout resume shop` tries again"
     ]
+
+
+def test_its_stored_secret_stays_until_the_rollback_is_done() -> None:
+    toy = Toy()
+    toy.do(SetSecret(environment="default", name="pass", content=b"secret"))
+    toy.apply_app(web(1))
+    toy.run(16, 2_000)
+    second = with_files(web(2), a_grant("pass", b"", kind=FileKind.SECRET))
+    toy.do(ApplyApp(environment="default", spec=an_app_with_files(second, external=("pass",))))
+    toy.run(16, 2_000)
+    behave(toy, former=failed, crashes=True)
+    toy.run(130, 2_000)
+    removal = RemoveSecret(environment="default", name="pass")
+    answer = apply(toy.state, Entry(command=removal, now=toy.now, author="a"), toy.state.index + 1)
+    assert answer == Refused("pass is used by shop.web")
+    behave(toy, former=None, crashes=True)
+    toy.do(SteerRollout(app=SHOP, wish=Steering.RESUME))
+    toy.run(120, 2_000)
+    assert (serving(toy), toy.do(removal)) == (["web:v1"], Applied(number=1))
