@@ -12,22 +12,25 @@ x-member: &member
     interval: 3s
     start_period: 10m
 
+# An automatic rollback would stop the first member while the one that failed is still down.
+x-pause: &pause { update_config: { failure_action: pause } }
+
 services:                                # a release changes one after the other: depends_on
   db1:
     <<: *member
     environment: { <<: *environment, OTHERS: db2 db3 }
     volumes: ["db1:/var/lib/mysql"]
-    deploy: { placement: { constraints: [node.hostname == n1] } }
+    deploy: { <<: *pause, placement: { constraints: [node.hostname == n1] } }
   db2:
     <<: *member
     depends_on: { db1: { condition: service_healthy } }
     volumes: ["db2:/var/lib/mysql"]
-    deploy: { placement: { constraints: [node.hostname == n2] } }
+    deploy: { <<: *pause, placement: { constraints: [node.hostname == n2] } }
   db3:
     <<: *member
-    depends_on: { db2: { condition: service_healthy } }
+    depends_on: { db1: { condition: service_healthy }, db2: { condition: service_healthy } }
     volumes: ["db3:/var/lib/mysql"]
-    deploy: { placement: { constraints: [node.hostname == n3] } }
+    deploy: { <<: *pause, placement: { constraints: [node.hostname == n3] } }
 
 volumes:
   db1:

@@ -11,24 +11,27 @@ x-member: &member
     interval: 3s
     start_period: 10m
 
+# An automatic rollback would stop the first member while the one that failed is still down.
+x-pause: &pause { update_config: { failure_action: pause } }
+
 services:                                # a release changes one after the other: depends_on
   mq1:
     <<: *member
     hostname: mq1
     volumes: ["mq1:/var/lib/rabbitmq"]
-    deploy: { placement: { constraints: [node.hostname == n1] } }
+    deploy: { <<: *pause, placement: { constraints: [node.hostname == n1] } }
   mq2:
     <<: *member
     hostname: mq2
     depends_on: { mq1: { condition: service_healthy } }
     volumes: ["mq2:/var/lib/rabbitmq"]
-    deploy: { placement: { constraints: [node.hostname == n2] } }
+    deploy: { <<: *pause, placement: { constraints: [node.hostname == n2] } }
   mq3:
     <<: *member
     hostname: mq3
-    depends_on: { mq2: { condition: service_healthy } }
+    depends_on: { mq1: { condition: service_healthy }, mq2: { condition: service_healthy } }
     volumes: ["mq3:/var/lib/rabbitmq"]
-    deploy: { placement: { constraints: [node.hostname == n3] } }
+    deploy: { <<: *pause, placement: { constraints: [node.hostname == n3] } }
 
 configs:
   settings:

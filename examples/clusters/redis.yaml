@@ -12,41 +12,44 @@ x-sentinel: &sentinel
   command: start-sentinel /sentinel.conf
   configs: [{ source: sentinel, target: /sentinel.conf }]
 
+# An automatic rollback would stop the first member while the one that failed is still down.
+x-pause: &pause { update_config: { failure_action: pause } }
+
 services:                                # a release changes one after the other: depends_on
   redis1:
     <<: *redis
     command: start-redis --protected-mode no --appendonly yes --replica-announce-ip redis1
     volumes: ["redis1:/data"]
-    deploy: { placement: { constraints: [node.hostname == n1] } }
+    deploy: { <<: *pause, placement: { constraints: [node.hostname == n1] } }
   redis2:
     <<: *redis
     command: start-redis --protected-mode no --appendonly yes --replica-announce-ip redis2
     environment: { FOLLOWS: redis1 }
     depends_on: { redis1: { condition: service_healthy } }
     volumes: ["redis2:/data"]
-    deploy: { placement: { constraints: [node.hostname == n2] } }
+    deploy: { <<: *pause, placement: { constraints: [node.hostname == n2] } }
   redis3:
     <<: *redis
     command: start-redis --protected-mode no --appendonly yes --replica-announce-ip redis3
     environment: { FOLLOWS: redis1 }
-    depends_on: { redis2: { condition: service_healthy } }
+    depends_on: { redis1: { condition: service_healthy }, redis2: { condition: service_healthy } }
     volumes: ["redis3:/data"]
-    deploy: { placement: { constraints: [node.hostname == n3] } }
+    deploy: { <<: *pause, placement: { constraints: [node.hostname == n3] } }
   sentinel1:
     <<: *sentinel
     depends_on: [redis3]
     volumes: ["sentinel1:/data"]
-    deploy: { placement: { constraints: [node.hostname == n1] } }
+    deploy: { <<: *pause, placement: { constraints: [node.hostname == n1] } }
   sentinel2:
     <<: *sentinel
     depends_on: [sentinel1]
     volumes: ["sentinel2:/data"]
-    deploy: { placement: { constraints: [node.hostname == n2] } }
+    deploy: { <<: *pause, placement: { constraints: [node.hostname == n2] } }
   sentinel3:
     <<: *sentinel
-    depends_on: [sentinel2]
+    depends_on: [sentinel1, sentinel2]
     volumes: ["sentinel3:/data"]
-    deploy: { placement: { constraints: [node.hostname == n3] } }
+    deploy: { <<: *pause, placement: { constraints: [node.hostname == n3] } }
 
 configs:
   sentinel:

@@ -1,0 +1,82 @@
+"""Releases of the databases in examples/clusters keep a majority of their three members."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.commands import UndoRelease
+from controlplane.state.tables import Task
+from orb.ids import AppKey
+from orb.lifecycle import ReleaseStatus, TaskState
+from orb.manifest import load
+from orb.spec import ServiceSpec
+from orb.work import Report
+from tests.cluster.harness import ROOT
+from tests.factories import a_task_spec
+from tests.reconcilers.settling import failed
+from tests.reconcilers.test_joiners import Real
+
+EXAMPLES = ["galera", "postgres", "rabbitmq", "redis"]
+START_MS = 5_000
+
+
+def members(example: str, *images: str) -> list[ServiceSpec]:
+    """The members of an example with these images, and without their files and nodes."""
+    app = load([ROOT / f"examples/clusters/{example}.yaml"], environment={}).app
+    found = [service for service in app.services if service.task.healthcheck]
+    return [
+        replace(
+            one,
+            task=a_task_spec(
+                image=image, mounts=one.task.container.mounts, healthcheck=one.task.healthcheck
+            ),
+        )
+        for one, image in zip(found, images, strict=True)
+    ]
+
+
+def a_database(example: str) -> Real:
+    """Its members start slowly, and not at all with the image `bad`."""
+    cluster = Real()
+
+    def behaviour(task: Task) -> Report | None:
+        if cluster.state.spec_of(task).container.image == "bad":
+            return failed(task)
+        if task.ready:
+            return None
+        is_ready = cluster.now - task.created_at >= START_MS
+        return Report(task=task.id, state=TaskState.RUNNING, ready=is_ready)
+
+    cluster.behaviour = behaviour
+    cluster.apply_app(*members(example, "v1", "v1", "v1"))
+    cluster.run(30)
+    return cluster
+
+
+def fewest_ready(cluster: Real) -> int:
+    """The lowest number of ready members during the next minute."""
+    counts = []
+    for _ in range(60):
+        cluster.run(1)
+        counts.append(sum(task.wanted and task.ready for task in cluster.state.tasks.values()))
+    return min(counts)
+
+
+@pytest.mark.parametrize("example", EXAMPLES)
+def test_a_release_that_leaves_out_the_second_member_changes_the_others_in_turn(
+    example: str,
+) -> None:
+    cluster = a_database(example)
+    cluster.apply_app(*members(example, "v2", "v1", "v2"))
+    assert (fewest_ready(cluster), cluster.release()[:2]) == (2, (2, ReleaseStatus.DONE))
+
+
+@pytest.mark.parametrize("example", EXAMPLES)
+def test_a_member_that_cannot_start_stops_no_other_and_its_release_can_be_undone(
+    example: str,
+) -> None:
+    cluster = a_database(example)
+    cluster.apply_app(*members(example, "v2", "bad", "v2"))
+    assert (fewest_ready(cluster), cluster.release()[:2]) == (2, (2, ReleaseStatus.PAUSED))
+    cluster.do(UndoRelease(app=AppKey("default", "shop")))
+    assert (fewest_ready(cluster), cluster.release()[:2]) == (2, (3, ReleaseStatus.DONE))
