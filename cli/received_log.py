@@ -11,28 +11,38 @@ END: Final = "end"
 """The stream name of the marker after the output of a task."""
 ENDS_MAX: Final = 1_000
 """The number of such markers that are remembered; the oldest are dropped first."""
+TASKS_MAX: Final = 1_000
+"""The number of tasks that are remembered; the one that was silent longest is dropped first."""
+BEHIND_MAX_MS: Final = 120_000
+"""How far before the newest line a new stream may start, for a node whose clock or output lags."""
 
 
 class ReceivedLog:
     """Remembers which lines have arrived."""
 
     def __init__(self, since: int | None) -> None:
-        self._output = ReceivedLines[LogLine](since)
+        self._asked_since = since
+        self._tasks: dict[str, ReceivedLines[LogLine]] = {}
+        self._repeats_until: dict[str, int] = {}
+        """By task, the time before which the new stream only repeats lines."""
         self._ends: dict[LogLine, None] = {}
 
     @property
     def since(self) -> int | None:
         """The time at which the next stream starts."""
-        return self._output.since
+        times = self._newest().values()
+        return max(min(times), max(times) - BEHIND_MAX_MS) if times else self._asked_since
 
     def resume(self) -> None:
         """Expect a new stream that starts at `since`."""
-        self._output.resume()
+        self._repeats_until = self._newest()
+        for received in self._tasks.values():
+            received.resume()
 
     def is_new(self, line: LogLine) -> bool:
         """Whether the next line is new; it then counts as received."""
         if line.stream in OUTPUT:
-            return self._output.is_new(line, line.time)
+            return self._is_new_output(line)
         if line.stream != END:
             return True
         is_new = line not in self._ends
@@ -40,3 +50,16 @@ class ReceivedLog:
         if len(self._ends) > ENDS_MAX:
             del self._ends[next(iter(self._ends))]
         return is_new
+
+    def _is_new_output(self, line: LogLine) -> bool:
+        if line.time < self._repeats_until.get(line.task, line.time):
+            return False
+        self._repeats_until.pop(line.task, None)
+        received = self._tasks[line.task] = self._tasks.pop(line.task, ReceivedLines())
+        if len(self._tasks) > TASKS_MAX:
+            del self._tasks[next(iter(self._tasks))]
+        return received.is_new(line, line.time)
+
+    def _newest(self) -> dict[str, int]:
+        """The time of the newest line of each task."""
+        return {task: one.since for task, one in self._tasks.items() if one.since is not None}

@@ -38,3 +38,36 @@ def test_only_the_newest_ends_are_remembered() -> None:
     ends = [of_orb("end", second, "end") for second in range(ENDS_MAX + 1)]
     shown(received, *ends)
     assert shown(received, ends[-1], ends[0]) == ["end"]
+
+
+def of_task(task: str, second: int) -> LogLine:
+    return replace(a_log_line(f"{task}{second}", second=second), task=task)
+
+
+def resumed(received: ReceivedLog, *stored: LogLine) -> list[str]:
+    """What is shown of a new stream from nodes that have *stored* these lines."""
+    received.resume()
+    since = received.since or 0
+    return shown(received, *(line for line in stored if line.time >= since))
+
+
+def test_a_task_whose_clock_or_output_lags_loses_no_line() -> None:
+    received = ReceivedLog(None)
+    before = [of_task("a", 29), of_task("a", 30), of_task("b", 1)]
+    shown(received, *before)
+    stored = [*before, of_task("b", 2), of_task("a", 31)]
+    assert resumed(received, *stored) == ["b2", "a31"]
+    assert resumed(received, *stored, of_task("b", 3)) == ["b3"]
+
+
+def test_a_task_that_has_long_been_silent_does_not_bring_all_output_again() -> None:
+    received = ReceivedLog(None)
+    shown(received, of_task("b", 0), of_task("a", 3_600))
+    assert received.since == of_task("a", 3_480).time
+
+
+def test_lines_are_shown_if_a_clock_is_set_back_after_the_interruption() -> None:
+    received = ReceivedLog(None)
+    shown(received, of_task("a", 30))
+    assert resumed(received, of_task("a", 30), of_task("a", 31)) == ["a31"]
+    assert shown(received, of_task("a", 5)) == ["a5"]
