@@ -1,4 +1,4 @@
-"""Finds the replicas whose update must wait while the brake holds, and how long it has held."""
+"""Finds replicas whose update waits for the brake or an engine, and how long the brake has held."""
 
 from controlplane.reconcilers.replica_tasks import Place, stops_first
 from controlplane.reconcilers.silent_nodes import should_brake
@@ -19,12 +19,19 @@ def is_braked(survey: Survey, place: Place) -> bool:
     return is_silent and stops_first(survey.state, place)
 
 
+def serves_without_engine(survey: Survey, place: Place) -> bool:
+    """Whether a ready task must stop first, but its engine does not answer. Telling it to stop
+    would only take away its requests."""
+    nodes = (survey.node_of(task) for task in place.wanted if task.ready)
+    return any(node and node.facts.trouble for node in nodes) and stops_first(survey.state, place)
+
+
 def keeps_its_turn(survey: Survey, place: Place) -> bool:
-    """Whether the replica is braked, or has data on a silent node. If another one stopped in its
-    place, a database could lose its majority."""
+    """Whether the replica is braked, serves without an engine, or has data on a silent node. If
+    another one stopped in its place, a database could lose its majority."""
     if any(task.node in survey.silent for task in place.wanted) and place.service.is_stateful:
         return survey.may_start(place.service, place.replica)
-    return is_braked(survey, place)
+    return is_braked(survey, place) or serves_without_engine(survey, place)
 
 
 def joins_braked(survey: Survey, task: Task) -> bool:

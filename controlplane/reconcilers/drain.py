@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Final
 
+from controlplane.reconcilers.braked import serves_without_engine
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.fitting import why_it_fits_nowhere, why_no_node_takes
 from controlplane.reconcilers.replica_tasks import (
@@ -107,6 +108,8 @@ def _to_move(survey: Survey, leaving: Sequence[Place]) -> Iterator[Place]:
         if not (must_move and can_move and survey.now >= next_try_at(place)):
             continue
         if has_to_stop_first and _follows_later(survey, place):
+            continue
+        if serves_without_engine(survey, place):
             continue
         if not (has_to_stop_first and why_it_fits_nowhere(survey, place, place.revision)):
             yield place

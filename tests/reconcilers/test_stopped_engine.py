@@ -7,11 +7,11 @@ import pytest
 from controlplane.reconcilers.unhealthy import fail_together
 from controlplane.state.commands import RegisterNode
 from controlplane.state.tables import Task
-from orb.lifecycle import TaskState
+from orb.lifecycle import Availability, Desired, TaskState
 from orb.spec import RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder
 from orb.work import Report
 from tests.factories import a_service_key, a_service_spec, a_volume, joining, some_facts
-from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.settling import Toy, failed, runs_well
 from tests.reconcilers.test_joiners import Real
 
 WEB = a_service_spec(replicas=1)
@@ -91,3 +91,18 @@ def test_replicas_without_an_engine_are_not_said_to_keep_running() -> None:
     assert not fail_together(toy.state, web)
     tell_of_engine(toy, "")
     assert fail_together(toy.state, web)
+
+
+@pytest.mark.parametrize("is_drained", [False, True], ids=["release", "drain"])
+def test_a_serving_replica_that_stops_first_keeps_serving_until_its_engine_returns(is_drained):
+    toy = stop_engine(replace(WEB, update=STOP_FIRST), ready=True)
+    if is_drained:
+        toy.set_availability("n1", Availability.DRAINING)
+    else:
+        toy.apply_app(replace(a_service_spec(replicas=1, image="app:v2"), update=STOP_FIRST))
+    toy.run(60)
+    assert [task.desired for task in toy.state.tasks.values()] == [Desired.RUN]
+    tell_of_engine(toy, "")
+    toy.behaviour = runs_well
+    toy.run(60)
+    assert toy.living() == ["web/1@n2 r1 RUNNING" if is_drained else "web/1@n1 r2 RUNNING"]
