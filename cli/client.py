@@ -171,7 +171,7 @@ class Client:
             request = pb.LogsRequest(
                 environment=query.environment,
                 name=query.name,
-                tail=query.tail if received.since == query.since else None,
+                tail=None if received.has_output else query.tail,
                 since=received.since,
                 follow=query.follow,
                 task=query.task,

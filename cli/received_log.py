@@ -28,6 +28,11 @@ class ReceivedLog:
         self._ends: dict[LogLine, None] = {}
 
     @property
+    def has_output(self) -> bool:
+        """Whether a line of a program has arrived."""
+        return bool(self._tasks)
+
+    @property
     def since(self) -> int | None:
         """The time at which the next stream starts."""
         times = self._newest().values()

@@ -12,6 +12,7 @@ from cli.client import RETURN_S, Client
 from cli.contexts import Context
 from cli.queries import LogQuery, Unreachable
 from orb.errors import Unavailable
+from orb.ids import Millis
 from orb.v1 import types_pb2
 from tests.virtual_time import run
 
@@ -48,3 +49,27 @@ def test_every_line_appears_once_after_a_restart_of_the_servers() -> None:
 def test_it_ends_if_the_servers_stay_away() -> None:
     with pytest.raises(Unreachable):
         run(followed(RETURN_S + 1))
+
+
+class Writing(Channels):
+    """Servers that stop once; meanwhile, one of two tasks writes two more lines."""
+
+    def __init__(self) -> None:
+        self.has_stopped = False
+
+    async def stream(self, _: str, request: Any, *__: Any) -> AsyncIterator[Any]:
+        stored = {"a": [1], "b": [2, 3, 4] if self.has_stopped else [2]}
+        for task, times in stored.items():
+            for at in times[-request.tail :]:
+                yield types_pb2.LogLine(stream="stdout", task=task, text=f"{task}{at}", time=at)
+        if not self.has_stopped:
+            self.has_stopped = True
+            raise Unavailable("the server stops")
+
+
+def test_the_tail_is_not_cut_again_if_a_last_line_has_the_time_that_was_asked_for() -> None:
+    async def texts() -> list[str]:
+        query = LogQuery(environment="default", name="web", follow=True, tail=1, since=Millis(1))
+        return [line.text async for line in Client(CONTEXT, Writing()).logs(query)]
+
+    assert run(texts()) == ["a1", "b2", "b3", "b4"]
