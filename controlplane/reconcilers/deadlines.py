@@ -3,7 +3,12 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from controlplane.reconcilers.braked import is_braked, joins_braked, without_brake
+from controlplane.reconcilers.braked import (
+    is_braked,
+    joins_braked,
+    serves_without_engine,
+    without_brake,
+)
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import is_opening, unmet, waits_for
 from controlplane.reconcilers.failing import Failure, watch_ms
@@ -277,6 +282,8 @@ def why_it_stays(survey: Survey, place: Place) -> str:
     is_old = bool(place.wanted) and not place.count(service.revision)
     if not is_old or not service.stops_first or service.opened != service.revision:
         return ""
+    if serves_without_engine(survey, place):
+        return f"{place.replica.key.name} waits for the engine of {place.wanted[0].node} to answer"
     return why_it_fits_nowhere(survey, place, service.revision)
 
 

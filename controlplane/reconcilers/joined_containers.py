@@ -5,6 +5,7 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
+from controlplane.reconcilers.braked import serves_without_engine
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.fitting import takes_all, why_it_fits_nowhere
 from controlplane.reconcilers.replica_tasks import (
@@ -61,7 +62,8 @@ def joiners(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
         successors = [_successor(survey, leader) for leader in leaders]
         beside = waiting or tuple(task.id for task in successors if task is not None)
         is_bound = any(cannot_follow(survey.state, task, beside) for task in living)
-        if len(beside) < len(leaders) or is_bound or survey.now < next_try_at(place):
+        must_wait = survey.now < next_try_at(place) or serves_without_engine(survey, found)
+        if len(beside) < len(leaders) or is_bound or must_wait:
             continue
         stops = must_stop(survey, found)
         if not stops or _takes_its_turn(survey, place.service, room):

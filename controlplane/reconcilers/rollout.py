@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 
-from controlplane.reconcilers.braked import is_braked, keeps_its_turn
+from controlplane.reconcilers.braked import is_braked, keeps_its_turn, serves_without_engine
 from controlplane.reconcilers.deadlines import allowed_ms, may_end
 from controlplane.reconcilers.failing import gets_another_try, has_failed_with_newest
 from controlplane.reconcilers.first_data import without_early_sidecars
@@ -87,8 +87,9 @@ def _withdrawn(survey: Survey, chosen: Sequence[Place]) -> Iterator[Place]:
         if not service.rollout.withdrawn or key in busy:
             continue
         if not service.stops_first or survey.now >= _pause_until(survey, service):
-            due = to_replace(survey, service, places)
-            yield from (place for place in due if not is_braked(survey, place))
+            for place in to_replace(survey, service, places):
+                if not (is_braked(survey, place) or serves_without_engine(survey, place)):
+                    yield place
 
 
 def _chosen(survey: Survey) -> Iterator[Place]:

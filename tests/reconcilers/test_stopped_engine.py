@@ -7,8 +7,16 @@ import pytest
 from controlplane.reconcilers.unhealthy import fail_together
 from controlplane.state.commands import RegisterNode
 from controlplane.state.tables import Task
-from orb.lifecycle import Availability, Desired, TaskState
-from orb.spec import RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder
+from orb.lifecycle import Availability, Desired, ReleaseStatus, TaskState
+from orb.spec import (
+    FailureAction,
+    RestartCondition,
+    RestartPolicy,
+    ServiceSpec,
+    UpdateConfig,
+    UpdateOrder,
+)
+from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.factories import a_service_key, a_service_spec, a_volume, joining, some_facts
 from tests.reconcilers.settling import Toy, failed, runs_well
@@ -106,3 +114,40 @@ def test_a_serving_replica_that_stops_first_keeps_serving_until_its_engine_retur
     toy.behaviour = runs_well
     toy.run(60)
     assert toy.living() == ["web/1@n2 r1 RUNNING" if is_drained else "web/1@n1 r2 RUNNING"]
+
+
+@pytest.mark.parametrize("is_drained", [False, True], ids=["release", "drain"])
+def test_a_sidecar_that_stops_first_keeps_serving_until_its_engine_returns(is_drained):
+    side = joining(replicas=1, update=STOP_FIRST)
+    toy = stop_engine(WEB, side, ready=True)
+    if is_drained:
+        toy.set_availability("n1", Availability.DRAINING)
+    else:
+        toy.apply_app(a_service_spec(replicas=1, image="app:v2"), side)
+    toy.run(60)
+    new = f"web/1@n2 r{1 if is_drained else 2} RUNNING"
+    assert toy.living() == ["side/1@n1 r1 RUNNING", "web/1@n1 r1 RUNNING", new]
+    tell_of_engine(toy, "")
+    toy.behaviour = runs_well
+    toy.run(60)
+    assert toy.living() == ["side/1@n2 r1 RUNNING", new]
+
+
+def test_a_withdrawn_canary_that_stops_first_keeps_serving_without_its_engine() -> None:
+    steps = RolloutSpec(steps=(34, 100), approve=True)
+    toy = Real(nodes=3)
+    for version in (1, 2, 3):
+        tell_of_engine(toy, "the engine does not answer" if version == 3 else "")
+        web = a_service_spec(replicas=3, image=f"app:v{version}", update=STOP_FIRST)
+        toy.apply_app(replace(web, rollout=steps))
+        toy.run(60)
+    assert toy.living()[0] == "web/1@n1 r2 RUNNING"
+
+
+def test_a_release_that_fails_for_want_of_an_engine_says_so() -> None:
+    toy = stop_engine(replace(WEB, update=STOP_FIRST), ready=True)
+    pauses = replace(STOP_FIRST, failure_action=FailureAction.PAUSE)
+    toy.apply_app(a_service_spec(replicas=1, image="app:v2", update=pauses))
+    toy.run(700, step_ms=10_000)
+    why = "web/1 waits for the engine of n1 to answer: no progress within the deadline"
+    assert toy.release() == (2, ReleaseStatus.PAUSED, why)
