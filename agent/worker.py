@@ -19,8 +19,9 @@ from orb.clock import Clock
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.concurrency import run_until_set
 from orb.ids import ReplicaKey, ServiceKey, TaskId
+from orb.lifecycle import TaskState
 from orb.logs import Logger
-from orb.work import Assignment, written_paths
+from orb.work import Assignment, Report, written_paths
 
 LOOK_EVERY_MS: Final = 10_000
 """The longest time between two listings, because events may get lost."""
@@ -127,6 +128,8 @@ class Worker:
         wanted = {assignment.task for assignment in assignments}
         self._knows_all = True
         self.change(assignments, [task for task in self._runners if task not in wanted])
+        for task in self._unassigned:
+            self._tools.reporter.forget(task)
         self._wake.set()
 
     def change(self, assignments: Sequence[Assignment], removed: Sequence[TaskId]) -> None:
@@ -210,6 +213,9 @@ class Worker:
             runner = Runner(self._tools, kept.assignment, kept.report)
             self._start_runner(runner, here.pop(kept.assignment.task, None))
         self._unassigned, self._kept = here, ()
+        for task, seen in here.items():
+            if seen.started and not seen.running:  # servers assign ended tasks only if named
+                self._tools.reporter.put(Report(task=task, state=TaskState.ASSIGNED))
         if self._runners or here:
             log.info("takes over", tasks=len(self._runners), unknown=len(here))
         self.recovered.set()

@@ -783,3 +783,21 @@ def test_files_of_tasks_that_nobody_knows_are_swept_out() -> None:
             assert bench.files.kept == {}
 
     with_bench(story)
+
+
+def test_servers_hear_of_ended_containers_without_a_record_and_may_keep_them() -> None:
+    async def story(bench: Bench) -> None:
+        for task in (1, 2):
+            await bench.runtime.start(an_assignment(task))
+            await bench.runtime.stop(TaskId(task), "", Millis(1_000))
+        async with bench.working() as worker:
+            assert [report.task for report in bench.reporter.take()] == [1, 2]
+
+            worker.take([stopped(an_assignment(1))])
+            await asyncio.sleep(1)
+
+            bench.reporter.restart()
+            assert [(one.task, one.state) for one in bench.reporter.take()] == [(1, S.STOPPED)]
+            assert await bench.here() == [(1, False)]
+
+    with_bench(story)
