@@ -55,12 +55,13 @@ def refused(
     data: str = "/data",
     options: Mapping[str, str] | None = None,
     command: tuple[str, ...] | None = None,
+    others: tuple[Mount, ...] = (),
     **changes: Any,
 ) -> str:
     """Why a task does not start beside a container with both mounts; empty if it does."""
     found = {"Image": "app:v0", "Labels": {}, "Mounts": [WRITTEN, BOUND], "HostConfig": {}}
     engine = Beside(IMAGE | found | changes, options)
-    spec = a_task_spec(image="app:v1", mounts=(mount,))
+    spec = a_task_spec(image="app:v1", mounts=(mount, *others))
     task = an_assignment(spec=replace(spec, container=replace(spec.container, command=command)))
     try:
         asyncio.run(OtherWriters(engine, OWNER, Images(engine)).refuse(task, (data,)))
@@ -105,6 +106,23 @@ def test_another_program_of_the_image_does_not_keep_the_database_down() -> None:
     assert refused(NAMED, Entrypoint=["db"], Cmd=None, Labels=by_run)
     assert refused(NAMED, Cmd=["sh", "-c", "db"], command=("sh", "-c", "db -v"))
     assert refused(NAMED, Cmd=["sh", "-c", "db"], Labels=COMPOSE)
+
+
+def test_data_may_be_in_a_folder_below_the_volume_of_the_image() -> None:
+    def below(target: str, *others: Mount) -> str:
+        mount = replace(BIND, target=target)
+        return refused(mount, others=others, Mounts=[BOUND | {"Destination": target}])
+
+    assert below("/data/pgdata") == refused(BIND)
+
+    assert not below("/database")
+    assert not below("/data/.ssh", replace(a_volume(), target="/data")), "its data is elsewhere"
+
+
+def test_a_file_below_the_volume_of_the_image_may_be_shared(tmp_path: Path) -> None:
+    (file := tmp_path / "settings").touch()
+    theirs = BOUND | {"Source": str(file), "Destination": "/data/settings"}
+    assert not refused(replace(BIND, source=str(file), target="/data/settings"), Mounts=[theirs])
 
 
 def test_folders_for_temporary_files_and_logs_may_be_shared() -> None:

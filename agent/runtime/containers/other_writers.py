@@ -8,7 +8,7 @@ programs of the same image do not count, such as a backup or a shell.
 
 import contextlib
 from collections.abc import Collection, Mapping, Sequence
-from os.path import realpath
+from os.path import isfile, realpath
 from posixpath import basename
 from typing import Any, Final
 
@@ -41,12 +41,19 @@ class OtherWriters:
         self._owner = owner
         self._images = images
         self._links: Lookups[str] = Lookups()
+        self._files: Lookups[bool] = Lookups()
 
     async def refuse(self, assignment: Assignment, declared: Collection[str]) -> None:
         """Raise RuntimeFailure if one runs the task's program on its data. *declared* are the
-        volumes of its image."""
+        volumes of its image. If the task mounts nothing at one, its data is in folders below."""
         mounts = assignment.spec.container.mounts
-        wanted = {one.target: one for one in mounts if one.target in declared and _is_shared(one)}
+        unmounted = tuple(f"{each}/" for each in {*declared} - {one.target for one in mounts})
+        wanted = {
+            one.target: one
+            for one in filter(_is_shared, mounts)
+            if one.target in declared
+            or (one.target.startswith(unmounted) and not await self._is_file(one))
+        }
         if not wanted:
             return
         api = await self._engine.connect()
@@ -60,6 +67,13 @@ class OtherWriters:
                     is_same = _subpath(other, mount.target) == normal(mount.subpath)
                     if is_same and await self._runs_the_same(other, assignment):
                         raise _refusal(other, theirs.get("Name") or normal(theirs["Source"]))
+
+    async def _is_file(self, mount: Mount) -> bool:
+        """Whether it binds a single file, such as one with settings."""
+        if mount.kind is MountKind.BIND:
+            with contextlib.suppress(TimeoutError):
+                return await self._files.result(mount.source, lambda: isfile(mount.source))  # noqa: PTH113 - never raises
+        return False
 
     async def _is_task(self, listed: Container) -> bool:
         """Whether a listed container is a task of this cluster, and not a committed copy of one."""
