@@ -104,13 +104,13 @@ def test_what_is_joined_must_run(cluster: str) -> None:
 
 
 @pytest.mark.usefixtures("engine")
-def test_the_remedy_for_a_pruned_container_with_mounts_names_its_service(cluster: str) -> None:
+def test_the_remedy_for_a_pruned_container_with_mounts_names_both_services(cluster: str) -> None:
     async def steps(made: DockerRuntime) -> None:
         with pytest.raises(RuntimeFailure) as caught:
             await made.start(assignment(2, "web", beside={"data": 1}, volumes_from=("data:ro",)))
         why = (
             "it needs the mounts of data, which has no container. If that has completed and was "
-            "pruned, `orbctl restart shop.data` runs it again"
+            "pruned, `orbctl restart shop.data shop.web` runs both again"
         )
         assert (str(caught.value), caught.value.temporary) == (why, True)
 

@@ -36,9 +36,11 @@ async def joined_containers(here: TaskContainers, assignment: Assignment) -> Map
     for service in joined_by(container):
         found = await here.find(TaskId(joined_task(assignment, service)))
         if found is None and not must_run(container, service):
+            app = assignment.replica.app  # this task would keep waiting for the same container
+            both = f"{app}.{service} {app}.{assignment.replica.service}"
             message = (
                 f"it needs the mounts of {service}, which has no container. If that has completed "
-                f"and was pruned, `orbctl restart {assignment.replica.app}.{service}` runs it again"
+                f"and was pruned, `orbctl restart {both}` runs both again"
             )
             raise RuntimeFailure(message, temporary=True)
         if found is None or (must_run(container, service) and found["State"] != "running"):
