@@ -14,9 +14,10 @@ from agent.runtime.containers.body import LABEL_CLUSTER, LABEL_OWNER, LABEL_TASK
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.other_writers import OtherWriters
 from orb.spec import Mount, MountKind, VolumeSpec
+from orb.volumes import nameless
 from tests.agent.builders import an_assignment
 from tests.agent.test_docker_volumes import Left
-from tests.factories import a_task_spec, a_volume
+from tests.factories import a_replica_key, a_task_spec, a_volume
 
 OWNER = Owner("cluster", "n1")
 NAMED = replace(a_volume(), volume=VolumeSpec(name="data", outside_name="shop_data"))
@@ -114,6 +115,8 @@ def test_data_may_be_in_a_folder_below_the_volume_of_the_image() -> None:
         return refused(mount, others=others, Mounts=[BOUND | {"Destination": target}])
 
     assert below("/data/pgdata") == refused(BIND)
+    anonymous = replace(a_volume(), source=nameless(a_replica_key(), "/data"), target="/data")
+    assert below("/data/pgdata", anonymous) == refused(BIND)
 
     assert not below("/database")
     assert not below("/data/.ssh", replace(a_volume(), target="/data")), "its data is elsewhere"

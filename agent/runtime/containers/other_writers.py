@@ -24,7 +24,7 @@ from agent.runtime.lookups import Lookups
 from orb.images import full_name
 from orb.spec import Mount, MountKind, VolumeSpec
 from orb.trust import normal
-from orb.volumes import is_on_one_node, keeps_data
+from orb.volumes import is_nameless, is_on_one_node, keeps_data
 from orb.work import Assignment
 
 _COMPOSE_SERVICE: Final = "com.docker.compose.service"
@@ -45,14 +45,15 @@ class OtherWriters:
 
     async def refuse(self, assignment: Assignment, declared: Collection[str]) -> None:
         """Raise RuntimeFailure if one runs the task's program on its data. *declared* are the
-        volumes of its image. If the task mounts nothing at one, its data is in folders below."""
+        volumes of its image. If one stays anonymous, the data may be in a folder below it."""
         mounts = assignment.spec.container.mounts
-        unmounted = tuple(f"{each}/" for each in {*declared} - {one.target for one in mounts})
+        chosen = {one.target for one in mounts if one.source and not is_nameless(one.source)}
+        unnamed = tuple(f"{each}/" for each in declared if each not in chosen)
         wanted = {
             one.target: one
             for one in filter(_is_shared, mounts)
             if one.target in declared
-            or (one.target.startswith(unmounted) and not await self._is_file(one))
+            or (one.target.startswith(unnamed) and not await self._is_file(one))
         }
         if not wanted:
             return
