@@ -4,7 +4,7 @@ The restart policy and its back-off determine the time. A command asks for exact
 than the pass saw, for many replicas at once.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -277,6 +277,7 @@ def replacements(
     chosen: Iterable[tuple[Place, str]],
     *,
     names_successor: bool = False,
+    avoid: Callable[[Place], tuple[NodeName, ...]] = lambda _: (),
 ) -> Iterator[CreateTasks | StopTasks]:
     """Replace the wanted tasks of each replica: create new ones next to them, or stop them first if
     necessary (`restart` then creates the new ones).
@@ -290,7 +291,7 @@ def replacements(
             successor = place.service.revision if names_successor else 0
             stops.setdefault((reason, successor), []).extend(task.id for task in place.wanted)
         else:
-            creations.append(creation(place, cause, reason))
+            creations.append(creation(place, cause, reason, avoid=avoid(place)))
     yield from merged(creations)
     yield from stopped(stops)
 

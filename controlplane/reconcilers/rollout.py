@@ -25,6 +25,7 @@ from controlplane.reconcilers.replica_tasks import (
     replacements,
     stopped,
 )
+from controlplane.reconcilers.restart import nodes_to_avoid
 from controlplane.reconcilers.returning import is_withdrawn
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.steps import size, wanted_new
@@ -65,6 +66,7 @@ def rollout(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
         Cause.UPDATE,
         ((place, f"update to release {place.service.revision}") for place in chosen),
         names_successor=survey.state.rules >= PROVEN_FIRST_RULES,
+        avoid=lambda place: nodes_to_avoid(survey, place) if place.replica.lacks else (),
     )
     yield from directed(survey, updates)
     back = ((one, f"back to release {one.stays_at}") for one in withdrawn if one.stays_at)

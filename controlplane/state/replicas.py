@@ -41,6 +41,9 @@ HEALTHY_AFTER_MS: Final = 10 * 60 * 1_000
 LACKING_NODES_MAX: Final = 20
 """Nodes without a path that are recorded for a replica; the oldest are dropped first."""
 
+LOOKS_FREELY_RULES: Final = 3
+"""Since these rules, looking for a path on a node uses up no attempt of the restart policy."""
+
 NO_TASK: Final = TaskId(0)
 NEEDS_A_START_RULES: Final = 3
 """Since these rules, a node does not become the home of a replica if no container could start."""
@@ -92,7 +95,13 @@ def _shares_new_data(state: State, key: ReplicaKey) -> bool:
 
 
 def note(
-    state: State, stamp: Stamp, before: Task, after: Task, *, is_to_blame: bool = True
+    state: State,
+    stamp: Stamp,
+    before: Task,
+    after: Task,
+    *,
+    is_to_blame: bool = True,
+    is_attempt: bool = True,
 ) -> None:
     """Update the home and the failures of a replica after a change of its task."""
     if before.desired is not Desired.RUN or after.state is before.state:
@@ -103,7 +112,7 @@ def note(
     replica = _with_home(state, old, after, is_unseen=not is_to_blame)
     if after.ended and replica.failures and _was_healthy(stamp, before):
         replica = replace(replica, failures=(), failed_on=())
-    has_failed = after.ended and is_to_blame and _counts_as_failure(state, after)
+    has_failed = after.ended and is_to_blame and is_attempt and _counts_as_failure(state, after)
     if has_failed and _is_wanted_revision(state, after):
         replica = _with_failure(replica, stamp, after, _failures_kept(state, after))
     if replica is not old:
@@ -248,6 +257,17 @@ def _reset(state: State, replica: Replica) -> None:
     for task in state.tasks_in(replica.key):
         if task.ended and task.desired is Desired.RUN:
             indexes.put_task(state, changed(task, desired=Desired.STOP))
+
+
+def has_only_looked(state: State, task: Task, report: Report) -> bool:
+    """Whether the task has found that one more node lacks its paths. That is no attempt: its
+    program has not run, and a node only creates a folder once the others are known to lack it."""
+    replica = state.replicas.get(task.replica)
+    if state.rules < LOOKS_FREELY_RULES or replica is None:
+        return False
+    is_news = task.node not in replica.lacks and len(replica.lacks) < LACKING_NODES_MAX
+    has_run = task.started_at is not None or task.exit_code is not None
+    return report.path_missing and task.ended and is_news and not has_run
 
 
 def note_paths(state: State, task: Task, report: Report) -> None:

@@ -43,9 +43,7 @@ def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
         if after.state is before.state and after == before:
             taken += is_noted
             continue
-        indexes.put_task(state, after)
-        replicas.note(state, stamp, before, after, is_to_blame=not one.unseen)
-        replicas.note_paths(state, after, one)
+        _store(state, stamp, before, after, one)
         taken += 1
         if after.ready and not before.ready:
             ready.append(after)
@@ -53,6 +51,16 @@ def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
             _record(state, stamp, before, after)
     events.record_tasks(state, stamp, "task.ready", ready, f"ready on {command.node}", command.node)
     return Applied(number=taken, changed=taken > 0)
+
+
+def _store(state: State, stamp: Stamp, before: Task, after: Task, seen: Report) -> None:
+    """Store the changed task, and what it means for its replica."""
+    if has_looked := replicas.has_only_looked(state, after, seen):
+        after = changed(after, desired=Desired.STOP)  # so that no restart policy applies to it
+    indexes.put_task(state, after)
+    is_to_blame = not seen.unseen
+    replicas.note(state, stamp, before, after, is_to_blame=is_to_blame, is_attempt=not has_looked)
+    replicas.note_paths(state, after, seen)
 
 
 def _is_news(task: Task, seen: Report) -> bool:

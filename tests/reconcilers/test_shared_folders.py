@@ -8,7 +8,7 @@ from controlplane.dispatcher.assignments import may_make_paths
 from controlplane.state.tables import Task
 from orb.ids import TaskId
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
-from orb.spec import Mount, MountKind, Placement, Port, PublishMode
+from orb.spec import Mount, MountKind, Placement, Port, PublishMode, RestartCondition, RestartPolicy
 from orb.work import Report
 from tests.factories import a_service_spec, a_task_spec, a_volume, some_resources
 from tests.reconcilers.settling import Toy, runs_well
@@ -18,6 +18,7 @@ DATA, MORE = (
     Mount(kind=MountKind.BIND, source=path, target=path, create_host_path=True)
     for path in ("/srv/data", "/srv/more")
 )
+NEVER = RestartPolicy(condition=RestartCondition.NONE)
 
 
 def without_paths(toy: Toy) -> set[tuple[str | None, str]]:
@@ -47,6 +48,52 @@ def test_services_that_bind_the_same_new_folder_share_it(nodes: int) -> None:
     toy.run(20)
     assert toy.where("web/1") == toy.where("work/1") == sorted({str(node) for node, _ in having})
     assert toy.release()[1] is ReleaseStatus.DONE
+
+
+@pytest.mark.parametrize("policy", [NEVER, RestartPolicy(attempts_max=1)])
+@pytest.mark.parametrize("nodes", [2, 3, 4, 7])
+def test_looking_for_a_folder_uses_up_no_attempt(nodes: int, policy: RestartPolicy) -> None:
+    toy = Toy(nodes=nodes)
+    having = without_paths(toy)
+    toy.apply_app(
+        replace(a_service_spec("web", replicas=1, mounts=(DATA,)), restart=policy),
+        replace(a_service_spec("work", replicas=1, mounts=(DATA, MORE)), restart=policy),
+    )
+    toy.run(20)
+    assert toy.where("web/1") == toy.where("work/1") == sorted({str(node) for node, _ in having})
+    assert toy.release()[1] is ReleaseStatus.DONE
+    assert [replica.failures for replica in toy.state.replicas.values()] == [(), ()]
+
+
+@pytest.mark.parametrize("is_there", [True, False])
+@pytest.mark.parametrize("nodes", [2, 6])
+def test_a_new_version_looks_for_a_folder_while_the_old_one_serves(
+    nodes: int, *, is_there: bool
+) -> None:
+    toy = Toy(nodes=nodes)
+    having = without_paths(toy)
+    having.update([(f"n{nodes}", DATA.source)] if is_there else [])
+    toy.apply_app(a_service_spec(replicas=1))
+    toy.run(5)
+    toy.apply_app(a_service_spec(replicas=1, mounts=(replace(DATA, read_only=True),)))
+    toy.run(60)
+    assert toy.release()[:2] == (2, ReleaseStatus.DONE)
+    assert toy.where("web/1") == [node for node, _ in having]
+
+
+@pytest.mark.parametrize(("nodes", "tries"), [(1, 2), (3, 4), (25, 21)])
+def test_the_search_for_a_path_that_no_node_may_create_ends(nodes: int, tries: int) -> None:
+    toy, tried = Toy(nodes=nodes), set[TaskId]()
+
+    def behaviour(task: Task) -> Report:
+        tried.add(task.id)
+        return Report(task=task.id, state=TaskState.FAILED, path_missing=True)
+
+    toy.behaviour = behaviour
+    mounts = (replace(DATA, create_host_path=False),)
+    toy.apply_app(replace(a_service_spec(replicas=1, mounts=mounts), restart=NEVER))
+    toy.run(120)
+    assert (len(tried), toy.release()[1]) == (tries, ReleaseStatus.FAILED)
 
 
 @pytest.mark.parametrize("others", [(), ("web",)])
