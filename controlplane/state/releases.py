@@ -19,6 +19,7 @@ from controlplane.state import (
     last_uses,
     lent_data,
     own_copies,
+    redeclared,
     release_tasks,
     replicas,
     scaling,
@@ -154,7 +155,7 @@ def release(
     events.record(state, stamp, "release.made", told, events.of_app(key))
     signed = certificates.told(state, hosts, certificates.hosts_in(state, key))
     notes = (*_chosen(state, key, had), *signed, *scaling.about_replicas(state, made, earlier))
-    return Applied(number=number, details=(*lines, *notes))
+    return Applied(number=number, details=(*lines, *notes, *redeclared.told(state, spec, earlier)))
 
 
 def _may_cure(state: State, origin: Origin, spec: AppSpec, before: Release | None) -> bool:

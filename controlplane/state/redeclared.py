@@ -1,0 +1,56 @@
+"""Warns of changed volumes and networks where the result differs from what a change suggests.
+
+An engine can change neither of them: a service gets another one, or the former one as it is.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from controlplane.state.tables import State
+from orb.container import NetworkSpec
+from orb.spec import AppSpec, VolumeSpec
+
+WARNS_RULES: Final = 3
+"""Since these rules, a release warns of them."""
+
+
+def told(state: State, spec: AppSpec, earlier: AppSpec | None) -> Iterator[str]:
+    """A warning for each such volume and network."""
+    if earlier is None or state.rules < WARNS_RULES:
+        return
+    volumes, networks = {one.name: one for one in earlier.volumes}, _networks(earlier)
+    for volume in spec.volumes:
+        if effect := _of_volume(volumes.get(volume.name, volume), volume):
+            yield f"warning: the volume {volume.name} {effect}"
+    for name, network in _networks(spec).items():
+        if effect := _of_network(networks.get(name, network), network):
+            yield f"warning: the network {name} {effect}"
+
+
+def _of_volume(old: VolumeSpec, new: VolumeSpec) -> str:
+    other = "is another one now: it does not get the former data, which stays where it is"
+    names = [one.outside_name or (one.name if one.external else "") for one in (old, new)]
+    if names[0] != names[1]:
+        may_be_own = not all(names) and "".join(names).startswith("orb-")
+        return "" if may_be_own else other
+    is_local = {old.driver, new.driver} <= {"", "local"}
+    if old.external or new.external or not is_local or old.driver_opts == new.driver_opts:
+        return ""
+    if new.outside_name and not new.driver_opts:
+        return "keeps the `driver_opts` that it was created with. Change its `name` too"
+    return other
+
+
+def _networks(spec: AppSpec) -> dict[str, NetworkSpec]:
+    containers = (service.task.container for service in spec.services)
+    return {one.name: one for each in containers for one in each.networking.networks}
+
+
+def _of_network(old: NetworkSpec, new: NetworkSpec) -> str:
+    if new.external or not new.outside or old.outside != new.outside:
+        return ""
+    if replace(old, external=False, outside_name=new.outside_name) == new:
+        return ""
+    why = "an engine cannot change a network"
+    return f"may keep its former settings: {why}. Change its `name` too, in all apps that use it"

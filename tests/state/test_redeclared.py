@@ -1,0 +1,78 @@
+"""A release says what a change of a volume or network really does."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from controlplane.state.apply import apply
+from controlplane.state.commands import Applied, ApplyApp, Entry
+from orb.container import Networking, NetworkSpec
+from orb.spec import AppSpec, VolumeSpec
+from tests.factories import NOW, a_service_spec, an_app_spec
+from tests.reconcilers.settling import Toy
+
+OTHER = (
+    "warning: the volume data is another one now: it does not get the former data, which stays "
+    "where it is"
+)
+SAME = (
+    "warning: the volume data keeps the `driver_opts` that it was created with. Change its `name` "
+    "too"
+)
+KEPT = (
+    "warning: the network back may keep its former settings: an engine cannot change a network. "
+    "Change its `name` too, in all apps that use it"
+)
+NAMED, DISK = {"outside_name": "common"}, {"driver_opts": {"device": "/dev/sdb"}}
+
+Settings = dict[str, Any]
+
+
+def warnings(*specs: AppSpec) -> list[str]:
+    state, found = Toy(nodes=1).state, []
+    for spec in specs:
+        command = ApplyApp(environment="default", spec=spec)
+        answer = apply(state, Entry(command=command, now=NOW), state.index + 1)
+        assert isinstance(answer, Applied)
+        found += [line for line in answer.details if line.startswith("warning")]
+    return found
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        ({}, NAMED, [OTHER]),
+        (NAMED, {}, [OTHER]),
+        ({}, {"external": True}, [OTHER]),
+        ({}, DISK, [OTHER]),
+        (DISK, {}, [OTHER]),
+        (NAMED | DISK, NAMED, [SAME]),
+        (NAMED, NAMED | {"external": True}, []),
+        ({}, {"outside_name": "orb-3f9a1c-n1-default-shop-data"}, []),
+        ({}, {"driver": "local", "labels": {"a": "b"}}, []),
+    ],
+)
+def test_a_changed_volume(old: Settings, new: Settings, expected: list[str]) -> None:
+    volumes = (VolumeSpec(name="data", **each) for each in (old, new))
+    assert warnings(*(replace(an_app_spec(), volumes=(one,)) for one in volumes)) == expected
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        (NAMED, NAMED | {"internal": True}, [KEPT]),
+        (NAMED, {"outside_name": "closed", "internal": True}, []),
+        (NAMED, NAMED | {"external": True}, []),
+        (NAMED | {"external": True}, NAMED, []),
+        ({}, {"internal": True}, []),
+    ],
+)
+def test_a_changed_network(old: Settings, new: Settings, expected: list[str]) -> None:
+    def app(settings: Settings) -> AppSpec:
+        networking = Networking(networks=(NetworkSpec(name="back", **settings),))
+        web = a_service_spec()
+        container = replace(web.task.container, networks=("back",), networking=networking)
+        return an_app_spec(replace(web, task=replace(web.task, container=container)))
+
+    assert warnings(app(old), app(new)) == expected
