@@ -112,10 +112,11 @@ VOLUME: Final[Table] = table(
     honoured(
         "driver_opts",
         "options of the driver, such as NFS or a size; paths and disks need permission. A change "
-        "leads to another volume, without the former data",
+        "leads to another local volume, without the former data; one with a `name` keeps them if "
+        "you remove them all",
     ),
     honoured("external", "it exists on the node; Orb neither creates nor removes it"),
-    honoured("labels", "labels of the volume"),
+    honoured("labels", "labels of a new volume"),
     honoured("name", "the name in the engine; default: derived from the app"),
     partly("x-orb", "settings of Orb"),
 )
@@ -137,7 +138,11 @@ NETWORK: Final[Table] = table(
     ),
     honoured("ipam", "the address ranges and their driver"),
     honoured("labels", "labels of the network"),
-    honoured("name", "the name in the engine; default: derived from the app"),
+    honoured(
+        "name",
+        "a name by which apps share it; in the engine it may be longer. Change it with any other "
+        "setting: an engine cannot change a network",
+    ),
 )
 IPAM: Final[Table] = table(
     honoured("config", "the address ranges"),

@@ -47,6 +47,8 @@ def with_jobs(root: MapNode, problems: Problems) -> MapNode:
             found[job_name] = Entry(step.place, _job(service, step, problems))
             service = _with_dependency(plain, job_name, step.place)
             problems.note(step.place, f"this step runs as the job {job_name} before {name}")
+        if service is not plain:
+            _warn_of_anonymous_volumes(name, plain, problems)
         found[name] = Entry(entry.key_place, service)
     inner = Entry(section.key_place, replace(section.node, entries=found))
     return replace(root, entries={**root.entries, "services": inner})
@@ -56,6 +58,22 @@ def is_step_of(job: str, service: str) -> bool:
     """Whether the job is a step of the service."""
     owner, _, number = job.rpartition(_STEP)
     return owner == service and number.isdecimal()
+
+
+def _warn_of_anonymous_volumes(name: str, service: MapNode, problems: Problems) -> None:
+    """In Compose a step writes to those of its service. A job has its own."""
+    volumes = service.entries["volumes"].node if "volumes" in service.entries else None
+    for item in volumes.items if isinstance(volumes, ListNode) else ():
+        if _is_anonymous(item):
+            message = f"{name} does not get what its `pre_start` writes to this anonymous volume"
+            problems.warn(item.place, message, "If it must, use a named volume.")
+
+
+def _is_anonymous(volume: Node) -> bool:
+    if not isinstance(volume, MapNode):
+        return isinstance(volume, Scalar) and ":" not in volume.text
+    kind = volume.entries["type"].node if "type" in volume.entries else None
+    return "source" not in volume.entries and isinstance(kind, Scalar) and kind.text == "volume"
 
 
 def _job(service: MapNode, step: Node, problems: Problems) -> MapNode:

@@ -194,11 +194,11 @@ _BINDS: Final = (
     "**Other binds** may contain data, so Orb never converts them. Neither does it convert a",
     "read-only bind of a path that another service writes to, as certbot writes certificates for a",
     "web server. They are paths of the node, and the service runs only on nodes that have them. If",
-    "no node has a folder, the first one creates it empty. A node that is drained, full or off may",
-    "have it: the service waits until it takes tasks again, or until you create the folder on",
-    "another node. `apply` warns if the folder has content on your machine. Use a named volume for",
-    "data. If services write only above or below the path of a read-only bind, it is converted,",
-    "and `apply` warns that it does not get their changes.",
+    "no node has a folder, one creates it empty. Orb asks only six: with more nodes, set",
+    "`placement`. A node that is drained, full or off may have it: the service waits for that, or",
+    "until you create the folder on another. `apply` warns if the folder has content on your",
+    "machine. Use a named volume for data. If services write only above or below the path of a",
+    "read-only bind, it is converted, and `apply` warns that it does not get their changes.",
     "",
     "If your machine is the only node, every bind is the path itself. A changed small file in a",
     "read-only bind makes a release there too.",
@@ -359,7 +359,7 @@ def _steps() -> Iterator[str]:
     """The keys of `pre_start`, most of which are those of a service."""
     inherited = ", ".join(f"`{name}`" for name in service.OF_CONTAINER)
     yield f"A step also accepts these keys of a service: {inherited}."
-    yield "It inherits them from its service, except `hostname`, aliases and fixed addresses."
+    yield "It inherits them, except `hostname`, aliases, fixed addresses and anonymous volumes."
     yield "The `constraints` and `x-orb.priority` of the service apply to its steps too."
     yield "Its `deploy.resources` do not, except the limit of memory beside a `memswap_limit`."
     yield ""

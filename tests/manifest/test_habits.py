@@ -166,6 +166,24 @@ def test_a_step_has_neither_the_names_nor_the_addresses_of_its_service(
     assert step(identity) == step("networks: [back]")
 
 
+@pytest.mark.parametrize(
+    ("volume", "count"),
+    [
+        ("/data", 1),
+        ("{type: volume, target: /data}", 1),
+        ("'data:/data'", 0),
+        ("{type: volume, source: data, target: /data}", 0),
+        ("{type: tmpfs, target: /data}", 0),
+    ],
+)
+def test_a_step_does_not_share_an_anonymous_volume(tmp_path: Path, volume: str, count: int) -> None:
+    keys = f"pre_start: [{{command: a}}, {{command: b}}], volumes: [{volume}]"
+    text = f"services: {{web: {{image: i, {keys}}}}}\nvolumes: {{data: }}\n"
+    said = [line.partition("warning: ")[2] for line in warnings_of(tmp_path, text)]
+    effect = "web does not get what its `pre_start` writes to this anonymous volume"
+    assert said == [f"{effect}\n  If it must, use a named volume."] * count
+
+
 def test_a_step_runs_only_where_its_service_may_run(tmp_path: Path) -> None:
     """It gets the secrets of the service, and prepares the folders that this binds."""
     placement = "{constraints: [node.labels.zone == safe], max_replicas_per_node: 1}"
