@@ -30,8 +30,8 @@ VERDICTS: Final = "type ipv4_addr : verdict"
 VERDICTS_OF_NETWORKS: Final = "type ipv4_addr : verdict; flags interval"
 TASKS: Final = "typeof ip daddr . numgen random mod 2 : ip daddr"
 
-ENGINE_CARDS: Final = ("orb-*", "br-*", "docker0")
-"""The bridges of Orb's networks, of networks that users create, and of the engine."""
+OVERLAY_CARD: Final = "docker_gwbridge"
+"""Containers on overlay networks leave by this bridge, with addresses that they do not list."""
 
 SLOTS_MAX: Final = 1_000
 """Slots of one service, unless it has more tasks: weights are rounded to fit."""
@@ -148,7 +148,7 @@ def _fixed_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
     """The chains that do not depend on tasks or networks."""
     services, card = plan.service_range, card_name(plan.cluster)
     # Another machine on the network could otherwise send packets in the name of a container.
-    spoofed = f'ip saddr @inside iifname != "{card}" meta iifkind != "bridge" drop'
+    spoofed = f'ip saddr @inside iifname != "{card}" jump bridged'
     balanced = f"ip daddr @inside ct original ip daddr {services}"
     balance = f'ip daddr {services} meta iifkind "bridge" ip daddr vmap @count'
     to_proxy = "ip daddr . tcp dport @proxied"
@@ -219,6 +219,8 @@ def _judging_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
             "meta l4proto tcp reject with tcp reset",
             "reject with icmp port-unreachable",
         ),
+        # A physical card has no kind, so `iifkind != "bridge"` would not match it.
+        "bridged": ('meta iifkind "bridge" return', "drop"),
         "failing": (
             "type filter hook postrouting priority -10; policy accept;",
             # The task has just ended, or nobody knows its address yet. The caller's kernel repeats
@@ -243,14 +245,14 @@ def _judging_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
 
 def _outer(resolver: IPv4Address) -> tuple[str, ...]:
     """The rules for callers of services from outside of the cluster's ranges. Programs of this
-    machine pass. Packets are dropped instead of refused: the caller may be a task that has just
-    started, perhaps with the address of another one."""
+    machine pass, other machines do not. Packets are dropped instead of refused: the caller may be a
+    task that has just started, perhaps with the address of another one."""
     return (
         f"ip daddr {resolver} accept",
         "ip saddr @free accept",
         "ip saddr vmap @several",
         "ip saddr @guests drop",
-        *(f'iifname "{card}" drop' for card in ENGINE_CARDS),
+        f'iifname != "lo" iifname != "{OVERLAY_CARD}" drop',
     )
 
 

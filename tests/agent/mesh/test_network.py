@@ -182,6 +182,29 @@ def test_a_container_outside_of_the_ranges_reaches_only_services_on_its_networks
     }
 
 
+def test_other_machines_reach_no_address_of_a_service(tmp_path: Path) -> None:
+    """Not even if they send everything to a node, by a bridge of that machine or another card."""
+    services = (a_service(SHOP, "shop", shop_task(1)), Service(address=NEWS, zones=("news",)))
+    with machines(2, tmp_path) as (node, outside):
+        cluster = Cluster([node])
+        cluster.begin(free=frozenset(), services=services)
+        node.serve("machine")
+        outside.run("ip", "route", "add", "10.234.0.0/15", "via", "192.0.2.1")
+        found = {"eth0": [outside.ask(str(at))[0] for at in (SHOP, NEWS)]}
+        for number, bridge in enumerate(("br-lan", "br0", "docker_gwbridge")):
+            node.add_network(bridge, f"192.168.{number}.1/24")
+            node.add_container(f"host{number}", (bridge, f"192.168.{number}.2/24"))
+            answers = (node.ask(str(at), container=f"host{number}") for at in (SHOP, NEWS))
+            found[bridge] = [answer.split()[0] for (answer,) in answers]
+
+    assert found == {
+        "eth0": [REFUSED, "TIMEOUT"],
+        "br-lan": ["TIMEOUT", "TIMEOUT"],
+        "br0": ["TIMEOUT", "TIMEOUT"],
+        "docker_gwbridge": ["shop1", "machine"],
+    }
+
+
 def test_the_way_out_has_the_machines_address_except_from_internal_networks(tmp_path: Path) -> None:
     """The third machine is on the link, but not in the cluster."""
     with machines(3, tmp_path) as found:
