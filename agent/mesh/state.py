@@ -74,7 +74,8 @@ class MeshState:
         if blocked:
             remedy = "the engine or a firewall there drops packets to containers"
         elif all(peer.is_connected for peer in silent):
-            remedy = f"let them answer pings of {self.mtu} bytes"
+            # The last handshake may be from before the port was closed.
+            remedy = f"keep the UDP port open, and let them answer pings of {self.mtu} bytes"
         elif self.way is Way.ROUTES:
             remedy = "plain routes need all nodes on one link"
         else:

@@ -95,7 +95,8 @@ def test_peers_that_do_not_answer_are_named() -> None:
         "open the UDP port between the nodes"
     )
     assert trouble(Way.WIREGUARD, deaf) == (
-        f"no answer from n5 (192.0.2.5:51820), {forwarded}: let them answer pings of 1420 bytes"
+        f"no answer from n5 (192.0.2.5:51820), {forwarded}: keep the UDP port open, and let them "
+        "answer pings of 1420 bytes"
     )
     assert trouble(Way.ROUTES, closed) == (
         f"no answer from n4 (192.0.2.4:51820), {forwarded}: plain routes need all nodes on one link"
