@@ -30,7 +30,7 @@ from agent.log_forwarding import Tasks, forward_to
 from agent.metrics.gauge import KernelGauge
 from agent.metrics.node import NodeReader
 from agent.metrics.tasks import TaskReader
-from agent.network.addresses import free_at, ip_of, own_address
+from agent.network.addresses import ip_of, own_address
 from agent.network.setup import Made, leave, make
 from agent.previous_runtime import previous_runtime, remember
 from agent.reporter import Reporter
@@ -294,7 +294,7 @@ def _docker(config: AgentConfig, address: str, made: Made) -> Runtime:
         Firewall() if Firewall().is_ours else None,
         is_reached=made.services is not None,
         ranges=config.container_ranges,
-        free_at=(lambda _: ()) if config.proxy_address else free_at,
+        free_at=(lambda _: ()) if config.proxy_address else lambda one: made.free_at(address, one),
         # A network from blocks may consist of several parts, which only service addresses connect.
         blocks=made.blocks if made.services is not None else Blocks(),
         routes=made.route,

@@ -86,10 +86,16 @@ def _cards() -> Iterator[tuple[str, str]]:
             yield name, socket.inet_ntoa(cards[start + 20 : start + 24])
 
 
-def free_at(port: Port) -> Iterator[str]:
-    """The IPv4 addresses of this machine at which no program has a port."""
+def free_at(port: Port, *, may_take_all: bool = False) -> tuple[str, ...]:
+    """The IPv4 addresses of this machine at which no program has a port. If it *may_take_all* and
+    is free at all of them, this is `0.0.0.0`, which includes those that the machine gets later."""
+    everywhere = tuple(_free(port, _ALL[:1])) if may_take_all else ()
+    return everywhere or tuple(_free(port, own_ipv4()))
+
+
+def _free(port: Port, addresses: Sequence[str]) -> Iterator[str]:
     kind = socket.SOCK_DGRAM if port.protocol is Protocol.UDP else socket.SOCK_STREAM
-    for address in own_ipv4():
+    for address in addresses:
         with contextlib.suppress(OSError), socket.socket(socket.AF_INET, kind) as probe:
             if kind == socket.SOCK_STREAM:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

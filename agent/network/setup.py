@@ -17,7 +17,7 @@ from agent.contents import Contents
 from agent.mesh.commands import SystemCommands
 from agent.mesh.mesh import Mesh
 from agent.mesh.ownership import leave as leave_mesh
-from agent.network.addresses import ip_of, is_loopback, own_address, own_addresses
+from agent.network.addresses import free_at, ip_of, is_loopback, own_address, own_addresses
 from agent.network.base import Network, NoNetwork
 from agent.network.certificates import DiskCertificates
 from agent.network.datagrams import Datagrams
@@ -37,6 +37,7 @@ from agent.runtime.names import Addresses, NoCallers, Resolver
 from orb.clock import Clock
 from orb.ids import ServiceKey
 from orb.routes import Route
+from orb.spec import Port
 
 PROXY_FOLDER: Final = "proxy"
 """In the folder of the agent."""
@@ -72,6 +73,13 @@ class Made:
         if self.network.proxy or self.services is None or not self.services.has_containers:
             return self.meshing.trouble
         return NO_PROXY if self.had_proxy or not is_loopback(ip) else ""
+
+    def free_at(self, ip: str, port: Port) -> tuple[str, ...]:
+        """Where the node at *ip* can publish a port in host mode. `0.0.0.0` includes the addresses
+        of services, so the proxy must listen at other ports there. It also includes those of other
+        nodes on the loopback network."""
+        is_apart = self.services is None or (port.published or 0) < self.services.shift
+        return free_at(port, may_take_all=is_apart and not is_loopback(ip))
 
     def resolver(self) -> Resolver | None:
         """The resolver that containers use."""

@@ -4,6 +4,7 @@ import asyncio
 import socket
 import struct
 from dataclasses import replace
+from ipaddress import IPv4Address
 
 from agent.runtime.base import Running
 from agent.runtime.containers.body import Owner
@@ -203,6 +204,19 @@ def test_a_port_in_host_mode_is_published_at_all_addresses_of_the_node() -> None
     }
     (seen,) = bound_ports(body, "192.0.2.1")  # others need one place only
     assert (seen.address, seen.host) == ("192.0.2.1", 8443)
+
+
+def test_a_port_in_host_mode_that_is_free_everywhere_is_bound_once() -> None:
+    """An IPv6 address of the node needs its own binding."""
+    task = an_assignment(ports=(Port(target=80, published=8080, mode=PublishMode.HOST),))
+    everywhere = str(IPv4Address(0))
+
+    def bound(address: str) -> list[tuple[str, str]]:
+        ports = at_all_addresses(task, lambda _: (everywhere,), address).spec.ports
+        return [(each["HostIp"], each["HostPort"]) for each in bindings(ports, address)["80/tcp"]]
+
+    assert bound("192.0.2.1") == [(everywhere, "8080")]
+    assert bound("2001:db8::1") == [("2001:db8::1", "8080"), (everywhere, "8080")]
 
 
 def test_other_nodes_reach_a_port_in_host_mode_after_a_change_of_the_address() -> None:

@@ -260,7 +260,7 @@ def bindings(ports: Sequence[Port], address: str) -> dict[str, list[Mapping[str,
         if port.mode is PublishMode.HOST and port.published is not None:
             key[port.host_ip or address, str(port.published) if port.published else ""] = None
     for found in places.values():
-        if address not in {ip for ip, _ in found}:
+        if not any(_includes(ip, address) for ip, _ in found):
             found[address, ""] = None
     return {
         key: [{"HostIp": ip, "HostPort": number} for ip, number in found]
@@ -274,15 +274,19 @@ def at_all_addresses(
     """The task with its ports in host mode at all addresses of the node, as Docker publishes them:
     clients may come by another one than other nodes. Those where another program has the port are
     left out."""
-    ports = assignment.spec.ports
-    more = [
-        replace(port, host_ip=each)
-        for port in ports
-        if port.mode is PublishMode.HOST and port.published and not port.host_ip
-        for each in free_at(port)
-        if each != address
-    ]
-    return replace(assignment, spec=replace(assignment.spec, ports=(*ports, *more)))
+    ports: list[Port] = []
+    for port in assignment.spec.ports:
+        is_everywhere = port.mode is PublishMode.HOST and port.published and not port.host_ip
+        others = [each for each in free_at(port) if each != address] if is_everywhere else []
+        if not any(_includes(each, address) for each in others):
+            ports.append(port)
+        ports += (replace(port, host_ip=each) for each in others)
+    return replace(assignment, spec=replace(assignment.spec, ports=tuple(ports)))
+
+
+def _includes(ip: str, address: str) -> bool:
+    """Whether a port that is bound to *ip* answers at *address*."""
+    return ip == address or (ip == "0.0.0.0" and "." in address)  # noqa: S104 - only compared
 
 
 def by_engine(body: Mapping[str, Any]) -> dict[str, Any]:

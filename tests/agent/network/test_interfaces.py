@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from ipaddress import IPv4Address
 
 import pytest
 
@@ -26,3 +27,38 @@ def test_interfaces_of_the_machine_count_and_those_of_containers_do_not() -> Non
     done = subprocess.run(command, capture_output=True, text=True, check=True)
 
     assert done.stdout.split() == [f"192.0.2.{number + 1}" for number in range(len(OWN))]
+
+
+FREE = """
+import socket
+from types import SimpleNamespace
+from agent.network.setup import Made
+from orb.spec import Port
+
+def show(ip, published, shift):
+    made = Made(None, SimpleNamespace(shift=shift), None, None, None)
+    print(*made.free_at(ip, Port(target=80, published=published)))
+
+other = socket.create_server(("127.0.0.1", 53))
+show("192.0.2.1", 80, 32768)
+show("192.0.2.1", 53, 32768)
+show("192.0.2.1", 32848, 32768)
+show("192.0.2.1", 80, 0)
+show("127.0.0.1", 80, 32768)
+"""
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="a network of its own needs root")
+def test_a_port_in_host_mode_includes_later_addresses_unless_others_need_it() -> None:
+    """These are another program, the proxy at the addresses of services, and nodes on loopback."""
+    ip = required("ip")
+    script = f'{ip} link set lo up && {ip} address add 192.0.2.1 dev lo && "$0" -c "$1"'
+    command = [required("unshare"), "--net", "sh", "-c", script, sys.executable, FREE]
+
+    done = subprocess.run(command, capture_output=True, text=True, check=True)
+
+    assert done.stdout.splitlines() == [
+        str(IPv4Address(0)),
+        "192.0.2.1",
+        *["127.0.0.1 192.0.2.1"] * 3,
+    ]
