@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import inf
 from typing import Final, Generic, NamedTuple, TypeVar
 
+from controlplane.routing.new_paths import NewPaths
 from controlplane.state import claims
 from controlplane.state.former_revisions import last_done
 from controlplane.state.indexes import served_by
@@ -72,9 +73,23 @@ class MovedEntryPoints:
         self._moves: dict[AppKey, _Moves] = {}
         self._good: dict[AppKey, tuple[set[str], ByEntryPoint[bool]]] = {}
         self._sidecars: dict[AppKey, Mapping[str, Sequence[Service]]] = {}
+        self._paths = NewPaths(state, self._left_to_owners)
 
     def left_by(self, service: Service) -> EntryPoints:
-        """The entry points in the spec of the service at which others of its app still answer."""
+        """The entry points in the spec of the service at which others still answer."""
+        return {**self._left_to_owners(service), **self._left_to_shorter_paths(service)}
+
+    def _left_to_shorter_paths(self, service: Service) -> EntryPoints:
+        """The new paths for which the service has no task yet."""
+        state, new = self._state, list(self._paths.taken_over_by(service))
+        if not new or any(_served(state, service, service.revision)):
+            return NO_ENTRY_POINTS
+        first = first_port(service.spec)
+        early = (one for one in new if not _answers(state, service.key, (one.port or first, "tcp")))
+        return dict.fromkeys(one.where for one in early)
+
+    def _left_to_owners(self, service: Service) -> EntryPoints:
+        """Those that another service of its app has had."""
         moving = self._moves_in(service.key.owner).left.get(service.key.service, NO_ENTRY_POINTS)
         return {**self._left_by_outgoing(service), **moving}
 
@@ -84,9 +99,13 @@ class MovedEntryPoints:
         return self._moves_in(service.key.owner).kept.get(service.key.service)
 
     def exchanging(self, app: AppKey) -> Iterator[ServiceKey]:
-        """The remaining services between which an entry point moves."""
-        moves = self._moves_in(app)
+        """The remaining services between which an entry point moves, and those that await one."""
+        moves, state = self._moves_in(app), self._state
         yield from (ServiceKey(*app, name) for name in {**moves.left, **moves.kept})
+        known = state.apps.get(app)
+        if known and state.releases[app][known.release].status is not ReleaseStatus.DONE:
+            keys = (ServiceKey(*app, name) for name in state.services_of_app.get(app, ()))
+            yield from (key for key in keys if self._left_to_shorter_paths(state.services[key]))
 
     def with_moving_sidecars(self, service: Service, tasks: list[Task]) -> list[Task]:
         """The tasks without those that lack a sidecar which moves from a removed service to another

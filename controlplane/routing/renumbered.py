@@ -3,7 +3,8 @@
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from controlplane.routing.moved_entry_points import ByEntryPoint, entry_points_of
+from controlplane.routing.moved_entry_points import ByEntryPoint, EntryPoint, entry_points_of
+from controlplane.routing.new_paths import above
 from controlplane.state.tables import Service, State
 from orb.spec import ServiceSpec, TaskSpec
 from orb.work import BoundPort
@@ -22,9 +23,35 @@ def renumbered(state: State, service: Service, revision: int) -> Mapping[Numbere
     now = entry_points_of(service.spec)
     if own.issuperset(now.values()):
         return {}
-    before = ByEntryPoint(entry_points_of(_as_it_was(state, service, task)).items())
-    found = {port: before.get(entry_point) for entry_point, port in now.items() if port not in own}
-    return {port: known for port, known in found.items() if known}
+    former = entry_points_of(_as_it_was(state, service, task))
+    before = ByEntryPoint(former.items())
+    new = {entry_point: port for entry_point, port in now.items() if port not in own}
+    found = {port: known for at, port in new.items() if (known := before.get(at))}
+    used = set(now.values())
+    gone = {at: port for at, port in former.items() if at not in now and port not in used}
+    return {**dict(_with_other_rules(gone, new)), **found}
+
+
+def _with_other_rules(
+    gone: Mapping[EntryPoint, Numbered], new: Mapping[EntryPoint, Numbered]
+) -> Iterator[tuple[Numbered, Numbered]]:
+    """The new and the former port of rules that become wider or narrower in the same release."""
+    for where, port in gone.items():
+        if wider := _wider(where, new):
+            yield wider, port
+    for where, port in new.items():
+        if wider := _wider(where, gone):
+            yield port, wider
+
+
+def _wider(where: EntryPoint, ports: Mapping[EntryPoint, Numbered]) -> Numbered | None:
+    """The port of the rule among *ports* that gets the requests for a host and path."""
+    if not isinstance(where, str):
+        return None
+    host, _, path = where.partition("/")
+    any_host = f"*.{host.partition('.')[2]}/{path}"
+    rules = (*above(where), any_host, *above(any_host))
+    return next((ports[one] for one in rules if one in ports), None)
 
 
 def with_new_numbers(

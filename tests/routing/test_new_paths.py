@@ -1,0 +1,106 @@
+"""Requests for a path that a release adds to a host, or changes together with its port."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.dispatcher.routes import Routes
+from controlplane.state.tables import Service, State, Task
+from orb.ids import AppKey, ServiceKey
+from orb.lifecycle import ReleaseStatus
+from orb.spec import Port
+from orb.traffic import TLS_AUTO, Ingress
+from tests.factories import a_service, a_service_key, an_app_spec
+from tests.routing.test_handing import HOST, INSIDE, WEB, spec, state_after, task, the_route
+
+API = a_service_key("api")
+ROOT = replace(HOST, port=80)
+BELOW = replace(ROOT, path="/api/")
+BEFORE = spec("web", INSIDE, host=ROOT)
+
+
+def hosting(services: list[Service], *tasks: Task) -> State:
+    return state_after(BEFORE, services, task(1, "web/1"), *tasks)
+
+
+def with_api(*tasks: Task, rule: Ingress = BELOW) -> State:
+    api = a_service("api", spec=spec("api", INSIDE, host=rule, replicas=2), revision=2)
+    return hosting([api, a_service(spec=BEFORE)], *tasks)
+
+
+def paths(state: State, key: ServiceKey) -> list[str]:
+    return [rule.path for rule in the_route(state, key).rules]
+
+
+def test_a_new_service_gets_its_path_with_its_first_ready_task() -> None:
+    assert (paths(with_api(), WEB), paths(with_api(), API)) == (["/"], [])
+    assert paths(with_api(task(2, "api/1", revision=2)), API) == ["/api/"]
+
+
+def test_a_service_of_a_new_app_waits_too() -> None:
+    state, app = with_api(), AppKey(WEB.environment, "blog")
+    key = ServiceKey(*app, "api")
+    state.services[key] = replace(state.services.pop(API), key=key)
+    state.apps[app] = replace(state.apps[WEB.owner], key=app)
+    state.releases[app] = {2: state.releases[WEB.owner].pop(2)}
+    state.apps[WEB.owner] = replace(state.apps[WEB.owner], release=1)
+    state.services_of_app[app] = {"api": state.services_of_app[WEB.owner].pop("api")}
+    state.hosted[HOST.host] = {WEB: None, key: None}
+    assert paths(state, key) == []
+
+
+def test_nodes_get_the_path_when_the_release_is_done_without_a_task() -> None:
+    state = with_api()
+    routes = Routes(state)
+    routes.catch_up()
+    assert routes.of[API].rules == ()
+    state.index += 1
+    releases = state.releases[WEB.owner]
+    releases[2] = replace(releases[2], status=ReleaseStatus.DONE)
+    routes.catch_up()
+    assert [rule.path for rule in routes.of[API].rules] == ["/api/"]
+
+
+@pytest.mark.parametrize("rule", [replace(BELOW, host="api.example"), replace(BELOW, tls=TLS_AUTO)])
+def test_a_rule_with_a_new_host_or_certificate_does_not_wait(rule: Ingress) -> None:
+    assert paths(with_api(rule=rule), API) == ["/api/"]
+
+
+def test_a_service_that_is_down_keeps_a_path_that_it_has_had() -> None:
+    state = with_api()
+    releases = state.releases[WEB.owner]
+    releases[1] = replace(releases[1], spec=releases[2].spec)
+    assert paths(state, API) == ["/api/"]
+
+
+def test_a_path_does_not_go_to_a_shorter_one_that_is_new_too() -> None:
+    state = with_api()
+    releases = state.releases[WEB.owner]
+    releases[1] = replace(releases[1], spec=an_app_spec(spec("web", INSIDE)))
+    assert paths(state, API) == ["/api/"]
+
+
+@pytest.mark.parametrize(("port", "found"), [(80, ["/", "/api/"]), (90, ["/"])])
+def test_a_new_path_of_the_same_service_waits_for_its_port(port: int, found: list[str]) -> None:
+    after = replace(BEFORE, ingress=(ROOT, replace(BELOW, port=port)))
+    assert paths(hosting([a_service(spec=after, revision=2)]), WEB) == found
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "ports"),
+    [
+        (ROOT, BELOW, [80, 90]),
+        (BELOW, ROOT, [80, 90]),
+        (BELOW, replace(ROOT, host="*.example"), [80, 90]),
+        (replace(ROOT, host="*.example"), ROOT, [80, 90]),
+        (BELOW, replace(ROOT, path="/apis"), [80]),
+        (ROOT, replace(ROOT, host="other.example"), [80]),
+    ],
+)
+def test_old_tasks_answer_if_a_rule_changes_together_with_its_port(
+    before: Ingress, after: Ingress, ports: list[int]
+) -> None:
+    web = a_service(spec=spec("web", Port(target=90), host=replace(after, port=90)), revision=2)
+    state = state_after(spec("web", host=before), [web], task(1, "web/1"))
+    (old,) = the_route(state, WEB).targets
+    assert [port.container for port in old.ports] == ports
