@@ -3,14 +3,18 @@
 import os
 import socket
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import docker
 import pytest
 
+from agent.runtime.flows import Flow, forget_flows
 from agent.runtime.zones import BRIDGE_NAME
 from orb.ids import TaskId
+from orb.spec import Port, Protocol, PublishMode
+from tests.cluster.harness import free_port
 from tests.docker.test_docker_runtime import assignment, runtime
 
 pytestmark = [
@@ -43,6 +47,28 @@ async def test_a_new_container_is_found_at_an_address_that_nobody_had(
     assert before == [address, "INCOMPLETE"]
     assert new["IPAddress"] == address
     assert after[:3] == [address, "lladdr", new["MacAddress"]]
+
+
+async def test_a_client_that_has_sent_too_early_is_not_kept_from_a_udp_port(cluster: str) -> None:
+    """The kernel treats all datagrams of a client like the first one, which found no container."""
+    place, other = ("127.0.0.1", free_port()), ("127.0.0.1", free_port())
+    port = Port(target=53, published=place[1], protocol=Protocol.UDP, mode=PublishMode.HOST)
+    second = assignment(2, 2)
+    async with runtime(cluster) as made:
+        await made.start(assignment(1))  # the kernel follows flows once there are rules
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
+            client.sendto(b"early", place)
+            client.sendto(b"early", other)
+        before = flows_to(place, other)
+        await made.start(replace(second, spec=replace(second.spec, ports=(port,))))
+        assert (before, flows_to(place, other)) == ({place, other}, {other})
+
+
+def flows_to(*places: tuple[str, int]) -> set[tuple[str, int]]:
+    """Those of the places to which the kernel knows a flow of datagrams."""
+    found: list[Flow] = []
+    forget_flows(lambda flow: found.append(flow) is not None)
+    return {one.asked for one in found if one.protocol == socket.IPPROTO_UDP} & set(places)
 
 
 def ask_once(bridge: str, address: str) -> None:

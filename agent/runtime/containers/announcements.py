@@ -4,17 +4,22 @@ An engine gives the address of an ended container to the next one. If another pr
 the ended one, the kernel asks for the address for 3 s. Then it drops all packets that wait for the
 answer, also those of connections to the new container: they fail with "No route to host". An
 announcement answers at once. Docker 28 and newer send one too.
+
+The kernel must also learn of a container with a UDP port in host mode. A client that has sent while
+no container had the port would miss the new one for as long as it keeps sending, as a VPN does.
 """
 
+import asyncio
 import contextlib
 import socket
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from functools import partial
 from ipaddress import IPv4Address
 from typing import Any, Final
 
 from agent.runtime.base import Running
 from agent.runtime.containers.network_namespaces import within
+from agent.runtime.flows import Flow, forget_flows
 
 ETHERNET_ARP: Final = 0x0806
 EVERYBODY: Final = b"\xff" * 6
@@ -22,7 +27,7 @@ _REQUEST: Final = bytes.fromhex("0001 0800 06 04 0001")
 """The header of an ARP request for an IPv4 address over Ethernet."""
 
 
-def announce(inspected: Mapping[str, Any], known: Running | None) -> None:
+async def announce(inspected: Mapping[str, Any], known: Running | None) -> None:
     """Announce the addresses of a running container, unless it was already *known* with the same
     first process. Without the permission nothing is sent."""
     if known is not None and known.pid == inspected["State"]["Pid"]:
@@ -36,6 +41,26 @@ def announce(inspected: Mapping[str, Any], known: Running | None) -> None:
     if addresses:
         with contextlib.suppress(OSError):
             within(inspected["State"]["Pid"], inspected["Id"], partial(_send, addresses))
+    ports = {
+        int(place["HostPort"])
+        for key, places in (inspected["HostConfig"].get("PortBindings") or {}).items()
+        for place in places or ()
+        if key.endswith("/udp") and place["HostPort"].isdecimal()
+    }
+    if addresses and ports:
+        with contextlib.suppress(OSError):
+            await asyncio.to_thread(forget_flows, partial(_ends_at_node, ports))
+
+
+def _ends_at_node(ports: Collection[int], flow: Flow) -> bool:
+    """Whether datagrams to one of these ports of this machine are not passed on."""
+    address, port = flow.asked
+    if flow.protocol != socket.IPPROTO_UDP or port not in ports or flow.reached != flow.asked:
+        return False
+    with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        probe.bind((address, 0))  # only an address of this machine can be bound
+        return True
+    return False
 
 
 def announcement(hardware: bytes, address: IPv4Address) -> bytes:

@@ -388,7 +388,7 @@ class DockerRuntime:
     async def _inspect(self, identity: str, task: TaskId) -> Running:
         api = await self._engine.connect()
         inspected = await self._engine.read(api.inspect_container, identity)
-        announce(inspected, self._shown.get(identity))
+        await announce(inspected, self._shown.get(identity))
         image = await self._images.brings(inspected["Image"])
         running = await seen_of(self._engine, inspected, task, self._address, image.healthcheck)
         if running.has_network:
