@@ -72,6 +72,8 @@ class Surroundings:
     """The worker for snapshots, so that these never delay a sync of the log."""
     moved: Callable[[], Mapping[str, tuple[str, str]]] = dict
     """Members whose real addresses, for servers and for clients, differ from the agreed ones."""
+    expected_by: Callable[[str], str] = lambda _peer: ""
+    """The identity of this server's folder in the log of another server; empty if unknown."""
 
 
 class Phase(IntEnum):
@@ -175,6 +177,11 @@ class Core(ABC):
     @abstractmethod
     def voters(self) -> list[str]:
         """The names of the members that vote, sorted."""
+
+    @property
+    @abstractmethod
+    def known(self) -> Configuration:
+        """The members, and those removed since the last snapshot."""
 
     @abstractmethod
     def note_leader_contact(self) -> None:

@@ -3,7 +3,8 @@
 A majority of empty servers is not enough: they may belong to a cluster and have just lost their
 disks, while the others still hold the committed entries.
 
-When most servers of a cluster are lost for good, `recover` lets one continue alone with its data.
+When most servers of a cluster are lost for good, `recover` lets one continue alone with its data,
+under a new identity.
 """
 
 import socket
@@ -175,14 +176,16 @@ def go_on_alone(
                     f"otherwise stop {other} first, and add it later with an empty folder"
                 ),
             )
-    mine = members.get(name, member)
-    alone = {name: mine._replace(votes=True, identity=found.identity)}
+    disk.create(RECOVERED)  # first: the server must not be able to start alone without it
+    disk.sync_names()
+    # Former servers that return ignore the answers of another folder. Otherwise they would learn
+    # its term, and lead in a higher one.
+    identity = storage.change_identity()
+    alone = {name: members.get(name, member)._replace(votes=True, identity=identity)}
     skipped = int.from_bytes(salt()) % TERMS_SKIPPED_MAX
     term = max(found.hard.term, newest) + 1 + skipped
     command = bytes([Kind.MEMBERSHIP]) + encode_config(alone)
     records: list[Record] = [HardState(term, None), Entry(last + 1, term, command)]
-    disk.create(RECOVERED)  # first: the server must not be able to start alone without it
-    disk.sync_names()
     storage.append([found.replaced, *records] if found.replaced else records)
     return last
 

@@ -79,6 +79,11 @@ class Greetings:
         hello = self._hellos.get(peer)
         return hello.client if hello else ""
 
+    def expects(self, peer: str) -> str:
+        """The identity of this server's folder in the log of *peer*; empty if unknown."""
+        hello = self._hellos.get(peer)
+        return hello.expects if hello else ""
+
     def dialled(self, peer: str) -> str:
         """The address at which *peer* reached this server."""
         hello = self._hellos.get(peer)

@@ -225,7 +225,8 @@ class Install(Membership):
     def on_snapshot_chunk(self, peer: str, message: SnapshotChunk) -> None:
         """Write the next piece; after the last one, verify and install the snapshot."""
         if message.term < self.term:
-            self.send(peer, SnapshotReply(self.term, message.index, 0))
+            # Heartbeats tell it the term. A leader of 0.1 would take it from this answer also if
+            # it is of another folder.
             return
         self.follow(peer, message.term)
         if message.index <= self.commit_index:

@@ -182,11 +182,11 @@ class Receiver(Core):
 
     def on_append(self, peer: str, message: Append) -> None:
         """Check the append, truncate only at a conflict, append, and reply when it is durable."""
-        if self._lacks_committed(message):
+        if self._lacks_committed(peer, message):
             self.fail(self._apart(peer))
             return
         if message.term < self.term:
-            self.send(peer, AppendReply(self.term, False, message.prev_index, 0, 0, 0))  # noqa: FBT003 - a record
+            self._refuse_former_leader(peer, message)
             return
         self.follow(peer, message.term)
         prev, entries = message.prev_index, message.entries
@@ -214,11 +214,16 @@ class Receiver(Core):
         reply = AppendReply(self.term, True, index, message.round, 0, 0, full)  # noqa: FBT003 - a record
         self.send_when_durable(sequence, peer, reply)
 
-    def _lacks_committed(self, message: Append) -> bool:
+    def _refuse_former_leader(self, peer: str, message: Append) -> None:
+        self.send(peer, AppendReply(self.term, False, message.prev_index, 0, 0, 0))  # noqa: FBT003 - a record
+        if peer in self.known:  # a leader from before a recovery ignores that answer
+            self.tell_removed(peer)
+
+    def _lacks_committed(self, peer: str, message: Append) -> bool:
         """Whether the leader lacks an entry that this server has committed: one of the two has
         continued alone, or from an old copy."""
         if self.commit_index < self.agreed_alone and message.term < self.journal.last_term:
-            return True  # its log cannot have our last entry
+            return not self._is_left_behind(peer, message)  # its log cannot have our last entry
         if message.term < self.term:
             return False
         count = min(len(message.entries), self.commit_index - message.prev_index)
@@ -230,6 +235,17 @@ class Receiver(Core):
             return theirs != held
         newest = self.journal.term_at(self.journal.first_index)
         return newest is not None and theirs > newest  # it is in the snapshot; terms only grow
+
+    def _is_left_behind(self, peer: str, message: Append) -> bool:
+        """Whether this server may continue alone beside a leader of an earlier term.
+
+        It may if that leader has committed nothing without it, like one that was paused and removed
+        meanwhile. It also may if it has already led since its recovery from that leader's cluster.
+        """
+        if self.journal.term_at(message.commit) == message.term:
+            return True
+        has_led = self.voted_for == self.name
+        return has_led and self.around.expected_by(peer) not in {"", self.identity}
 
     def follow(self, peer: str, term: int) -> None:
         """Follow *peer*, which leads in *term*; the term is not older than ours."""

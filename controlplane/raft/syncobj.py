@@ -313,6 +313,7 @@ def open_log(  # noqa: PLR0913 - the whole surroundings of a server, by keyword
         disk=workers[0],
         bulk=workers[1],
         moved=lambda: transport.moved,
+        expected_by=transport.greetings.expects,
     )
     with contextlib.ExitStack() as undo:
         undo.callback(disk.close)

@@ -354,7 +354,6 @@ def test_a_recovered_server_with_new_peers_keeps_its_data_after_a_restart(writes
     for host in (survivor, peer):
         host.crash()
     kept = Storage(survivor.disk, SMALL.segment_bytes, lambda: b"saltsalt").load()
-    survivor.wiped = True  # it may stop
     world.ledger = old
     for host in former:
         host.start()
@@ -366,4 +365,4 @@ def test_a_recovered_server_with_new_peers_keeps_its_data_after_a_restart(writes
     world.run(15.0)
 
     found = Storage(survivor.disk, SMALL.segment_bytes, lambda: b"saltsalt").load()
-    assert (survivor.gone, found.snapshot, found.entries) == (True, None, kept.entries)
+    assert (survivor.gone, found.snapshot, found.entries) == (False, None, kept.entries)

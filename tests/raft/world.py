@@ -64,6 +64,7 @@ class Host:
             connected=partial(world.connected, self.name),
             wake=partial(self._wake, life),
             members=lambda _config: None,
+            expected_by=self._expected_by,
             disk=SimWorker(at, lambda: world.rng.uniform(0.0005, 0.004) * self.slow, self.crash),
             bulk=SimWorker(at, lambda: world.rng.uniform(0.001, 0.02) * self.slow, self.crash),
         )
@@ -89,6 +90,11 @@ class Host:
             self.world.forget(self.name)
         self.server = None
         self.disk.crash()
+
+    def _expected_by(self, peer: str) -> str:
+        server = self.world.hosts[peer].server
+        member = server.config.get(self.name) if server is not None else None
+        return member.identity if member is not None else ""
 
     def _alive(self, life: int, do: Callable[[], None]) -> None:
         if life != self.life:
