@@ -79,6 +79,7 @@ class ClusterLog:
         transport.folder_of = lambda name: (
             server.config[name].identity if name in server.config else ""
         )
+        transport.has_left = lambda name: name not in server.config
         transport.receive = self._receive
         server.choose_first_term()
         if len(transport.configured) > 1:

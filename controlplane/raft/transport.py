@@ -75,6 +75,8 @@ class PeerTransport:
         self.claims = Claims()
         self.folder_of: Callable[[str], str] = lambda _peer: ""
         """The identity of a member's folder in the log; empty for other servers."""
+        self.has_left: Callable[[str], bool] = lambda _peer: False
+        """Whether a known server is no longer a member."""
         self.too_old: Callable[[str], bool] = lambda _peer: False
         """Whether a member's program cannot read the log; it then gets no messages."""
         self.lost: Callable[[], bool] = lambda: False
@@ -220,7 +222,7 @@ class PeerTransport:
 
     def _inbound_one(self) -> Inbound:
         def greeted(peer: str, said: Hello | Known) -> None:
-            if isinstance(said, Hello) and peer not in self._known:
+            if isinstance(said, Hello) and (peer not in self._known or self.has_left(peer)):
                 self.claims.greeted(peer, said, self.hello.identity, _now())
             if connection in self._callers:
                 connection.close()
