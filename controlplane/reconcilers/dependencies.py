@@ -6,6 +6,7 @@ them. `what_next` explains what a replica without a task waits for.
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Final, NamedTuple
 
 from controlplane.reconcilers.data_in_use import (
@@ -18,6 +19,7 @@ from controlplane.reconcilers.data_in_use import (
 )
 from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.impossible_exchange import why_exchange_waits
+from controlplane.reconcilers.indirect_dependencies import needed_healthy, updates_ahead
 from controlplane.reconcilers.replica_tasks import (
     Place,
     has_succeeded,
@@ -218,6 +220,17 @@ def unmet(survey: Survey, service: Service) -> Iterator[tuple[ServiceKey, str]]:
         why = _unmet(survey, service, dependency)
         if why is not None:
             yield ServiceKey(*service.key.owner, dependency.service), why
+    app, state = service.key.owner, survey.state
+    for name in needed_healthy(service) if service.opened and service.is_stateful else ():
+        if app not in survey.updates_ahead:
+            services = (state.services[ServiceKey(*app, one)] for one in state.services_of_app[app])
+            survey.updates_ahead[app] = updates_ahead(services, partial(_is_updating, survey))
+        if (ahead := survey.updates_ahead[app].get(name, name)) != name:
+            yield ServiceKey(*app, ahead), f"waits for {ahead} to be healthy"
+
+
+def _is_updating(survey: Survey, other: Service) -> bool:
+    return not (_was_complete(survey.state, other) or _is_met(survey, other, Condition.HEALTHY))
 
 
 def _unmet(survey: Survey, service: Service, dependency: Dependency) -> str | None:

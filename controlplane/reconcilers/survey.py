@@ -45,8 +45,9 @@ class Survey:
     opening: dict[ServiceKey, bool] = field(default_factory=dict)
     """Caches whether the dependencies of a newest revision are met."""
     starts_no_tasks: dict[ServiceKey, bool] = field(default_factory=dict)
-    """Caches which services may start neither old nor new tasks, because others take over their
-    data."""
+    """Caches which services may start no tasks at all, because others take over their data."""
+    updates_ahead: dict[AppKey, Mapping[str, str]] = field(default_factory=dict)
+    """Caches for each service an update of one with data that it needs, perhaps indirectly."""
     exchange_waits: dict[ServiceKey, bool] = field(default_factory=dict)
     """Caches, by the first service of an exchange of data, whether one waits for other services."""
     exchange_in_use: dict[ServiceKey, str | None] = field(default_factory=dict)
