@@ -286,12 +286,10 @@ async def _follow_rollback(
         return [f"the servers no longer answer; they were returning to release {back.restores}"]
     if outcome(way) == "done":
         return [f"rolled back to release {back.restores}, as release {back.number}"]
-    return [
-        (
-            f"release {back.number}, the return to release {back.restores}, is {outcome(way)}: "
-            f"{_why(way)}"
-        )
-    ]
+    failures = "; ".join(plain(view.failure) for view in way.rollouts or () if view.failure)
+    why = failures if outcome(way) == "down" else _why(way)
+    name = f"release {back.number}, the return to release {back.restores}"
+    return [f"{name}, is {outcome(way)}: {why}"]
 
 
 async def last_log_lines(client: "Client", known: ReleaseState) -> list[str]:

@@ -12,13 +12,13 @@ from controlplane.reconcilers.steps import newest_ready, settling_ms, size
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.preempt import why_displaced
 from controlplane.state.shares import is_in_steps
-from controlplane.state.tables import Service, State, Task
+from controlplane.state.tables import Service, Task
 from orb.ids import Millis
 from orb.lifecycle import TaskState
 
 STAYS_MS: Final = Millis(6_000)
 """How long the newest task must have been ready. New revisions are monitored for longer; this is
-for first releases and for services that were rolled back or scaled."""
+for first releases and for services that were undone or scaled."""
 FAILURES_MAX: Final = 3
 """Failures within FAILURES_MS after which a replica that is not ready is failing."""
 FAILURES_MS: Final = Millis(5 * 60_000)
@@ -54,16 +54,20 @@ def health_of(survey: Survey, service: Service) -> tuple[Health, str]:
         if service.opened != service.revision and waits_too_long:
             return Health.FAILING, stuck_at(survey, service, places).why
         return Health.STARTING, ""
-    if survey.now < _watched_until(survey.state, service):
+    if survey.now < _watched_until(survey, service):
         return Health.WATCHED, ""
     return Health.HEALTHY, ""
 
 
-def _watched_until(state: State, service: Service) -> Millis:
-    """When its newest task has been ready for long enough."""
+def _watched_until(survey: Survey, service: Service) -> Millis:
+    """When its newest task has been ready for long enough. A rollback is done as soon as it is
+    ready, but the former version may crash on what the failed one has left."""
     if service.spec.is_job or is_in_steps(service):
         return Millis(0)
-    return Millis(newest_ready(state, service) + min(settling_ms(service), STAYS_MS))
+    release, settles = survey.release_of(service), settling_ms(service)
+    is_back = release is not None and release.automatic and service.revision == release.number
+    stays = settles if is_back else min(settles, STAYS_MS)
+    return Millis(newest_ready(survey.state, service) + stays)
 
 
 def _why_failing(survey: Survey, place: Place) -> str:

@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -268,3 +269,15 @@ def test_a_scaling_completes_the_release_before_it_and_outlasts_its_rollback(
     ]
     result = orbctl("wait", "--release", str(number))
     assert (result.exit_code, said in result.stdout + result.stderr) == (code, True)
+
+
+def test_a_rollback_whose_version_crashes_says_why(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    it_is_down(cluster)
+    cluster.rollouts = [replace(DOWN, release=3)]
+    cluster.releases = [
+        a_release_view(3, automatic=True, restores=1),
+        a_release_view(2, status="failed", current=False, message="web/1 did not get ready"),
+        a_release_view(1, current=False),
+    ]
+    lines = orbctl("wait", "--release", "2").stderr.splitlines()
+    assert lines[-2] == f"  release 3, the return to release 1, is down: {DOWN.failure}"

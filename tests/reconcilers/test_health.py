@@ -11,7 +11,7 @@ from controlplane.state.view import View
 from orb.autoscale import Autoscale
 from orb.ids import AppKey, Millis
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
-from orb.spec import FailureAction, Mode, RestartCondition, RestartPolicy, UpdateConfig
+from orb.spec import FailureAction, Mode, RestartCondition, RestartPolicy, UpdateConfig, UpdateOrder
 from orb.work import Report
 from tests.factories import a_service_key, a_service_spec
 from tests.reconcilers.settling import Toy, failed, runs_well
@@ -173,3 +173,23 @@ def test_what_never_answers_is_starting_until_its_deadline_and_then_failing() ->
     assert health(toy) == (Health.STARTING, "")
     toy.run(600, step_ms=5_000)
     assert health(toy) == (Health.FAILING, "web/1 does not become ready")
+
+
+def test_the_version_that_a_rollback_starts_again_is_watched_for_the_monitoring_period() -> None:
+    stops_first = UpdateConfig(order=UpdateOrder.STOP_FIRST)
+    toy = Toy()
+    toy.apply_app(a_service_spec(replicas=1, update=stops_first))
+    toy.run(60)
+    toy.behaviour = lambda task: failed(task) if task.revision == 2 else None
+    toy.apply_app(a_service_spec(replicas=1, image="app:v2", update=stops_first))
+    toy.run(15)
+    assert toy.release() == (3, ReleaseStatus.DONE, "")
+    lives(toy, 20)
+    seen = set()
+    for _ in range(100):
+        toy.run(1)
+        seen.add(health(toy)[0])
+    assert seen == {Health.WATCHED, Health.STARTING, Health.FAILING}
+    toy.behaviour = runs_well
+    toy.run(60)
+    assert health(toy) == (Health.HEALTHY, "")
