@@ -15,9 +15,16 @@ from controlplane.reconcilers.failing import Failure, watch_ms
 from controlplane.reconcilers.first_data import awaited_services
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
 from controlplane.reconcilers.recovery_wait import would_wait
-from controlplane.reconcilers.replica_tasks import Place, has_succeeded, runs_once, stops_first
+from controlplane.reconcilers.replica_tasks import (
+    Place,
+    has_succeeded,
+    place_of,
+    runs_once,
+    stops_first,
+)
 from controlplane.reconcilers.split_data import why_it_cannot_join, why_old_task_stays
 from controlplane.reconcilers.survey import Survey
+from controlplane.scheduler.affinity import tasks_joining
 from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.shares import is_in_steps
@@ -209,7 +216,7 @@ def stuck_at(survey: Survey, service: Service, places: Sequence[Place]) -> Failu
         if is_in_steps(service) and (sidecar := missing_sidecar(survey.state, new[-1])):
             name = place.replica.key.name
             return Failure(f"{sidecar.name} is not ready beside the new {name}", name)
-        if why := why_old_task_stays(survey.state, place):
+        if why := why_old_task_stays(survey.state, place) or awaited_engine(survey, place):
             return Failure(why)
     numbers = survey.untried.get(service.key, ())
     for number in numbers:
@@ -278,13 +285,27 @@ def may_end(survey: Survey, place: Place) -> bool:
 
 def why_it_stays(survey: Survey, place: Place) -> str:
     """Why a replica that must stop its old task first is not updated; empty if it can be."""
+    if why := awaited_engine(survey, place):
+        return why
     service = place.service
     is_old = bool(place.wanted) and not place.count(service.revision)
     if not is_old or not service.stops_first or service.opened != service.revision:
         return ""
-    if serves_without_engine(survey, place):
-        return f"{place.replica.key.name} waits for the engine of {place.wanted[0].node} to answer"
     return why_it_fits_nowhere(survey, place, service.revision)
+
+
+def awaited_engine(survey: Survey, place: Place) -> str:
+    """Which outdated task, or sidecar of one, stays until its engine answers; empty if none."""
+    state, service = survey.state, place.service
+    old = [task for task in place.wanted if task.revision != service.revision]
+    old = [task for task in old if (node := survey.node_of(task)) and node.facts.trouble]
+    if not old or service.opened != service.revision:
+        return ""
+    for task in (*old, *(state.tasks[one] for one in tasks_joining(state, (t.id for t in old)))):
+        found = place_of(state, state.services[task.replica.owner], task.replica)
+        if found is not None and serves_without_engine(survey, found):
+            return f"{task.replica.name} waits for the engine of {task.node} to answer"
+    return ""
 
 
 def awaited_stop(survey: Survey, place: Place) -> tuple[Task, str] | None:

@@ -283,6 +283,7 @@ def _no_canaries(course: Course, fates: list[PlannedReplica]) -> Iterator[str]:
 
 def _notes(course: Course) -> Iterator[str]:
     yield from _waiting_already(course)
+    yield from course.awaited_engines
     if course.is_coarse:
         yield (
             "simulated with more replicas at a time than will be replaced: the release needs "

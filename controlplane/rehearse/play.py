@@ -5,12 +5,12 @@ needed. So the result only has the effects of the change itself.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from typing import Final
 
 from controlplane.reconcilers import RECONCILERS
-from controlplane.reconcilers.deadlines import why_it_stays
+from controlplane.reconcilers.deadlines import awaited_engine, why_it_stays
 from controlplane.reconcilers.reap import reap
 from controlplane.reconcilers.replica_tasks import runs_once
 from controlplane.reconcilers.silent_nodes import losses, node_health
@@ -68,8 +68,10 @@ class Course:
     """Replicas that were ready and are wanted at the end, but were not ready in between."""
     down_at_once: dict[ServiceKey, int] = field(default_factory=dict)
     """The largest number of them at one time, for each service."""
-    held_back: Mapping[ReplicaKey, str] = field(default_factory=dict)
+    held_back: dict[ReplicaKey, str] = field(default_factory=dict)
     """Replicas whose old tasks stay because no node has room for the new ones, with the reason."""
+    awaited_engines: dict[str, None] = field(default_factory=dict)
+    """The reasons of those that stay until an engine answers instead."""
     outgoing: tuple[str, ...] = ()
     """Services that the change removes, and that serve until it is done."""
     tasks_max: int = 0
@@ -104,19 +106,20 @@ def play(state: State, command: Single, app: AppKey, now: Millis) -> Course:
         else:
             now, idle, leap = Millis(now + leap), idle + leap, Millis(2 * leap)
     course.is_cut = passes >= PASSES_MAX
-    course.held_back = dict(_held_back(course, now))
+    _note_held_back(course, now)
     _clean(course)
     _count_as_declared(course, declared)
     return course
 
 
-def _held_back(course: Course, now: Millis) -> Iterator[tuple[ReplicaKey, str]]:
+def _note_held_back(course: Course, now: Millis) -> None:
     survey = look(View(state=course.after), now)
     for service in _services(course.after, course.app):
         for place in survey.kept.get(service.key, ()):
-            why = why_it_stays(survey, place)
-            if why:
-                yield place.replica.key, why
+            if why := awaited_engine(survey, place):
+                course.awaited_engines[why] = None
+            elif why := why_it_stays(survey, place):
+                course.held_back[place.replica.key] = why
 
 
 def _apply(state: State, command: Single, now: Millis) -> Answer:

@@ -151,3 +151,13 @@ def test_a_release_that_fails_for_want_of_an_engine_says_so() -> None:
     toy.run(700, step_ms=10_000)
     why = "web/1 waits for the engine of n1 to answer: no progress within the deadline"
     assert toy.release() == (2, ReleaseStatus.PAUSED, why)
+
+
+def test_a_release_whose_sidecar_cannot_follow_for_want_of_an_engine_says_so() -> None:
+    side = joining(replicas=1, update=STOP_FIRST)
+    toy = stop_engine(WEB, side, ready=True)
+    pauses = UpdateConfig(failure_action=FailureAction.PAUSE)
+    toy.apply_app(a_service_spec(replicas=1, image="app:v2", update=pauses), side)
+    toy.run(700, step_ms=10_000)
+    why = "side/1 waits for the engine of n1 to answer: no progress within the deadline"
+    assert toy.release() == (2, ReleaseStatus.PAUSED, why)

@@ -44,6 +44,7 @@ from tests.factories import (
     some_resources,
 )
 from tests.reconcilers.settling import Toy, failed, runs_well
+from tests.reconcilers.test_stopped_engine import STOP_FIRST, stop_engine
 from tests.reconcilers.test_taken_room import running, sized
 
 SHOP = AppKey("default", "shop")
@@ -367,3 +368,15 @@ def test_a_displaced_replica_of_the_same_app_is_not_said_to_be_updated(
     api = sized("api", 40, on="n1", priority=Priority.HIGH)
     plan = planned(running(worker, nodes=nodes), applied(worker, api))
     assert plan.down == (f"worker/1: makes room for a higher priority, and {then}",)
+
+
+def test_a_replica_that_waits_for_its_engine_is_not_said_to_lack_a_node() -> None:
+    toy = stop_engine(a_service_spec(replicas=1, update=STOP_FIRST), ready=True)
+    plan = planned(toy, applied(a_service_spec(replicas=1, image="app:v2", update=STOP_FIRST)))
+    assert (plan.lacking, plan.notes) == (
+        (),
+        (
+            "web/1 waits for the engine of n1 to answer",
+            "the release would not finish in the present state",
+        ),
+    )
