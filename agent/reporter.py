@@ -31,6 +31,9 @@ class Reporter:
         self._unsent: dict[TaskId, None] = {}
         self.wake = asyncio.Event()
         """Set while there is something to send."""
+        self._has_begun = False
+        self.needs_new_session = False
+        """Whether the present session began without a task that it had to name."""
 
     def put(self, report: Report) -> None:
         """Replace the report of a task."""
@@ -39,6 +42,12 @@ class Reporter:
             self._unsent[report.task] = None
             self.wake.set()
 
+    def name(self, task: TaskId) -> None:
+        """Name an ended task of which there is no record. Servers assign it, so that it is kept,
+        only if the first message of a session has it."""
+        self.put(Report(task=task, state=TaskState.ASSIGNED))
+        self.needs_new_session = self._has_begun
+
     def forget(self, task: TaskId) -> None:
         """Drop the report of a removed task."""
         self._latest.pop(task, None)
@@ -46,6 +55,7 @@ class Reporter:
 
     def restart(self) -> None:
         """Send everything again: a new session knows nothing of earlier reports."""
+        self._has_begun, self.needs_new_session = True, False
         self._unsent = dict.fromkeys(self._latest)
         if self._unsent:
             self.wake.set()

@@ -62,8 +62,8 @@ SessionCall = Exchange[pb.AgentMessage, pb.ServerMessage]
 log = Logger("session")
 
 
-class _Renewed(Exception):
-    """This node has a new certificate."""
+class _Outdated(Exception):
+    """The session must begin again, for the given reason."""
 
 
 class Duties(Protocol):
@@ -188,8 +188,8 @@ class Session:
             link = self._parts.dial(address)
             await self._exchange(link, address)
             self._note_failure(address, "it closed the session")
-        except _Renewed:
-            log.info("the certificate was renewed: reconnecting")
+        except _Outdated as reason:
+            log.info(f"{reason}: reconnecting")
             return address
         except LinkBroken as broken:
             if broken.leader and broken.leader not in {address, self._failed}:
@@ -272,6 +272,8 @@ class Session:
         clock, reporter = self._parts.clock, self._parts.reporter
         beat_at = clock.monotonic()
         while True:
+            if reporter.needs_new_session:
+                raise _Outdated("the runtime has ended tasks without a record")
             now = clock.monotonic()
             if now >= beat_at:
                 usage = self._parts.machine.usage(self._parts.duties.count)
@@ -280,7 +282,7 @@ class Session:
                 await _send(call, pb.AgentMessage(heartbeat=beat))
                 beat_at = max(beat_at, now - HEARTBEAT_EVERY_MS / 1000) + HEARTBEAT_EVERY_MS / 1000
                 if link.is_outdated():
-                    raise _Renewed
+                    raise _Outdated("the certificate was renewed")
                 await link.close_idle(now)
             facts = await self._send_facts(call, facts)
             if not await run_until_set(

@@ -19,9 +19,8 @@ from orb.clock import Clock
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.concurrency import run_until_set
 from orb.ids import ReplicaKey, ServiceKey, TaskId
-from orb.lifecycle import TaskState
 from orb.logs import Logger
-from orb.work import Assignment, Report, written_paths
+from orb.work import Assignment, written_paths
 
 LOOK_EVERY_MS: Final = 10_000
 """The longest time between two listings, because events may get lost."""
@@ -64,6 +63,8 @@ class Worker:
         )
         self._runners: dict[TaskId, Runner] = {}
         self._unassigned: dict[TaskId, Running] = {}
+        self._spared: set[TaskId] = set()
+        """Ended containers without a record, until the servers have said which of them stay."""
         self._listed: Mapping[TaskId, Running] = {}
         """The containers at the last listing, also those whose start has not ended."""
         self._ended: Mapping[TaskId, Running] = {}
@@ -128,8 +129,10 @@ class Worker:
         wanted = {assignment.task for assignment in assignments}
         self._knows_all = True
         self.change(assignments, [task for task in self._runners if task not in wanted])
-        for task in self._unassigned:
-            self._tools.reporter.forget(task)
+        if not self._tools.reporter.needs_new_session:
+            self._spared = set()
+            for task in self._unassigned:
+                self._tools.reporter.forget(task)
         self._wake.set()
 
     def change(self, assignments: Sequence[Assignment], removed: Sequence[TaskId]) -> None:
@@ -213,9 +216,9 @@ class Worker:
             runner = Runner(self._tools, kept.assignment, kept.report)
             self._start_runner(runner, here.pop(kept.assignment.task, None))
         self._unassigned, self._kept = here, ()
-        for task, seen in here.items():
-            if seen.started and not seen.running:  # servers assign ended tasks only if named
-                self._tools.reporter.put(Report(task=task, state=TaskState.ASSIGNED))
+        self._spared = {task for task, seen in here.items() if seen.started and not seen.running}
+        for task in sorted(self._spared):
+            self._tools.reporter.name(task)
         if self._runners or here:
             log.info("takes over", tasks=len(self._runners), unknown=len(here))
         self.recovered.set()
@@ -262,7 +265,7 @@ class Worker:
         be outdated.
         """
         watching = [(task, runner) for task, runner in self._runners.items() if runner.is_watching]
-        known = set(self._runners)
+        known = {*self._runners, *self._spared}
         here = {running.task: running for running in await self._list()}
         self._listed = here
         self._ended = {task: seen for task, seen in here.items() if not seen.running}

@@ -14,7 +14,7 @@ from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.fake import FakeRuntime
 from agent.store import Kept, MemoryStore
 from orb.ids import Millis, NodeName, TaskId
-from orb.lifecycle import TaskState
+from orb.lifecycle import Desired, TaskState
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message, to_record
@@ -258,5 +258,32 @@ def test_a_problem_of_the_runtime_does_not_hide_one_of_the_machine() -> None:
         await asyncio.sleep(5)
         beats = [each.heartbeat for each in bench.sent if each.HasField("heartbeat")]
         assert beats[-1].usage.trouble == "`nft` is missing; also, a volume is gone"
+
+    told(story)
+
+
+def test_ended_containers_without_a_record_are_named_in_a_new_session() -> None:
+    """Servers assign an ended task only if the first message names it."""
+
+    async def story(bench: Bench) -> None:
+        async def here() -> list[int]:
+            return [one.task for one in await FakeRuntime.list(bench.engine)]
+
+        for task in (3, 4):
+            await FakeRuntime.start(bench.engine, an_assignment(task))
+            await bench.engine.stop(TaskId(task), "", Millis(1_000))
+        await asyncio.sleep(1)
+        bench.assign(an_assignment(1))
+        await asyncio.sleep(1)
+        bench.engine.answers.set()
+        await asyncio.sleep(4)
+
+        assert await here() == [1, 3, 4]
+        assert {3, 4} <= {one.task for one in bench.sent[0].hello.reports}
+
+        bench.assign(an_assignment(1), replace(an_assignment(3), desired=Desired.STOP))
+        await asyncio.sleep(4)
+
+        assert (await here(), len(bench.servers.links)) == ([1, 3], 2)
 
     told(story)
