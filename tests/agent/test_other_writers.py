@@ -112,7 +112,8 @@ def test_another_program_of_the_image_does_not_keep_the_database_down() -> None:
 def test_data_may_be_in_a_folder_below_the_volume_of_the_image() -> None:
     def below(target: str, *others: Mount) -> str:
         mount = replace(BIND, target=target)
-        return refused(mount, others=others, Mounts=[BOUND | {"Destination": target}])
+        theirs = [BOUND | {"Destination": target}]
+        return refused(mount, others=others, Mounts=theirs, Env=[f"PGDATA={target}"])
 
     assert below("/data/pgdata") == refused(BIND)
     anonymous = replace(a_volume(), source=nameless(a_replica_key(), "/data"), target="/data")
@@ -125,7 +126,25 @@ def test_data_may_be_in_a_folder_below_the_volume_of_the_image() -> None:
 def test_a_file_below_the_volume_of_the_image_may_be_shared(tmp_path: Path) -> None:
     (file := tmp_path / "settings").touch()
     theirs = BOUND | {"Source": str(file), "Destination": "/data/settings"}
-    assert not refused(replace(BIND, source=str(file), target="/data/settings"), Mounts=[theirs])
+    mount = replace(BIND, source=str(file), target="/data/settings")
+    assert not refused(mount, Mounts=[theirs], Env=["SETTINGS=/data/settings"])
+
+
+def test_unrelated_containers_of_one_image_may_share_a_folder_below_its_volume() -> None:
+    """Such as two sites with common plugins."""
+
+    def beside(**changes: Any) -> str:
+        theirs = [BOUND | {"Destination": "/data/one"}]
+        return refused(replace(BIND, target="/data/one"), Mounts=theirs, **changes)
+
+    assert not beside(Env=["HOME=/data", "A=/data/one2", "B=/other/data/one"])
+    assert not beside(Labels=COMPOSE | {"com.docker.compose.project": "blog"})
+
+    assert beside(Labels=COMPOSE | {"com.docker.compose.project": "shop"})
+    assert beside(Labels={"com.docker.swarm.service.name": "shop_web"})
+    assert beside(Env=["PGDATA=/data/one/18"])
+    assert beside(Cmd=["db", "--datadir=/data/one/"])
+    assert beside(Cmd=["db", "--dbpath", "/data/one"])
 
 
 def test_folders_for_temporary_files_and_logs_may_be_shared() -> None:

@@ -7,6 +7,7 @@ programs of the same image do not count, such as a backup or a shell.
 """
 
 import contextlib
+import re
 from collections.abc import Collection, Mapping, Sequence
 from os.path import isfile, realpath
 from posixpath import basename
@@ -27,6 +28,7 @@ from orb.trust import normal
 from orb.volumes import is_nameless, is_on_one_node, keeps_data
 from orb.work import Assignment
 
+_COMPOSE_PROJECT: Final = "com.docker.compose.project"
 _COMPOSE_SERVICE: Final = "com.docker.compose.service"
 _COMPOSE_RUN: Final = "com.docker.compose.oneoff"
 """`False` on containers of `docker compose up`. The service's label may also come from an image."""
@@ -66,7 +68,8 @@ class OtherWriters:
                 with contextlib.suppress(docker.errors.NotFound):  # it has just been removed
                     other = await self._engine.read(api.inspect_container, listed["Id"])
                     is_same = _subpath(other, mount.target) == normal(mount.subpath)
-                    if is_same and await self._runs_the_same(other, assignment):
+                    is_data = mount.target in declared or _may_be_data(other, mount, assignment)
+                    if is_same and is_data and await self._runs_the_same(other, assignment):
                         raise _refusal(other, theirs.get("Name") or normal(theirs["Source"]))
 
     async def _is_file(self, mount: Mount) -> bool:
@@ -144,6 +147,20 @@ def _is_shared(mount: Mount) -> bool:
     is_outside = volume.external or volume.outside_name or volume.driver_opts
     is_open = mount.kind is MountKind.BIND or (mount.kind is MountKind.VOLUME and bool(is_outside))
     return is_open and not mount.read_only and keeps_data(mount.target)
+
+
+def _may_be_data(other: Container, mount: Mount, assignment: Assignment) -> bool:
+    """Whether a folder below the image's volume may be the data of an inspected container: that is
+    the same service of the same app, or its settings name the folder, as PGDATA does. Unrelated
+    containers share other folders there, such as one with plugins."""
+    config, replica = other["Config"], assignment.replica
+    labels = config.get("Labels") or {}
+    by_compose = f"{labels.get(_COMPOSE_PROJECT)}_{labels.get(_COMPOSE_SERVICE)}"
+    if f"{replica.app}_{replica.service}" in {by_compose, labels.get(_SWARM_SERVICE)}:
+        return True
+    folder = re.compile(rf"(?<![\w.-]){re.escape(mount.target)}(?![\w.-])")
+    settings = (each for key in ("Env", "Entrypoint", "Cmd") for each in config.get(key) or ())
+    return any(map(folder.search, settings))
 
 
 def _program(image: OfImage, entrypoint: Sequence[str], command: Sequence[str]) -> str:
