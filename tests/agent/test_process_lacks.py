@@ -1,8 +1,13 @@
 """A process says what of its service it runs without."""
 
+from pathlib import Path
+from random import Random
+
+from agent.runtime.processes.plan import Place, plan
 from agent.runtime.processes.unsupported import lacking, remark
 from orb.container import Kernel, Logging, Networking, Security, Ulimit
-from orb.spec import ContainerSpec, Mount, MountKind, VolumeSpec
+from orb.spec import ContainerSpec, Mount, MountKind, TaskSpec, VolumeSpec
+from tests.agent.builders import an_assignment
 
 
 def test_a_plain_process_lacks_nothing() -> None:
@@ -45,3 +50,19 @@ def test_a_volume_that_is_declared_elsewhere_is_only_a_folder_of_the_node() -> N
         "`external` of the volume c",
         "`name` of the volume d",
     )
+
+
+def test_two_volumes_with_one_variable_are_pointed_out(tmp_path: Path) -> None:
+    def remark_on(*names: str) -> str:
+        mounts = tuple(
+            Mount(kind=MountKind.VOLUME, source=name, target=f"/{number}")
+            for number, name in enumerate(names)
+        )
+        spec = TaskSpec(container=ContainerSpec(image="i", command=("true",), mounts=mounts))
+        return plan(an_assignment(spec=spec), Place(tmp_path, "127.0.0.1", Random(1)), ()).remark
+
+    assert remark_on("my-data", "my_data") == (
+        "several mounts have the variable ORB_VOLUME_MY_DATA, which names only the last one: use "
+        "their other variables, or give them other targets"
+    )
+    assert remark_on("my-data", "my-data") == ""

@@ -18,7 +18,7 @@ import msgspec
 from agent.runtime.base import STOP_GRACE_MS, RuntimeFailure, missing_path
 from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
 from agent.runtime.names import NO_ADDRESSES, Addresses
-from agent.runtime.processes.unsupported import remark
+from agent.runtime.processes.unsupported import clashes, remark
 from agent.runtime.task_files import Places, is_a_file, is_needless
 from orb.ids import ServiceKey
 from orb.spec import ContainerSpec, Mount, MountKind, Port, Protocol, PublishMode
@@ -169,10 +169,12 @@ def plan(
     if place.is_closed_to(user):
         folder.parent.chmod(0o700)  # relative paths would lead to other tasks and all volumes
     ports = list(_bind(assignment.spec.ports, place, set(given)))
+    mounts = list(_mount_variables(assignment, place, user))
     remarks = (
         CLOSED if place.is_closed_to(user) else "",
         FILES_REMARK if container.files else "",
         remark(container),
+        *clashes(mounts),
     )
     services = place.services.variables(assignment.replica.owner.owner)
     return Plan(
@@ -182,7 +184,7 @@ def plan(
             "HOME": str(work),
             "LANG": "C.UTF-8",
             **services,
-            **dict(_mount_variables(assignment, place, user)),
+            **dict(mounts),
             **_file_variables(assignment, place, user),
             **container.environment,
             **_port_variables(ports),

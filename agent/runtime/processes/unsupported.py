@@ -1,6 +1,6 @@
 """Lists settings of a service that have no effect on processes, which have no namespaces."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import fields
 from typing import Final
 
@@ -38,6 +38,16 @@ def remark(container: ContainerSpec) -> str:
     """A remark that names the ignored settings of a running process; empty if there are none."""
     keys = lacking(container)
     return f"runs as a process, without {', '.join(keys)}" if keys else ""
+
+
+def clashes(variables: Sequence[tuple[str, str]]) -> Iterator[str]:
+    """A remark for each variable of mounts that would need several values."""
+    last = dict(variables)
+    for name in sorted({name for name, path in variables if path != last[name]}):
+        yield (
+            f"several mounts have the variable {name}, which names only the last one: use their "
+            "other variables, or give them other targets"
+        )
 
 
 def _lacking(container: ContainerSpec) -> Iterator[str]:
