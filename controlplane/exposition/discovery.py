@@ -90,13 +90,21 @@ def tasks(state: State) -> Iterator[str]:
         task = state.tasks.get(number)
         if task is not None and task.ready and task.wanted and task.ports:
             meta = _meta(state, task)  # its spec may be deleted between two pieces
-            for port in task.ports:
-                if port.protocol == "tcp":
-                    labels = {**meta, "__meta_orb_port": str(port.container)}
-                    target = str(Address(port.address, port.host))
-                    yield comma + json.dumps(_group(target, labels))
-                    comma = ",\n"
+            for port, target in _targets(task).items():
+                labels = {**meta, "__meta_orb_port": str(port)}
+                yield comma + json.dumps(_group(str(target), labels))
+                comma = ",\n"
     yield "]"
+
+
+def _targets(task: Task) -> dict[int, Address]:
+    """One address for each TCP port, however often it is published; loopback only if it has no
+    other."""
+    found: dict[int, Address] = {}
+    for port in sorted(task.ports, key=lambda one: one.address.startswith(("127.", "::1"))):
+        if port.protocol == "tcp":
+            found.setdefault(port.container, Address(port.address, port.host))
+    return found
 
 
 def _meta(state: State, task: Task) -> dict[str, str]:

@@ -176,6 +176,14 @@ def test_ready_tasks_are_targets_by_each_of_their_tcp_ports() -> None:
     ]
 
 
+def test_a_port_with_several_publications_is_one_target_that_others_reach() -> None:
+    published = (("127.0.0.1", 8080), ("10.0.0.5", 8081), ("10.0.0.5", 8082))
+    ports = tuple(BoundPort(container=80, host=host, address=at) for at, host in published)
+    state = a_state_with(a_service(), replace(a_task(1, "web/1", node="n1"), ports=ports))
+    found = json.loads("".join(discovery.tasks(state)))
+    assert [one["targets"] for one in found] == [["10.0.0.5:8081"]]
+
+
 def test_the_list_of_targets_is_finished_although_a_task_is_deleted_meanwhile() -> None:
     ports = tuple(BoundPort(container=n, host=20_000 + n, address="10.0.0.5") for n in (80, 81))
     service, task = a_service(), replace(a_task(1, "web/1", node="n1"), ports=ports)
