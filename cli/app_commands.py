@@ -85,7 +85,8 @@ async def _wait_for_stops(
     """Wait until services that were scaled to 0 have stopped. Raises StillGoing."""
     for app, counts in apps.items():
         if ended := frozenset(name for name, number in counts.items() if number == 0):
-            what = f"{', '.join(sorted(ended))} of {app} is stopping"
+            verb = "is" if len(ended) == 1 else "are"
+            what = f"{', '.join(sorted(ended))} of {app} {verb} stopping"
             await finish(_until_stopped(client, environment, app, ended), seconds, what)
 
 
@@ -102,7 +103,8 @@ async def _until_stopped(
             screen.draw([f"  {count(left, 'replica')} still stopping"])
         elif not left:
             if told:
-                screen.say(f"{', '.join(sorted(services))} has stopped")
+                verb = "has" if len(services) == 1 else "have"
+                screen.say(f"{', '.join(sorted(services))} {verb} stopped")
             return
         told = left
 

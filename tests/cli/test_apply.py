@@ -1,15 +1,19 @@
 """`orbctl apply`: it stays until the release is over, and its exit code is the truth."""
 
+import asyncio
 import json
 import threading
 import time
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import grpc
 import pytest
 from click import unstyle
 
+from cli.app_commands import _until_stopped
 from cli.progress import News, block
 from cli.release_state import ReleaseState
 from orb.cluster import RolloutView
@@ -627,6 +631,19 @@ def test_who_scales_to_0_waits_until_nothing_runs(
     threading.Thread(target=stop_once_awaited, daemon=True).start()
     assert orbctl("scale", "web=0").exit_code == code
     assert [view.state for view in cluster.replicas] == ["stopped"]
+
+
+def test_several_services_that_stop_are_named_in_the_plural(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    class Stopping:
+        async def watch(self, _: object) -> AsyncIterator[object]:
+            yield (a_replica_view(1, state="stopping"),)
+            yield ()
+
+    client: Any = Stopping()
+    asyncio.run(_until_stopped(client, "default", "shop", frozenset({"web", "db"})))
+    assert capsys.readouterr().out.splitlines()[-1] == "db, web have stopped"
 
 
 def test_a_second_database_without_the_data_is_announced(
