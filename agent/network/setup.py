@@ -77,9 +77,10 @@ class Made:
     def free_at(self, ip: str, port: Port) -> tuple[str, ...]:
         """Where the node at *ip* can publish a port in host mode. `0.0.0.0` includes the addresses
         of services, so the proxy must listen at other ports there. It also includes those of other
-        nodes on the loopback network."""
+        nodes on the loopback network. It does not include an IPv6 *ip*: if the engine publishes
+        nothing there, proxies must be told another address."""
         is_apart = self.services is None or (port.published or 0) < self.services.shift
-        return free_at(port, may_take_all=is_apart and not is_loopback(ip))
+        return free_at(port, may_take_all=is_apart and "." in ip and not is_loopback(ip))
 
     def resolver(self) -> Resolver | None:
         """The resolver that containers use."""

@@ -45,12 +45,14 @@ show("192.0.2.1", 53, 32768)
 show("192.0.2.1", 32848, 32768)
 show("192.0.2.1", 80, 0)
 show("127.0.0.1", 80, 32768)
+show("2001:db8::1", 80, 32768)
 """
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="a network of its own needs root")
 def test_a_port_in_host_mode_includes_later_addresses_unless_others_need_it() -> None:
-    """These are another program, the proxy at the addresses of services, and nodes on loopback."""
+    """These are another program, the proxy at the addresses of services, and nodes on loopback.
+    Proxies need an IPv4 address of an IPv6 node whose engine forwards no IPv6."""
     ip = required("ip")
     script = f'{ip} link set lo up && {ip} address add 192.0.2.1 dev lo && "$0" -c "$1"'
     command = [required("unshare"), "--net", "sh", "-c", script, sys.executable, FREE]
@@ -60,5 +62,5 @@ def test_a_port_in_host_mode_includes_later_addresses_unless_others_need_it() ->
     assert done.stdout.splitlines() == [
         str(IPv4Address(0)),
         "192.0.2.1",
-        *["127.0.0.1 192.0.2.1"] * 3,
+        *["127.0.0.1 192.0.2.1"] * 4,
     ]
