@@ -10,7 +10,6 @@ from dataclasses import dataclass
 
 from controlplane.reconcilers.suitability import Suitability
 from controlplane.state import borrowed_folders, bound_paths, colocation, environments, homes
-from controlplane.state.bound_paths import NODES_TRIED_MAX
 from controlplane.state.tables import State, Task
 from orb.ids import Millis, NodeName, ServiceKey, TaskId
 from orb.lifecycle import Desired, TaskState
@@ -187,7 +186,8 @@ def may_make_paths(state: State, task: Task) -> bool:
     others = suiting - _with_new_path(state, task, suiting) - {task.node}
     if not nodes.isdisjoint(others):
         return False  # another service of the app has it there
-    return len(replica.lacks) >= NODES_TRIED_MAX or others <= {*replica.lacks}
+    enough = bound_paths.nodes_tried_max(state, len(suiting))
+    return len(replica.lacks) >= enough or others <= {*replica.lacks}
 
 
 def _with_new_path(
@@ -204,7 +204,7 @@ def _with_new_path(
         one.node
         for one in taken
         if one.node in lacking
-        or len(replicas[one.replica].lacks) >= NODES_TRIED_MAX
+        or len(replicas[one.replica].lacks) >= bound_paths.nodes_tried_max(state, len(suiting))
         or suiting <= {one.node, *replicas[one.replica].lacks}
     )
 

@@ -31,7 +31,7 @@ from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import arrivals, missing_sidecar
 from controlplane.state.tables import Release, Service, Task
 from orb.ids import Millis, ReplicaKey, ServiceKey
-from orb.lifecycle import NodeStatus, TaskState
+from orb.lifecycle import Desired, NodeStatus, TaskState
 from orb.spec import Healthcheck
 
 DEADLINE_MS: Final = Millis(10 * 60_000)
@@ -163,18 +163,24 @@ def _runs(survey: Survey, service: Service) -> bool:
 
 
 def _last_progress(survey: Survey, service: Service) -> Millis:
-    """When the revision was opened, a new task last became ready, got a sidecar or completed, or
-    any was lost with its node: until then, the release may have had to wait for that."""
+    """When the revision was opened, a new task last became ready, got a sidecar, completed or
+    looked for a path, or any was lost with its node: the release may have had to wait for that."""
     if is_opening(survey, service):
         return survey.now
     tasks = list(_tasks(survey, service))
     new = [task for task in tasks if task.revision == service.revision]
     served = (task.served_since for task in new if task.served_since is not None)
-    done = (task.since for task in new if has_succeeded(task))
+    done = (task.since for task in new if has_succeeded(task) or _has_looked(survey, task))
     lost = (task.since for task in tasks if task.state is TaskState.LOST)
     joined = (at for task in new if task.served_since for at in arrivals(survey.state, task))
     last = max(service.rollout.began_at, service.since, *served, *joined, *done, *lost)
     return max([last, *_long_stops(survey, service, last)])
+
+
+def _has_looked(survey: Survey, task: Task) -> bool:
+    """Whether it has ruled out one more node for its paths, which had to pull the image first."""
+    is_no_attempt = task.state is TaskState.FAILED and task.desired is Desired.STOP
+    return is_no_attempt and task.node in survey.state.replicas[task.replica].lacks
 
 
 def _long_stops(survey: Survey, service: Service, last: Millis) -> Iterator[Millis]:

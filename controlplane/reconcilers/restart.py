@@ -21,7 +21,6 @@ from controlplane.reconcilers.returning import has_ended_for_good
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import directed
 from controlplane.state import bound_paths, colocation
-from controlplane.state.bound_paths import NODES_TRIED_MAX
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.cordons import takes
 from controlplane.state.records import Cause
@@ -117,7 +116,8 @@ def _away_from_its_paths(survey: Survey, place: Place) -> tuple[NodeName, ...]:
         return ()
     key, spec = place.replica.key, service.spec.task
     nodes = bound_paths.nodes_with_paths(survey.state, key, spec, or_first=True)
-    is_left = len(lacks) < NODES_TRIED_MAX and survey.has_other_node(service, (*lacks, *nodes))
+    enough = bound_paths.nodes_tried_max(survey.state, len(survey.state.nodes))
+    is_left = len(lacks) < enough and survey.has_other_node(service, (*lacks, *nodes))
     names = tuple(sorted(survey.state.nodes.keys() - nodes))
     return names if nodes and not is_left and survey.has_other_node(service, names) else ()
 

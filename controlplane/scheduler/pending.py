@@ -10,7 +10,7 @@ from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.preempt import room_being_made
 from controlplane.scheduler.split_volumes import why_it_waits
 from controlplane.scheduler.waiting_joiners import why_global_waits
-from controlplane.state import homes, last_uses
+from controlplane.state import bound_paths, homes, last_uses
 from controlplane.state.cordons import cordoned_home
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.tables import State, Task
@@ -70,7 +70,9 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
 def _home(state: State, task: Task) -> NodeName | None:
     home = homes.home_of(state, task)
     if home is None and state.used_on:
-        return last_uses.node_of(state, task.replica, state.spec_of(task))
+        home = last_uses.node_of(state, task.replica, state.spec_of(task))
+    if home is None and task.avoid:
+        return bound_paths.node_to_return_to(state, task)
     return home
 
 

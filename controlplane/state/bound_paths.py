@@ -13,10 +13,28 @@ from orb.lifecycle import TaskState
 from orb.spec import PublishMode, TaskSpec
 
 NODES_TRIED_MAX: Final = 5
-"""After this many nodes without the path, it is created."""
+"""After this many nodes without the path, it is created, if there are too many to ask them all."""
 NODES_MAX: Final = 20
 """A task can avoid this many nodes. In larger clusters, services are not led to the node with their
 path, and several nodes may create it."""
+ASKS_ALL_RULES: Final = 3
+"""Since these rules, all suitable nodes are asked for a path, if a task can avoid them."""
+
+
+def nodes_tried_max(state: State, suiting: int) -> int:
+    """After how many nodes without a path it is created, if *suiting* nodes may have it."""
+    asks_all = state.rules >= ASKS_ALL_RULES and suiting <= NODES_MAX
+    return NODES_MAX if asks_all else NODES_TRIED_MAX
+
+
+def node_to_return_to(state: State, task: Task) -> NodeName | None:
+    """The node where the replica had its paths, if it takes tasks and the search has been in vain.
+    A task avoids too few nodes to reach it in a large cluster."""
+    replica = state.replicas[task.replica]
+    if len(replica.lacks) < NODES_MAX or replica.bound is None:
+        return None
+    node = state.nodes.get(replica.bound)
+    return node.name if node and node.schedulable and node.name not in task.avoid else None
 
 
 def nodes_with_paths(

@@ -218,3 +218,52 @@ def test_a_full_node_with_the_folder_keeps_others_from_creating_an_empty_one(nod
     toy.behaviour = search
     toy.run(300, step_ms=5_000)
     assert (toy.where("db/1"), having) == (["n2"], {("n2", DATA.source)})
+
+
+@pytest.mark.parametrize("nodes", [7, 20])
+@pytest.mark.parametrize("names", [("db",), ("backup", "db")])
+def test_all_nodes_are_asked_before_one_creates_the_folder(
+    nodes: int, names: tuple[str, ...]
+) -> None:
+    toy = Real(nodes=nodes)
+    having, last = without_paths(toy), max(toy.state.nodes)
+    having.add((last, DATA.source))
+    specs = (a_service_spec(name, replicas=1, mounts=(DATA,)) for name in names)
+    toy.apply_app(*(replace(spec, restart=NEVER) for spec in specs))
+    toy.run(20)
+    assert (toy.where("db/1"), having) == ([last], {(last, DATA.source)})
+    assert toy.release()[1] is ReleaseStatus.DONE
+
+
+def test_a_release_is_not_late_while_one_node_after_the_other_pulls_the_image() -> None:
+    toy = Real(nodes=12)
+    without_paths(toy)
+    search, seen = toy.behaviour, set[ReleaseStatus]()
+    toy.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.PREPARING)
+        if toy.now < task.created_at + 120_000
+        else search(task)
+    )
+    toy.apply_app(a_service_spec("db", replicas=1, mounts=(DATA,)))
+    for _ in range(160):
+        toy.run(10, step_ms=10_000)
+        seen.add(toy.release()[1])
+    assert seen == {ReleaseStatus.ROLLING, ReleaseStatus.DONE}
+
+
+def test_a_replica_returns_to_its_folder_in_a_large_cluster() -> None:
+    """While that node was away, it has asked more nodes than it can record."""
+    toy = Real(nodes=40)
+    having = without_paths(toy)
+    db = a_service_spec("db", replicas=1, mounts=(DATA,))
+    there = Placement(constraints=("node.name == n9",))
+    toy.apply_app(a_service_spec("db", replicas=1, mounts=(DATA,), placement=there))
+    toy.run(10)
+    toy.apply_app(db)
+    toy.run(30)
+    assert toy.where("db/1") == ["n9"]
+    toy.silent.append("n9")
+    toy.run(300, step_ms=3_000)
+    toy.silent.clear()
+    toy.run(90, step_ms=3_000)
+    assert (toy.where("db/1"), having) == (["n9"], {("n9", DATA.source)})
