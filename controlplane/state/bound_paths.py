@@ -83,14 +83,16 @@ def _host_ports(spec: TaskSpec) -> frozenset[tuple[int, int]]:
 
 def _users(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[Task]:
     """The tasks of other services with a path that nodes may create for *spec*."""
-    paths = _created(spec)
+    paths = created(spec)
     for name in state.services_of_app.get(AppKey(key.environment, key.app), ()) if paths else ():
         service = state.services[ServiceKey(key.environment, key.app, name)]
         is_other = name != key.service and not service.spec.is_global
-        if is_other and not paths.isdisjoint(_created(service.spec.task)):
+        if is_other and not paths.isdisjoint(created(service.spec.task)):
             for replica in state.replicas_in(service.key):
-                yield from (one for one in state.tasks_in(replica.key) if one.wanted)
+                wanted = (one for one in state.tasks_in(replica.key) if one.wanted)
+                yield from (one for one in wanted if paths & created(state.spec_of(one)))
 
 
-def _created(spec: TaskSpec) -> frozenset[str]:
+def created(spec: TaskSpec) -> frozenset[str]:
+    """The paths that nodes may create for *spec*."""
     return frozenset(one.source for one in spec.container.mounts if one.create_host_path)

@@ -267,3 +267,16 @@ def test_a_replica_returns_to_its_folder_in_a_large_cluster() -> None:
     toy.silent.clear()
     toy.run(90, step_ms=3_000)
     assert (toy.where("db/1"), having) == (["n9"], {("n9", DATA.source)})
+
+
+@pytest.mark.parametrize("is_there", [True, False])
+def test_an_old_task_without_the_bind_does_not_show_where_the_folder_is(*, is_there: bool) -> None:
+    toy, names = Real(nodes=4), ("web", "work")
+    having = without_paths(toy)
+    having.update([("n4", DATA.source)] if is_there else [])
+    toy.apply_app(*(a_service_spec(name, replicas=1) for name in names))
+    toy.run(10)
+    toy.apply_app(*(a_service_spec(name, replicas=1, mounts=(DATA,)) for name in names))
+    toy.run(60)
+    assert toy.where("web/1") == toy.where("work/1") == [node for node, _ in having]
+    assert toy.release()[:2] == (2, ReleaseStatus.DONE)
