@@ -20,20 +20,6 @@ from orb.trust import CLOCK_FILES
 IN_MEMORY: Final = frozenset({"tmpfs", "ramfs"})
 """File systems in memory, which reach a disk only through swap."""
 
-_FILES: Final = frozenset(
-    {
-        *("/etc/group", "/etc/gshadow", "/etc/hostname", "/etc/hosts", "/etc/localtime"),
-        *("/etc/machine-id", "/etc/mtab", "/etc/os-release", "/etc/passwd", "/etc/resolv.conf"),
-        *("/etc/shadow", "/etc/subgid", "/etc/subuid", "/etc/sudoers", "/etc/timezone"),
-    }
-)
-_ENDINGS: Final = frozenset(
-    {
-        *(".cfg", ".cnf", ".conf", ".crt", ".env", ".ini", ".json", ".key", ".pem", ".pid"),
-        *(".sh", ".sock", ".sql", ".toml", ".txt", ".xml", ".yaml", ".yml"),
-    }
-)
-
 
 @dataclass(frozen=True, slots=True)
 class Places:
@@ -93,13 +79,6 @@ def is_in_memory(path: Path, mounts: str) -> bool:
     on = {Path(each.point): each.kind for each in mount_entries(mounts)}
     nearest = next((on[parent] for parent in (real, *real.parents) if parent in on), "")
     return nearest in IN_MEMORY
-
-
-def is_a_file(path: str) -> bool:
-    """Whether the name of a path can only be that of a file or socket."""
-    plain = normpath(path)
-    _, dot, ending = plain.rpartition(".")  # also of names like `.env`
-    return plain in _FILES or dot + ending.lower() in _ENDINGS
 
 
 def is_needless(mount: Mount) -> bool:

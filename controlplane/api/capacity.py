@@ -5,9 +5,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from controlplane.api.look import Look
-from controlplane.reconcilers.suitability import Suitability
 from controlplane.state.homes import data_home
 from controlplane.state.indexes import spec_key
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, SpecKey, Task
 from orb.ids import NodeName, ServiceKey
 from orb.lifecycle import Availability, NodeStatus

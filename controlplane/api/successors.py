@@ -7,12 +7,12 @@ on the nodes, as after a rename, it must stop before that. So the successor must
 from collections.abc import Iterable, Iterator
 
 from controlplane.api.look import option_for
-from controlplane.reconcilers.suitability import Suitability
 from controlplane.state.cordons import keeps_data_users
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import is_off, outgoing, own_name, successors, volumes_of
 from controlplane.state.releases import current
 from controlplane.state.scaling import TURNED_OFF
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey

@@ -8,8 +8,8 @@ used it before. Services of an app that bind the same path get it on one node.
 from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass
 
-from controlplane.reconcilers.suitability import Suitability
 from controlplane.state import borrowed_folders, bound_paths, colocation, environments, homes
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State, Task
 from orb.ids import Millis, NodeName, ServiceKey, TaskId
 from orb.lifecycle import Desired, TaskState

@@ -10,7 +10,6 @@ from controlplane.reconcilers.data_moves import DataMoves, given_up, leaving
 from controlplane.reconcilers.paused_exchange import exchanges
 from controlplane.reconcilers.replica_tasks import Place, is_asked_for_health, needs_no_more, place
 from controlplane.reconcilers.returning import has_finished_with, replaces_beside_old, returns_to
-from controlplane.reconcilers.suitability import Suitability
 from controlplane.reconcilers.sweep import PROVE_MS, SweepResult, sweep
 from controlplane.scheduler.data_nodes import home_of_group
 from controlplane.scheduler.spread import Crowd, Spread, Where, spread_over, where
@@ -26,6 +25,7 @@ from controlplane.state.former_revisions import (
     status_for,
 )
 from controlplane.state.shares import is_in_steps
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Release, Replica, Service, SpecKey, State, Task
 from controlplane.state.view import View
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from controlplane.reconcilers.replica_tasks import Place, place
-from controlplane.reconcilers.suitability import Suitability
 from controlplane.state.shares import is_in_steps
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Service, State, Task
 from orb.ids import Millis, NodeName, ServiceKey, TaskId
 from orb.lifecycle import RUN, RUNNING, TERMINAL, Availability, NodeStatus

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state.tables import State
+from controlplane.state import new_folders
+from controlplane.state.tables import Release, State
 from orb.container import NetworkSpec
 from orb.spec import AppSpec, VolumeSpec
 
@@ -15,14 +16,17 @@ WARNS_RULES: Final = 3
 """Since these rules, a release warns of them."""
 
 
-def told(state: State, spec: AppSpec, earlier: AppSpec | None) -> Iterator[str]:
-    """A warning for each such volume and network."""
+def told(state: State, release: Release, earlier: AppSpec | None) -> Iterator[str]:
+    """A warning for each such volume and network, and for new folders."""
+    spec = release.spec
+    yield from new_folders.told(state, release.app, spec, earlier)
     if earlier is None or state.rules < WARNS_RULES:
         return
     volumes, networks = {one.name: one for one in earlier.volumes}, _networks(earlier)
+    back = f"is the one of release {release.restores} again: data in another one stays there"
     for volume in spec.volumes:
         if effect := _of_volume(volumes.get(volume.name, volume), volume):
-            yield f"warning: the volume {volume.name} {effect}"
+            yield f"warning: the volume {volume.name} {back if release.restores else effect}"
     for name, network in _networks(spec).items():
         if effect := _of_network(networks.get(name, network), network):
             yield f"warning: the network {name} {effect}"
@@ -38,7 +42,8 @@ def _of_volume(old: VolumeSpec, new: VolumeSpec) -> str:
     if old.external or new.external or not is_local or old.driver_opts == new.driver_opts:
         return ""
     if new.outside_name and not new.driver_opts:
-        return "keeps the `driver_opts` that it was created with. Change its `name` too"
+        first = "is the one that first had its name, with the `driver_opts` and data of that one"
+        return f"{first}. For a new, empty one, change its `name` too"
     return other
 
 

@@ -155,7 +155,7 @@ def release(
     events.record(state, stamp, "release.made", told, events.of_app(key))
     signed = certificates.told(state, hosts, certificates.hosts_in(state, key))
     notes = (*_chosen(state, key, had), *signed, *scaling.about_replicas(state, made, earlier))
-    return Applied(number=number, details=(*lines, *notes, *redeclared.told(state, spec, earlier)))
+    return Applied(number=number, details=(*lines, *notes, *redeclared.told(state, made, earlier)))
 
 
 def _may_cure(state: State, origin: Origin, spec: AppSpec, before: Release | None) -> bool:

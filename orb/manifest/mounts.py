@@ -8,6 +8,7 @@ from typing import Final
 
 from orb.contents import FOLDER_OPTIONS, Grant
 from orb.errors import InvalidInput
+from orb.host_paths import EVERYWHERE, EVERYWHERE_BELOW
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place, Problems, did_you_mean, excerpt
 from orb.manifest.grants import carried, content_of
@@ -36,9 +37,6 @@ _OPTIONS_OF: Final = {
     MountKind.BIND: "bind",
     MountKind.TMPFS: "tmpfs",
 }
-EVERYWHERE: Final = ("/", "/etc", "/etc/localtime", "/etc/timezone", "/var/run", "/run")
-"""Paths that exist on all nodes, which need no warning."""
-EVERYWHERE_BELOW: Final = ("/proc", "/sys", "/dev", "/run/", "/var/run/", "/lib/modules")
 _UNSUPPORTED_KINDS: Final = ("npipe", "cluster", "image")
 
 

@@ -7,8 +7,8 @@ import pytest
 from agent.runtime.containers.mounts import only_found
 from agent.runtime.containers.subnets import sparing
 from agent.runtime.placeholders import with_placeholders
-from agent.runtime.task_files import is_a_file
 from orb.container import IpamPool
+from orb.host_paths import is_a_file
 from orb.ids import TaskId
 from orb.spec import Mount, MountKind, VolumeSpec
 from orb.work import Assignment

@@ -4,7 +4,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from controlplane.reconcilers import decide
-from controlplane.reconcilers.suitability import Suitability
 from controlplane.state import invariants
 from controlplane.state.apply import apply
 from controlplane.state.commands import (
@@ -20,6 +19,7 @@ from controlplane.state.commands import (
     Single,
 )
 from controlplane.state.cordons import takes
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import SpecKey, State, Task
 from controlplane.state.view import Measured, Outage, View
 from orb.ids import AppKey, Millis, NodeName, ServiceKey, TaskId

@@ -6,11 +6,11 @@ from dataclasses import replace
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from controlplane.reconcilers.suitability import Suitability
 from controlplane.scheduler import explain_task, schedule
 from controlplane.state import colocation, invariants
 from controlplane.state.apply import apply
 from controlplane.state.commands import AssignTasks, Batch, Entry
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Availability, Desired, TaskState

@@ -9,11 +9,11 @@ from typing import Final
 
 from controlplane.reconcilers.reap import READABLE_AT_ZERO_MAX
 from controlplane.reconcilers.replica_tasks import runs_once
-from controlplane.reconcilers.suitability import Suitability
 from controlplane.state import invariants
 from controlplane.state.commands import AssignTasks, Single
 from controlplane.state.former_revisions import earlier_spec, is_outgoing
 from controlplane.state.shares import is_in_steps
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State, Task
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import Desired, NodeStatus, ReleaseStatus, TaskState

@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Iterator
 from math import inf
 
-from controlplane.reconcilers.suitability import Suitability
 from controlplane.state import colocation, homes
 from controlplane.state.former_revisions import retained_revision
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
 from orb.ids import NodeName, ReplicaKey, ServiceKey
 from orb.resources import Resources

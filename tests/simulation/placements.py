@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 
 from controlplane.reconcilers.replica_tasks import runs_once
-from controlplane.reconcilers.suitability import Suitability
 from controlplane.scheduler.gains import is_moving
 from controlplane.scheduler.placement_request import Demands
 from controlplane.scheduler.reservations import coming
@@ -17,6 +16,7 @@ from controlplane.scheduler.spread import Crowd, Spread, Where, spread_over, whe
 from controlplane.state import colocation
 from controlplane.state.finishing import may_still_finish
 from controlplane.state.former_revisions import data_of, is_outgoing, own_name
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
 from orb.colocation import joined_by
 from orb.ids import NodeName, ReplicaKey, ServiceKey

@@ -6,8 +6,9 @@ from typing import Any
 import pytest
 
 from controlplane.state.apply import apply
-from controlplane.state.commands import Applied, ApplyApp, Entry
+from controlplane.state.commands import Applied, ApplyApp, Entry, UndoRelease
 from orb.container import Networking, NetworkSpec
+from orb.ids import AppKey
 from orb.spec import AppSpec, VolumeSpec
 from tests.factories import NOW, a_service_spec, an_app_spec
 from tests.reconcilers.settling import Toy
@@ -17,8 +18,8 @@ OTHER = (
     "where it is"
 )
 SAME = (
-    "warning: the volume data keeps the `driver_opts` that it was created with. Change its `name` "
-    "too"
+    "warning: the volume data is the one that first had its name, with the `driver_opts` and data "
+    "of that one. For a new, empty one, change its `name` too"
 )
 KEPT = (
     "warning: the network back may keep its former settings: an engine cannot change a network. "
@@ -76,3 +77,18 @@ def test_a_changed_network(old: Settings, new: Settings, expected: list[str]) ->
         return an_app_spec(replace(web, task=replace(web.task, container=container)))
 
     assert warnings(app(old), app(new)) == expected
+
+
+@pytest.mark.parametrize(
+    ("old", "new"), [({}, NAMED), (NAMED, NAMED | DISK), (NAMED | DISK, NAMED)]
+)
+def test_an_undo_returns_to_the_former_volume(old: Settings, new: Settings) -> None:
+    toy = Toy(nodes=1)
+    for each in (old, new):
+        spec = replace(an_app_spec(), volumes=(VolumeSpec(name="data", **each),))
+        toy.do(ApplyApp(environment="default", spec=spec))
+    answer = toy.do(UndoRelease(app=AppKey("default", "shop"), to=1))
+    assert isinstance(answer, Applied)
+    assert [line for line in answer.details if line.startswith("warning")] == [
+        "warning: the volume data is the one of release 1 again: data in another one stays there"
+    ]

@@ -18,7 +18,8 @@ from agent.runtime.containers.engine import (
     Engine,
     at_least,
 )
-from agent.runtime.task_files import Places, is_a_file, is_needless
+from agent.runtime.task_files import Places, is_needless
+from orb.host_paths import is_a_file
 from orb.spec import Mount, MountKind, VolumeSpec
 from orb.work import Assignment
 

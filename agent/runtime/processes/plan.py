@@ -19,7 +19,8 @@ from agent.runtime.base import STOP_GRACE_MS, RuntimeFailure, missing_path
 from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
 from agent.runtime.names import NO_ADDRESSES, Addresses
 from agent.runtime.processes.unsupported import clashes, remark
-from agent.runtime.task_files import Places, is_a_file, is_needless
+from agent.runtime.task_files import Places, is_needless
+from orb.host_paths import is_a_file
 from orb.ids import ServiceKey
 from orb.spec import ContainerSpec, Mount, MountKind, Port, Protocol, PublishMode
 from orb.volumes import keeps_data, nameless

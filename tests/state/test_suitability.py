@@ -1,6 +1,6 @@
 import pytest
 
-from controlplane.reconcilers.suitability import Suitability
+from controlplane.state.suitability import Suitability
 from orb.ids import NodeName
 from orb.spec import Placement
 from tests.factories import a_node
