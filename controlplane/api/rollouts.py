@@ -12,7 +12,7 @@ from controlplane.api.replicas import NO_REASON, StateReason, state_reason
 from controlplane.api.services import Count, count_of, has_done_its_work
 from controlplane.api.shares import remarks, routed_share
 from controlplane.reconcilers.deadlines import way_out, why_it_stays
-from controlplane.reconcilers.dependencies import why_it_cannot_complete
+from controlplane.reconcilers.dependencies import unmet, why_it_cannot_complete
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.health import health_of
 from controlplane.reconcilers.impossible_exchange import why_exchange_waits
@@ -102,10 +102,20 @@ def _why_it_stays(survey: Survey, service: Service, release: Release) -> str:
         return ""
     if why := why_exchange_waits(survey, survey.data_moves.exchanging(service)):
         return why
+    if why := _indirect_wait(survey, service):
+        return why
     places = survey.kept.get(service.key, ())
     stays = next((why for place in places if (why := why_it_stays(survey, place))), "")
     taken = None if stays else taken_room(survey, release)
     return taken[1] if taken is not None and taken[0].key == service.key else stays
+
+
+def _indirect_wait(survey: Survey, service: Service) -> str:
+    """The update for which the service waits although its own dependencies are met; else empty."""
+    first = None if service.is_open else next(unmet(survey, service), None)
+    if first is None or any(one.service == first[0].service for one in service.spec.depends_on):
+        return ""
+    return f"{service.key.service} needs {first[0].service} through others, which is updated first"
 
 
 def under_way(look: Look, wanted: Filter) -> Iterator[str]:

@@ -19,7 +19,7 @@ from controlplane.reconcilers.data_in_use import (
 )
 from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.impossible_exchange import why_exchange_waits
-from controlplane.reconcilers.indirect_dependencies import needed_healthy, updates_ahead
+from controlplane.reconcilers.indirect_dependencies import first_links, is_given_up, updates_ahead
 from controlplane.reconcilers.replica_tasks import (
     Place,
     has_succeeded,
@@ -221,7 +221,7 @@ def unmet(survey: Survey, service: Service) -> Iterator[tuple[ServiceKey, str]]:
         if why is not None:
             yield ServiceKey(*service.key.owner, dependency.service), why
     app, state = service.key.owner, survey.state
-    for name in needed_healthy(service) if service.opened and service.is_stateful else ():
+    for name in first_links(state, service):
         if app not in survey.updates_ahead:
             services = (state.services[ServiceKey(*app, one)] for one in state.services_of_app[app])
             survey.updates_ahead[app] = updates_ahead(services, partial(_is_updating, survey))
@@ -230,7 +230,11 @@ def unmet(survey: Survey, service: Service) -> Iterator[tuple[ServiceKey, str]]:
 
 
 def _is_updating(survey: Survey, other: Service) -> bool:
-    return not (_was_complete(survey.state, other) or _is_met(survey, other, Condition.HEALTHY))
+    if _was_complete(survey.state, other) or _is_met(survey, other, Condition.HEALTHY):
+        return False
+    places = list(_places(survey, other))
+    left = [one for one in places if not (one and _meets(one, Condition.HEALTHY))]
+    return not is_given_up(survey, other, left, of=len(places))
 
 
 def _unmet(survey: Survey, service: Service, dependency: Dependency) -> str | None:

@@ -19,6 +19,9 @@ from orb.lifecycle import TaskState
 STAYS_MS: Final = Millis(6_000)
 """How long the newest task must have been ready. New revisions are monitored for longer; this is
 for first releases and for services that were undone or scaled."""
+RETURN_STAYS_MS: Final = Millis(60_000)
+"""The same for the tasks of a rollback, unless their monitoring period is shorter. Commands wait
+for it, so it must be far below their timeout."""
 FAILURES_MAX: Final = 3
 """Failures within FAILURES_MS after which a replica that is not ready is failing."""
 FAILURES_MS: Final = Millis(5 * 60_000)
@@ -64,10 +67,12 @@ def _watched_until(survey: Survey, service: Service) -> Millis:
     ready, but the former version may crash on what the failed one has left."""
     if service.spec.is_job or is_in_steps(service):
         return Millis(0)
-    release, settles = survey.release_of(service), settling_ms(service)
-    is_back = release is not None and release.automatic and service.revision == release.number
-    stays = settles if is_back else min(settles, STAYS_MS)
-    return Millis(newest_ready(survey.state, service) + stays)
+    release, ready = survey.release_of(service), newest_ready(survey.state, service)
+    stays = STAYS_MS
+    if release is not None and release.automatic and service.release == release.number:
+        is_its_task = release.at <= ready <= release.status_since + FAILURES_MS
+        stays = RETURN_STAYS_MS if is_its_task else STAYS_MS
+    return Millis(ready + min(settling_ms(service), stays))
 
 
 def _why_failing(survey: Survey, place: Place) -> str:

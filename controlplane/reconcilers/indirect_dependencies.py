@@ -4,11 +4,35 @@ Members of a database cluster may each name only the one before. If a release le
 them, those before and after it must still not stop together.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from graphlib import CycleError, TopologicalSorter
 
-from controlplane.state.tables import Service
-from orb.spec import Condition
+from controlplane.reconcilers.failing import has_failed_with_newest
+from controlplane.reconcilers.replica_tasks import Place
+from controlplane.reconcilers.survey import Survey
+from controlplane.state.tables import Service, State
+from orb.spec import Condition, FailureAction
+
+
+def first_links(state: State, service: Service) -> list[str]:
+    """The dependencies behind which it awaits updates, if it has data and has run. One that failed
+    before its release and is down has nothing to lose, and that release may be its repair."""
+    if not service.opened or not service.is_stateful:
+        return []
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    is_down = service.was_failing and not any(task.wanted and task.served_since for task in tasks)
+    return [] if is_down else needed_healthy(service)
+
+
+def is_given_up(survey: Survey, service: Service, places: Sequence[Place | None], of: int) -> bool:
+    """Whether these *of* so many replicas have failed, and their release goes on without them."""
+    release, update = survey.release_of(service), service.spec.update
+    if release is None or not service.is_open:
+        return False
+    is_too_many = len(places) > update.max_failure_ratio * of
+    if is_too_many and update.failure_action is not FailureAction.CONTINUE:
+        return False
+    return all(place and has_failed_with_newest(survey, release, place) for place in places)
 
 
 def needed_healthy(service: Service) -> list[str]:

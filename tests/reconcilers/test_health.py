@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from controlplane.reconcilers.health import Health, health_of
 from controlplane.reconcilers.survey import look
 from controlplane.state.choices import ChooseReplicas
@@ -192,4 +194,34 @@ def test_the_version_that_a_rollback_starts_again_is_watched_for_the_monitoring_
     assert seen == {Health.WATCHED, Health.STARTING, Health.FAILING}
     toy.behaviour = runs_well
     toy.run(60)
+    assert health(toy) == (Health.HEALTHY, "")
+
+
+def rolled_back(replicas: int, monitor_ms: int) -> Toy:
+    """A cluster whose rollback has just started web/1 again."""
+    update = UpdateConfig(order=UpdateOrder.STOP_FIRST, monitor_ms=Millis(monitor_ms))
+    toy = Toy()
+    toy.apply_app(a_service_spec(replicas=replicas, update=update))
+    toy.run(10)
+    toy.behaviour = lambda task: failed(task) if task.revision == 2 else None
+    toy.apply_app(a_service_spec(replicas=replicas, image="app:v2", update=update))
+    toy.run(15)
+    assert toy.release() == (3, ReleaseStatus.DONE, "")
+    return toy
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_a_rollback_is_watched_for_a_minute_at_most(replicas: int) -> None:
+    toy = rolled_back(replicas, monitor_ms=3_600_000)
+    toy.run(40, step_ms=5_000)
+    before = health(toy)
+    toy.run(20, step_ms=5_000)
+    assert (before, health(toy)) == ((Health.WATCHED, ""), (Health.HEALTHY, ""))
+
+
+def test_a_replica_that_moves_long_after_a_rollback_is_watched_as_usual() -> None:
+    toy = rolled_back(1, monitor_ms=30_000)
+    toy.run(600, step_ms=60_000)
+    toy.set_availability(toy.where("web/1")[0], Availability.DRAINING)
+    toy.run(10)
     assert health(toy) == (Health.HEALTHY, "")

@@ -4,11 +4,15 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api.look import Filter
+from controlplane.api.rollouts import rollouts
 from controlplane.reconcilers.indirect_dependencies import updates_ahead
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Condition, Dependency, FailureAction, ServiceSpec, UpdateConfig
 from orb.work import Report
+from tests.api.looks import a_look
 from tests.factories import a_service, a_service_spec, a_volume
+from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
 
 STARTS_MS = 10_000
@@ -98,3 +102,56 @@ def test_a_member_gives_its_data_to_one_for_which_it_waits_indirectly() -> None:
 def test_services_that_depend_on_each_other_do_not_wait_for_themselves() -> None:
     specs = member(1, after=2), member(2)
     assert updates_ahead([a_service(one.name, spec=one) for one in specs], lambda _: True) == {}
+
+
+@pytest.mark.parametrize(
+    ("update", "status", "revision"),
+    [
+        (UpdateConfig(max_failure_ratio=0.5), ReleaseStatus.DONE, 2),
+        (UpdateConfig(failure_action=FailureAction.CONTINUE), ReleaseStatus.FAILED, 2),
+        (UpdateConfig(failure_action=FailureAction.PAUSE), ReleaseStatus.PAUSED, 1),
+    ],
+    ids=["ratio", "continue", "pause"],
+)
+def test_only_failures_that_are_allowed_hold_nothing_up(update, status, revision) -> None:
+    toy = a_cluster(replace(member(1), replicas=2, update=update), member(2), member(3))
+    toy.behaviour = lambda task: (
+        failed(task) if (task.replica.name, task.revision) == ("db1/2", 2) else None
+    )
+    toy.apply_app(replace(member(1, 2), replicas=2, update=update), member(2), member(3, 2))
+    toy.run(200, step_ms=4_000)
+    last = [task for task in toy.state.tasks.values() if task.replica.service == "db3"][-1]
+    assert (toy.release()[:2], last.revision) == ((2, status), revision)
+
+
+def test_the_repair_of_a_member_that_is_down_does_not_wait() -> None:
+    toy = a_cluster(member(1), member(2), member(3))
+    toy.behaviour = lambda task: failed(task) if task.replica.service == "db3" else None
+    toy.run(30, step_ms=2_000)
+    toy.behaviour = lambda task: (
+        failed(task)
+        if (task.replica.service, task.revision) == ("db3", 1)
+        else Report(task=task.id, state=TaskState.RUNNING, ready=task.replica.service != "db1")
+    )
+    toy.apply_app(member(1, 2), member(2), member(3, 2))
+    toy.run(10)
+    assert toy.living()[-1] == "db3/1@n1 r2 RUNNING"
+
+
+def test_a_member_that_serves_again_after_a_crash_waits() -> None:
+    toy = a_cluster(member(1), member(2), member(3))
+    starts = toy.behaviour
+    toy.behaviour = lambda task: failed(task) if task.replica.service == "db3" else None
+    toy.run(0.5)
+    toy.behaviour = starts
+    toy.run(15)
+    toy.apply_app(member(1, 2), member(2), member(3, 2))
+    assert starting(toy) == ["db1", "db3"]
+
+
+def test_a_member_says_for_which_update_it_waits() -> None:
+    toy = a_cluster(member(1), member(2), member(3))
+    toy.apply_app(member(1, 2), member(2), member(3, 2))
+    toy.run(2)
+    *_, view = rollouts(a_look(toy.state), Filter())
+    assert view.message == "db3 needs db1 through others, which is updated first"
