@@ -196,10 +196,19 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
             f"{_scaling(look, dict.fromkeys(idle, 1))} copies it"
         )
     yield from _held_by_brake(look, node)
+    yield from _held_by_engine(look, node, tied)
     if movable and not any(other.schedulable for other in look.state.nodes.values()):
         yield f"no node takes {_names(movable)}"
     elif waits:
         yield f"no other node takes {listed(list(waits))}: {next(iter(waits.values()))}"
+
+
+def _held_by_engine(look: Look, node: Node, tied: Sequence[Task]) -> Iterator[str]:
+    """A node whose engine does not answer cannot stop its tasks. The *tied* ones stay anyway."""
+    if node.facts.trouble and node.status is NodeStatus.READY:
+        tasks = [task for task in look.state.tasks_at(node.name) if task not in tied]
+        if tasks:
+            yield f"its engine must answer to stop {_names(tasks)}: {node.facts.trouble}"
 
 
 def _held_by_brake(look: Look, node: Node) -> Iterator[str]:

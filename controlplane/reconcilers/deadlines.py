@@ -301,13 +301,16 @@ def why_it_stays(survey: Survey, place: Place) -> str:
 
 
 def awaited_engine(survey: Survey, place: Place) -> str:
-    """Which outdated task, or sidecar of one, stays until its engine answers; empty if none."""
+    """Which outdated task, or sidecar of one, stays until its engine answers; empty if none. A
+    sidecar moves only once the new task is ready."""
     state, service = survey.state, place.service
     old = [task for task in place.wanted if task.revision != service.revision]
     old = [task for task in old if (node := survey.node_of(task)) and node.facts.trouble]
     if not old or service.opened != service.revision:
         return ""
-    for task in (*old, *(state.tasks[one] for one in tasks_joining(state, (t.id for t in old)))):
+    if any(task.revision == service.revision and survey.is_proven(task) for task in place.wanted):
+        old += [state.tasks[one] for one in tasks_joining(state, (task.id for task in old))]
+    for task in old:
         found = place_of(state, state.services[task.replica.owner], task.replica)
         if found is not None and serves_without_engine(survey, found):
             return f"{task.replica.name} waits for the engine of {task.node} to answer"

@@ -71,6 +71,8 @@ def _fates(course: Course) -> Iterator[PlannedReplica]:
             yield _fate(key, "replace", from_node=old.node or "", why=course.held_back[key])
         elif old is None or new is None or not _is_same(old, new):
             yield _change(key, old, new)
+        elif key in course.awaited_engines:
+            yield _fate(key, "replace", from_node=old.node or "", why=course.awaited_engines[key])
 
 
 def _change(key: ReplicaKey, old: Task | None, new: Task | None) -> PlannedReplica:
@@ -283,7 +285,7 @@ def _no_canaries(course: Course, fates: list[PlannedReplica]) -> Iterator[str]:
 
 def _notes(course: Course) -> Iterator[str]:
     yield from _waiting_already(course)
-    yield from course.awaited_engines
+    yield from dict.fromkeys(course.awaited_engines.values())
     if course.is_coarse:
         yield (
             "simulated with more replicas at a time than will be replaced: the release needs "

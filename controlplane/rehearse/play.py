@@ -70,8 +70,8 @@ class Course:
     """The largest number of them at one time, for each service."""
     held_back: dict[ReplicaKey, str] = field(default_factory=dict)
     """Replicas whose old tasks stay because no node has room for the new ones, with the reason."""
-    awaited_engines: dict[str, None] = field(default_factory=dict)
-    """The reasons of those that stay until an engine answers instead."""
+    awaited_engines: dict[ReplicaKey, str] = field(default_factory=dict)
+    """The same for those that stay until an engine answers."""
     outgoing: tuple[str, ...] = ()
     """Services that the change removes, and that serve until it is done."""
     tasks_max: int = 0
@@ -117,7 +117,7 @@ def _note_held_back(course: Course, now: Millis) -> None:
     for service in _services(course.after, course.app):
         for place in survey.kept.get(service.key, ()):
             if why := awaited_engine(survey, place):
-                course.awaited_engines[why] = None
+                course.awaited_engines[place.replica.key] = why
             elif why := why_it_stays(survey, place):
                 course.held_back[place.replica.key] = why
 

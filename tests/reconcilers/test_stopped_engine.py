@@ -4,9 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api.nodes import obstacles
 from controlplane.reconcilers.unhealthy import fail_together
-from controlplane.state.commands import RegisterNode
+from controlplane.state.commands import RegisterNode, RollBack
 from controlplane.state.tables import Task
+from orb.ids import AppKey, NodeName
 from orb.lifecycle import Availability, Desired, ReleaseStatus, TaskState
 from orb.spec import (
     FailureAction,
@@ -18,6 +20,7 @@ from orb.spec import (
 )
 from orb.traffic import RolloutSpec
 from orb.work import Report
+from tests.api.looks import a_look
 from tests.factories import a_service_key, a_service_spec, a_volume, joining, some_facts
 from tests.reconcilers.settling import Toy, failed, runs_well
 from tests.reconcilers.test_joiners import Real
@@ -161,3 +164,50 @@ def test_a_release_whose_sidecar_cannot_follow_for_want_of_an_engine_says_so() -
     toy.run(700, step_ms=10_000)
     why = "side/1 waits for the engine of n1 to answer: no progress within the deadline"
     assert toy.release() == (2, ReleaseStatus.PAUSED, why)
+
+
+def test_a_version_that_does_not_become_ready_is_not_excused_by_a_missing_engine() -> None:
+    side = joining(replicas=1, update=STOP_FIRST)
+    toy = stop_engine(WEB, side, ready=True)
+    toy.behaviour = lambda task: Report(
+        task=task.id, state=TaskState.RUNNING, ready=task.revision == 1
+    )
+    pauses = UpdateConfig(failure_action=FailureAction.PAUSE)
+    toy.apply_app(a_service_spec(replicas=1, image="app:v2", update=pauses), side)
+    toy.run(700, step_ms=10_000)
+    why = "web/1 is not ready: no progress within the deadline"
+    assert toy.release() == (2, ReleaseStatus.PAUSED, why)
+
+
+def test_a_drain_that_waits_for_an_engine_says_so() -> None:
+    toy = stop_engine(replace(WEB, update=STOP_FIRST), ready=True)
+    toy.set_availability("n1", Availability.DRAINING)
+    toy.run(10)
+    assert list(obstacles(a_look(toy.state), toy.state.nodes[NodeName("n1")])) == [
+        "its engine must answer to stop web/1: the engine does not answer"
+    ]
+
+
+@pytest.mark.parametrize("has_data", [False, True], ids=["without data", "with data"])
+def test_only_a_replica_with_data_holds_up_the_rollback_of_others(*, has_data: bool) -> None:
+    toy, mounts = Real(nodes=3), (a_volume(),) if has_data else ()
+    for image in ("app:v1", "app:v2"):
+        toy.apply_app(a_service_spec(replicas=3, image=image, update=STOP_FIRST, mounts=mounts))
+        toy.run(20)
+    tell_of_engine(toy, "the engine does not answer")
+    toy.do(RollBack(app=AppKey("default", "shop"), number=2, cause="errors", service="web"))
+    toy.run(30)
+    revisions = [line.split()[1] for line in toy.living()]
+    assert revisions == (["r2", "r2", "r2"] if has_data else ["r2", "r3", "r3"])
+
+
+def test_a_sidecar_without_an_engine_does_not_hold_up_the_rollback_of_others() -> None:
+    toy = Real(nodes=3)
+    for image in ("app:v1", "app:v2"):
+        toy.apply_app(a_service_spec(replicas=3, image=image), joining(update=STOP_FIRST))
+        toy.run(25)
+    facts = toy.state.nodes[NodeName(toy.where("web/1")[0])].facts
+    toy.do(RegisterNode(facts=replace(facts, trouble="the engine does not answer")))
+    toy.do(RollBack(app=AppKey("default", "shop"), number=2, cause="errors", service="web"))
+    toy.run(30)
+    assert [line.split("@")[0] for line in toy.living() if " r2 " in line] == ["web/1"]

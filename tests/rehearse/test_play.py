@@ -373,6 +373,10 @@ def test_a_displaced_replica_of_the_same_app_is_not_said_to_be_updated(
 def test_a_replica_that_waits_for_its_engine_is_not_said_to_lack_a_node() -> None:
     toy = stop_engine(a_service_spec(replicas=1, update=STOP_FIRST), ready=True)
     plan = planned(toy, applied(a_service_spec(replicas=1, image="app:v2", update=STOP_FIRST)))
+    assert ([(one.name, one.verb) for one in plan.replicas], plan.kept) == (
+        [("web/1", "replace")],
+        0,
+    )
     assert (plan.lacking, plan.notes) == (
         (),
         (
