@@ -5,7 +5,7 @@ Only an answer of the task counts: a slow engine says nothing about its health.
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from agent import verdict
 from agent.runtime.base import Runtime, RuntimeFailure
@@ -13,6 +13,7 @@ from agent.verdict import Health
 from orb.clock import Clock
 from orb.ids import Millis, TaskId
 from orb.spec import Healthcheck
+from orb.work import Assignment, Report
 
 REACH_MS: Final = Millis(1_000)
 """The time limit for a port to accept a connection."""
@@ -24,6 +25,24 @@ ASSUMED_PORT_MS: Final = Millis(10_000)
 service never opens it."""
 UNANSWERED_MAX: Final = 2
 """Consecutive probes without a result after which users are told; the engine may just be busy."""
+REPORTED_WITHIN_MS: Final = Millis(10_000)
+"""How long a start waits for the open port of an ingress to be in the report, from which proxies
+learn it. Some agents cannot find such ports."""
+
+
+class IngressPort(NamedTuple):
+    """A port that only an ingress names; see `Assignment`."""
+
+    number: int = 0
+    answers: bool = False
+    is_reported: bool = False
+
+
+def ingress_of(assignment: Assignment, report: Report) -> IngressPort:
+    """The port of an ingress that the task must wait for."""
+    number = assignment.ingress_port
+    is_reported = any((one.container, one.protocol) == (number, "tcp") for one in report.ports)
+    return IngressPort(number, assignment.ingress_answers, is_reported)
 
 
 class Prober:
@@ -47,6 +66,8 @@ class Prober:
         """Whether the task is well, but its port accepted no connection."""
         self._is_reached = False
         """Whether a declared port has accepted a connection."""
+        self._opened_at: Millis | None = None
+        """When the port of its ingress has first accepted a connection."""
         self._unanswered = 0
         self._started_at: Millis | None = None
         self._since: Millis | None = None
@@ -63,13 +84,19 @@ class Prober:
         self._started_at = started_at
 
     async def until_dead(
-        self, check: Healthcheck, tell: Callable[[], None], *, is_kept: bool = False
+        self,
+        check: Healthcheck,
+        tell: Callable[[], None],
+        *,
+        is_kept: bool = False,
+        ingress: Callable[[], IngressPort] = IngressPort,
     ) -> None:
         """Probe until the task must be given up, or forever if it *is_kept*; *tell* is called after
-        each probe."""
+        each probe. The *ingress* may change meanwhile."""
         while is_kept or not verdict.is_dead(check, self.health):
             await self._wait(check, tell)
-            await self._ask(check)
+            if not await self._awaits_ingress(check, ingress()):
+                await self._ask(check)
             self.is_given_up = verdict.is_dead(check, self.health)
             tell()
 
@@ -84,6 +111,25 @@ class Prober:
             if self.remark != before:
                 tell()
         await self._clock.sleep(left / 1000)
+
+    async def _awaits_ingress(self, check: Healthcheck, port: IngressPort) -> bool:
+        """Whether the start is not over because the port of an ingress is closed. This never counts
+        as a failure. The ingress may be wrong, unless the task before this one *answers* for it."""
+        if not port.number or self.health.was_ready or verdict.is_declared(check):
+            return False
+        if not port.answers and self._passed() - (self._since or 0) >= verdict.ASSUMED_WITHIN_MS:
+            return False
+        try:
+            test = ("TCP", str(port.number))
+            well, answer = await self._runtime.probe(self._task, test, REACH_MS)
+        except RuntimeFailure as failure:
+            well, answer = False, str(failure)
+        if well:
+            self._opened_at = self._passed() if self._opened_at is None else self._opened_at
+            if port.is_reported or self._passed() - self._opened_at >= REPORTED_WITHIN_MS:
+                return False
+        self.health = replace(self.health, asked=self.health.asked + 1, answer=answer)
+        return True
 
     async def _ask(self, check: Healthcheck) -> None:
         try:

@@ -10,7 +10,7 @@ from agent import verdict
 from agent.files import Files
 from agent.images import Images
 from agent.lifecycle import ENDED_IN_START, Phase, Step, ending, next_step, phase_of
-from agent.probing import Prober
+from agent.probing import Prober, ingress_of
 from agent.reporter import Reporter, log_change
 from agent.runtime.base import Running, Runtime, RuntimeFailure
 from agent.store import Kept, Store
@@ -257,9 +257,8 @@ class Runner:
             return
         self.is_watching = True
         try:
-            check = verdict.check_for(
-                self._assignment.spec, seen.image_healthcheck, seen.image_port
-            )
+            assumed = seen.image_port or self._assignment.ingress_port or None
+            check = verdict.check_for(self._assignment.spec, seen.image_healthcheck, assumed)
             self._prober.begin(seen.started_at, seen.image_port)
             self._prober.port = first_tcp_port(self._assignment.spec.ports)
             self._publish_health(is_asked=check is not None, seen=seen)
@@ -271,6 +270,7 @@ class Runner:
                 check,
                 lambda: self._publish_health(is_asked=True),
                 is_kept=self._assignment.keep_unhealthy,
+                ingress=lambda: ingress_of(self._assignment, self._report),
             )
             if await run_until_set(self._changed, asking) and await self._is_still_running():
                 self._condemned = f"unhealthy: {self._prober.health.answer}"

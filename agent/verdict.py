@@ -93,7 +93,7 @@ def fail(
     if not _counts(check, health, started_at, now):
         return failed
     failures = health.failures + 1
-    if not _is_declared(check) and now - started_at >= SETTLED_MS:
+    if not is_declared(check) and now - started_at >= SETTLED_MS:
         failures = min(failures, check.retries - 1)
     ready = health.ready and failures < max(1, check.retries - 1)
     return replace(failed, failures=failures, counted_at=now, ready=ready)
@@ -107,7 +107,7 @@ def is_dead(check: Healthcheck, health: Health) -> bool:
 def wait_before_next(check: Healthcheck, health: Health) -> Millis:
     """The wait before the next probe."""
     if health.was_ready:
-        is_soon = not health.ready and not _is_declared(check)
+        is_soon = not health.ready and not is_declared(check)
         return check.start_interval_ms if is_soon else check.interval_ms
     if health.asked == 0:
         return Millis(0)
@@ -115,14 +115,14 @@ def wait_before_next(check: Healthcheck, health: Health) -> Millis:
     return Millis(max(QUICK_FIRST_MS, min(quick, check.start_interval_ms, check.interval_ms)))
 
 
-def _is_declared(check: Healthcheck) -> bool:
+def is_declared(check: Healthcheck) -> bool:
     """Whether the manifest or the image has this check."""
     return check.start_period_ms != UNTIL_FIRST_SUCCESS_MS
 
 
 def _counts(check: Healthcheck, health: Health, started_at: Millis, now: Millis) -> bool:
     if health.was_ready:
-        is_often = not health.ready and not _is_declared(check)
+        is_often = not health.ready and not is_declared(check)
         return not is_often or now - (health.counted_at or 0) >= check.interval_ms
     over = started_at + check.start_period_ms
     return now - max(over, health.counted_at or over) >= check.interval_ms

@@ -6,8 +6,9 @@ used it before. Services of an app that bind the same path get it on one node.
 """
 
 from collections.abc import Callable, Container, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from controlplane.routing.awaited_ports import NO_PORT, Awaited, awaited_by
 from controlplane.state import borrowed_folders, bound_paths, colocation, environments, homes
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State, Task
@@ -58,6 +59,19 @@ class Withheld:
         return left
 
 
+@dataclass(slots=True)
+class Awaiting:
+    """The tasks of a node that wait for the port of an ingress, which may change meanwhile."""
+
+    told: dict[TaskId, Awaited] = field(default_factory=dict)
+
+    def changed(self, tasks: Wanted, state: State) -> list[TaskId]:
+        """Those of the *tasks* that now wait for something else than at the last call."""
+        now = {task: awaited_by(state, state.tasks[task]) for task in tasks}
+        before, self.told = self.told, {task: one for task, one in now.items() if one.port}
+        return [task for task, one in now.items() if one != before.get(task, NO_PORT)]
+
+
 def wanted(
     state: State, node: NodeName, held: Iterable[TaskId], holds: Callable[[Task], bool] = at_once
 ) -> dict[TaskId, Desired]:
@@ -96,6 +110,7 @@ def assignment(state: State, task_id: TaskId, desired: Desired) -> Assignment:
     task = state.tasks[task_id]
     spec = state.spec_of(task)
     allowed = environments.allowed(state, task.replica.environment)
+    awaited = awaited_by(state, task)
     return Assignment(
         task=task.id,
         replica=task.replica,
@@ -108,6 +123,8 @@ def assignment(state: State, task_id: TaskId, desired: Desired) -> Assignment:
         allowed=allowed if spec.container.mounts else None,
         reserved=_reserved(state, task),
         started=task.state >= TaskState.STARTING,
+        ingress_port=awaited.port,
+        ingress_answers=awaited.answers,
     )
 
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from controlplane.dispatcher.assignments import (
+    Awaiting,
     Difference,
     Wanted,
     Withheld,
@@ -101,6 +102,7 @@ class Session:
         self._looked_at = -1
         self._keeps_ended = False
         self.withheld = Withheld()
+        self.awaiting = Awaiting()
         self._commands: deque[pb.ServerMessage] = deque()
         self._needs: dict[str, None] = {}
         self.takes_routes = False
@@ -228,21 +230,23 @@ class Session:
         self._keeps_ended = len(now) > len(state.tasks_on_node.get(self.node, ()))
         now = self.withheld.remove_from(now, state, held)
         told, self._told = self._told, now
+        again = self.awaiting.changed(now, state)
         if told is None:
             self._held = {}
             self._to_end = {task: None for task in encoder.to_end if task in now}
             yield from self._numbered(encoder.whole(state, now, self._version + 1))
-        elif changes := self._with_ends(difference(told, now), now, encoder.to_end):
+        elif changes := self._with_ends(difference(told, now), now, encoder.to_end, again):
             yield from self._numbered(encoder.changes(state, now, changes, self._version + 1))
 
     def _with_ends(
-        self, changes: Difference, now: Wanted, to_end: Mapping[TaskId, None]
+        self, changes: Difference, now: Wanted, to_end: Mapping[TaskId, None], again: list[TaskId]
     ) -> Difference:
-        """Adds tasks whose permission to end for failed health checks has changed."""
+        """Adds tasks whose permission to end for failed health checks has changed, and those
+        that must be sent *again* for another reason."""
         ends = {task: None for task in to_end if task in now}
         news = [task for task in now if (task in ends) != (task in self._to_end)]
         self._to_end = ends
-        changed = dict.fromkeys([*changes.changed, *news])
+        changed = dict.fromkeys([*changes.changed, *news, *again])
         return Difference(tuple(changed), changes.removed)
 
     def _numbered(self, messages: Iterable[pb.ServerMessage]) -> Iterator[pb.ServerMessage]:
@@ -352,7 +356,8 @@ class Sessions:
                 session.wake.set()
 
     def sweep(self, state: State, now_s: float) -> None:
-        """End silent sessions, and those of removed nodes. Release the output of reaped tasks."""
+        """End silent sessions, and those of removed nodes. Release the output of reaped tasks, and
+        follow the ingress of tasks that start."""
         for session in self._of_node.values():
             is_known = session.node in state.nodes
             is_removed = session.registered and not is_known
@@ -360,6 +365,6 @@ class Sessions:
                 session.end(Unavailable(f"nothing heard for {SILENT_S_MAX:.0f} s"))
             elif is_removed or is_forgotten(state, session.node, session.certified.at):
                 session.end(Unavailable(f"{session.node} was removed from the cluster"))
-            elif session.must_clear(state):
+            elif session.must_clear(state) or session.awaiting.told:
                 session.look_again()
             session.registered = is_known

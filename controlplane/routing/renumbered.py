@@ -6,7 +6,7 @@ from dataclasses import replace
 from controlplane.routing.moved_entry_points import ByEntryPoint, EntryPoint, entry_points_of
 from controlplane.routing.new_paths import above
 from controlplane.state.tables import Service, State
-from orb.spec import ServiceSpec, TaskSpec
+from orb.spec import ServiceSpec
 from orb.work import BoundPort
 
 Numbered = tuple[int, str]
@@ -23,7 +23,7 @@ def renumbered(state: State, service: Service, revision: int) -> Mapping[Numbere
     now = entry_points_of(service.spec)
     if own.issuperset(now.values()):
         return {}
-    former = entry_points_of(_as_it_was(state, service, task))
+    former = entry_points_of(spec_at(state, service, revision))
     before = ByEntryPoint(former.items())
     new = {entry_point: port for entry_point, port in now.items() if port not in own}
     found = {port: known for at, port in new.items() if (known := before.get(at))}
@@ -71,8 +71,11 @@ def numbered_anew(ports: Iterable[int], numbers: Mapping[Numbered, Numbered]) ->
     return (*own, *(now[0] for now, before in numbers.items() if before[0] in own))
 
 
-def _as_it_was(state: State, service: Service, task: TaskSpec) -> ServiceSpec:
-    """The service's spec in the newest kept release with such tasks."""
+def spec_at(state: State, service: Service, revision: int) -> ServiceSpec:
+    """The service's spec in the newest kept release with the tasks of that revision."""
+    if revision == service.revision:
+        return service.spec
+    task = state.specs[service.key, revision]
     for _, release in sorted(state.releases.get(service.key.owner, {}).items(), reverse=True):
         for spec in release.spec.services:
             if spec.name == service.key.service and spec.task.runs_as(task):

@@ -158,6 +158,8 @@ def test_a_node_is_told_all_of_an_assignment() -> None:
         keep_unhealthy=True,
         reserved=("10.7.1.2",),
         started=True,
+        ingress_port=81,
+        ingress_answers=True,
     )
     message = encoded(record, to_message(spec, types_pb2.TaskSpec))
 

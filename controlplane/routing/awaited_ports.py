@@ -1,0 +1,69 @@
+"""Ports that only an ingress names: a task that starts is not ready before it listens there.
+
+Such a port is not in the spec of the task, because an ingress changes without a restart.
+"""
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from controlplane.routing.moved_entry_points import is_served
+from controlplane.routing.renumbered import spec_at
+from controlplane.state.tables import Service, State, Task
+from orb.ids import ServiceKey
+from orb.lifecycle import Desired
+from orb.traffic import Ingress
+
+
+class Awaited(NamedTuple):
+    """The fields `ingress_port` and `ingress_answers` of an assignment."""
+
+    port: int
+    answers: bool
+
+
+NO_PORT: Final = Awaited(0, answers=False)
+
+
+def awaited_by(state: State, task: Task) -> Awaited:
+    """The port for which the task must wait. One that has been ready waits for none, and neither
+    does a process, which has only the ports of its spec."""
+    if task.ready or task.served_since or task.ended or task.desired is not Desired.RUN:
+        return NO_PORT
+    service = state.services.get(task.replica.owner)
+    node = None if task.node is None else state.nodes.get(task.node)
+    if service is None or not service.spec.ingress or not node or node.facts.runtime == "process":
+        return NO_PORT
+    spec = spec_at(state, service, task.revision)
+    named = {0, *(port.target for port in spec.task.ports)}
+    rule = next((one for one in spec.ingress if one.port not in named), None)
+    if rule is None:
+        return NO_PORT
+    owners = _owners(state, service, rule)
+    return Awaited(rule.port, any(_answers_before(state, one, rule, task) for one in owners))
+
+
+def _owners(state: State, service: Service, rule: Ingress) -> Iterator[Service]:
+    """The service, and those with that host which its release removes or renames."""
+    yield service
+    app = state.apps[service.key.owner]
+    for key in (ServiceKey(*app.key, name) for name in app.outgoing):
+        if key in state.hosted.get(rule.host, ()):
+            yield state.services[key]
+
+
+def _answers_before(state: State, service: Service, rule: Ingress, task: Task) -> bool:
+    """Whether the *task* replaces one of the *service* that gets the requests of that rule."""
+    ports: dict[int, int] = {}
+    for replica in state.replicas_in(service.key):
+        for other in state.tasks_in(replica.key):
+            is_replaced = other.revision != task.revision or other.replica == task.replica
+            if not (is_replaced and is_served(state, other)):
+                continue
+            if other.revision not in ports:
+                rules = spec_at(state, service, other.revision).ingress
+                same = (one.port for one in rules if one.where == rule.where)
+                ports[other.revision] = next(same, rule.port)
+            port = ports[other.revision]  # 0: its first one
+            if any(port in {0, one.container} for one in other.ports):
+                return True
+    return False
