@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import inf
 from typing import Final, Generic, NamedTuple, TypeVar
 
-from controlplane.routing.new_paths import NewPaths
+from controlplane.routing.new_paths import NewPaths, has_served
 from controlplane.state import claims
 from controlplane.state.former_revisions import last_done
 from controlplane.state.indexes import served_by
@@ -80,12 +80,11 @@ class MovedEntryPoints:
         return {**self._left_to_owners(service), **self._left_to_shorter_paths(service)}
 
     def _left_to_shorter_paths(self, service: Service) -> EntryPoints:
-        """The new paths for which the service has no task yet."""
-        state, new = self._state, list(self._paths.taken_over_by(service))
-        if not new or any(_served(state, service, service.revision)):
+        """The new paths for which the service has had no task yet."""
+        if not (new := list(self._paths.taken_over_by(service))):
             return NO_ENTRY_POINTS
-        first = first_port(service.spec)
-        early = (one for one in new if not _answers(state, service.key, (one.port or first, "tcp")))
+        (is_current, ports), first = has_served(self._state, service), first_port(service.spec)
+        early = (one for one in new if not is_current and (one.port or first) not in ports)
         return dict.fromkeys(one.where for one in early)
 
     def _left_to_owners(self, service: Service) -> EntryPoints:

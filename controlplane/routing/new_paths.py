@@ -5,7 +5,7 @@ from collections.abc import Callable, Container, Iterator
 
 from controlplane.state.former_revisions import last_done
 from controlplane.state.tables import Service, State
-from orb.ids import AppKey
+from orb.ids import AppKey, ServiceKey
 from orb.traffic import TLS_OFF, Ingress
 
 
@@ -17,6 +17,16 @@ def above(where: str) -> Iterator[str]:
         yield f"{host}/{path}"
 
 
+def has_served(state: State, service: Service) -> tuple[bool, set[int]]:
+    """Whether a task of the current revision has had requests, and the TCP ports of all such tasks.
+    It may be down now: a release that has failed is never done, and its paths must not return to
+    another service at each restart."""
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    served = [task for task in tasks if task.ready or task.served_since is not None]
+    is_current = any(t.revision == service.revision and (t.ports or t.ended) for t in served)
+    return is_current, {one.container for t in served for one in t.ports if one.protocol == "tcp"}
+
+
 class NewPaths:
     """The answers are valid as long as the state does not change."""
 
@@ -24,10 +34,16 @@ class NewPaths:
         """*left_by* gives the entry points in the spec of a service at which others answer."""
         self._state, self._left_by = state, left_by
         self._done: dict[AppKey, frozenset[str]] = {}
-        self._kept: dict[str, dict[str, Ingress]] = {}
+        self._kept: dict[str, Ingress] = {}
+        self._hosts: set[str] = set()
+        self._services: set[ServiceKey] = set()
+        """Those whose rules were added to `_kept`: a service may have a thousand hosts."""
 
     def taken_over_by(self, service: Service) -> Iterator[Ingress]:
-        """The new rules of a service whose requests another rule has had so far."""
+        """The new rules of a service whose requests another rule has had so far. One that
+        starts on demand needs its requests to start."""
+        if service.spec.autoscale is not None and service.spec.autoscale.may_be_none:
+            return
         for rule in service.spec.ingress:
             if rule.where not in self._done_in(service.key.owner):
                 kept = self._kept_at(rule.host)
@@ -46,12 +62,13 @@ class NewPaths:
         return self._done[app]
 
     def _kept_at(self, host: str) -> dict[str, Ingress]:
-        """The rules of a host, in any app, that are in use and not new."""
-        if host not in self._kept:
-            self._kept[host] = found = {}
-            for key in self._state.hosted.get(host, ()):
+        """The rules in any app that are in use and not new; at least those of that host."""
+        for key in () if host in self._hosts else self._state.hosted.get(host, ()):
+            if key not in self._services:
+                self._services.add(key)
                 service, done = self._state.services[key], self._done_in(key.owner)
                 left = self._left_by(service)
                 old = (one for one in service.spec.ingress if one.where in done)
-                found.update({one.where: one for one in old if one.where not in left})
-        return self._kept[host]
+                self._kept.update({one.where: one for one in old if one.where not in left})
+        self._hosts.add(host)
+        return self._kept

@@ -5,9 +5,11 @@ from dataclasses import replace
 import pytest
 
 from controlplane.dispatcher.routes import Routes
+from controlplane.routing.new_paths import NewPaths
 from controlplane.state.tables import Service, State, Task
-from orb.ids import AppKey, ServiceKey
-from orb.lifecycle import ReleaseStatus
+from orb.autoscale import Autoscale
+from orb.ids import AppKey, NodeName, ServiceKey
+from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
 from orb.spec import Port
 from orb.traffic import TLS_AUTO, Ingress
 from tests.factories import a_service, a_service_key, an_app_spec
@@ -104,3 +106,35 @@ def test_old_tasks_answer_if_a_rule_changes_together_with_its_port(
     state = state_after(spec("web", host=before), [web], task(1, "web/1"))
     (old,) = the_route(state, WEB).targets
     assert [port.container for port in old.ports] == ports
+
+
+@pytest.mark.parametrize("now", [TaskState.RUNNING, TaskState.FAILED])
+def test_a_service_keeps_a_new_path_when_its_task_fails(now: TaskState) -> None:
+    api = task(2, "api/1", revision=2)
+    api = replace(api, state=now, ready=False, served_since=api.since)
+    assert paths(with_api(api), API) == ["/api/"]
+
+
+def test_a_service_keeps_a_new_path_while_its_agent_restarts() -> None:
+    state, name = with_api(task(2, "api/1", revision=2)), NodeName("n1")
+    state.nodes[name] = replace(state.nodes[name], status=NodeStatus.SUSPECT)
+    assert paths(state, API) == ["/api/"]
+
+
+def test_a_service_that_starts_on_demand_gets_the_requests_that_start_it() -> None:
+    api = replace(spec("api", INSIDE, host=BELOW), autoscale=Autoscale(least=0, most=2))
+    state = hosting([a_service("api", spec=api, revision=2), a_service(spec=BEFORE)])
+    assert paths(state, API) == ["/api/"]
+
+
+def test_the_rules_of_a_service_are_read_once_for_all_its_hosts() -> None:
+    rules = tuple(replace(BELOW, host=f"{number}.example") for number in range(3))
+    api = a_service("api", spec=replace(spec("api", INSIDE), ingress=rules), revision=2)
+    asked: list[ServiceKey] = []
+
+    def left_by(service: Service) -> tuple[str, ...]:
+        asked.append(service.key)
+        return ()
+
+    assert list(NewPaths(hosting([api]), left_by).taken_over_by(api)) == []
+    assert asked == [API]
