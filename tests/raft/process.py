@@ -210,6 +210,8 @@ class Control:
             "applied": status.applied,
             "quorum": status.quorum,
             "agreed": self.log._server.config_index <= status.committed,
+            "has_written_all": all(one.identity for one in self.log._server.config.values())
+            and self.log._server.journal.durable_index == status.last[1],
             "disk_full": status.disk_full,
             "healthy": [member.name for member in status.members if member.healthy],
             "members": {member.name: member.role.name for member in status.members},

@@ -143,6 +143,11 @@ async def test_with_a_full_disk_another_leads_and_with_two_nothing_is_taken() ->
     async with running(3, "--undo") as cluster:
         first = await cluster.leader()
         await accepted(lambda: first.ask(do="propose", entry="before"))
+
+        async def has_written_all() -> bool:  # else it would hand over before the next proposal
+            return bool((await first.ask(do="status"))["has_written_all"])
+
+        await patiently(has_written_all)
         (first.directory / "full").touch()
         assert "error" not in await first.ask(do="propose", entry="the others have room")
         while (second := await cluster.leader()) is first:
