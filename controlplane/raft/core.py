@@ -128,7 +128,7 @@ class Core(ABC):
     last_applied: int
     journal: Journal
     identity: str
-    """The identity of this server's data folder, which never changes."""
+    """The identity of this server's data folder; only `recover` changes it."""
     settings: RaftSettings
     around: Surroundings
     machine: StateMachine

@@ -176,17 +176,19 @@ def go_on_alone(
                     f"otherwise stop {other} first, and add it later with an empty folder"
                 ),
             )
+    storage.write_identity(found.identity)  # fail now if the file cannot be written
     disk.create(RECOVERED)  # first: the server must not be able to start alone without it
     disk.sync_names()
-    # Former servers that return ignore the answers of another folder. Otherwise they would learn
-    # its term, and lead in a higher one.
-    identity = storage.change_identity()
-    alone = {name: members.get(name, member)._replace(votes=True, identity=identity)}
+    # The server records its identity once it leads.
+    alone = {name: members.get(name, member)._replace(votes=True, identity="")}
     skipped = int.from_bytes(salt()) % TERMS_SKIPPED_MAX
     term = max(found.hard.term, newest) + 1 + skipped
     command = bytes([Kind.MEMBERSHIP]) + encode_config(alone)
     records: list[Record] = [HardState(term, None), Entry(last + 1, term, command)]
     storage.append([found.replaced, *records] if found.replaced else records)
+    # Former servers that return ignore the answers of another folder, and so do not learn its term.
+    # Last, because after a failure above the folder must still count as their member.
+    storage.write_identity(salt().hex())
     return last
 
 

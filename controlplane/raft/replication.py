@@ -239,13 +239,13 @@ class Receiver(Core):
     def _is_left_behind(self, peer: str, message: Append) -> bool:
         """Whether this server may continue alone beside a leader of an earlier term.
 
-        It may if that leader has committed nothing without it, like one that was paused and removed
-        meanwhile. It also may if it has already led since its recovery from that leader's cluster.
+        Never before it has led: after a mistaken `recover`, it would end a working cluster. Later
+        it may if that leader has committed nothing without it, like one that was paused and
+        removed meanwhile, or if it was recovered from that leader's cluster.
         """
-        if self.journal.term_at(message.commit) == message.term:
-            return True
         has_led = self.voted_for == self.name
-        return has_led and self.around.expected_by(peer) not in {"", self.identity}
+        has_all = self.journal.term_at(message.commit) == message.term
+        return has_led and (has_all or self.around.expected_by(peer) not in {"", self.identity})
 
     def follow(self, peer: str, term: int) -> None:
         """Follow *peer*, which leads in *term*; the term is not older than ours."""

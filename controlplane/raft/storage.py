@@ -104,24 +104,20 @@ class Storage:
             return text.split()[2]
         if any(name.startswith(_OURS) for name in names):
             raise StorageDamaged(f"the file {IDENTITY} is missing", remedy=REMEDY)
+        identity = self._salt().hex()
         self._disk.create(IDENTITY_NEW)
-        identity = self._write_identity(IDENTITY_NEW)
+        self.write_identity(identity, IDENTITY_NEW)
         self._disk.rename(IDENTITY_NEW, IDENTITY)
         self._disk.sync_names()
         return identity
 
-    def change_identity(self) -> str:
-        """Give this folder a new identity, durably, and return it. Raises OSError.
+    def write_identity(self, identity: str, file: str = IDENTITY) -> None:
+        """Give this folder *identity*, durably. Raises OSError.
 
         The file is overwritten within one sector, so it keeps its owner and needs no free space.
         """
-        return self._write_identity(IDENTITY)
-
-    def _write_identity(self, file: str) -> str:
-        identity = self._salt().hex()
         self._disk.write(file, 0, f"orb-raft 1 {identity}\n".encode())
         self._disk.sync(file)
-        return identity
 
     def append(self, records: Sequence[Record]) -> None:
         """Make *records* durable, all or none. Raises OSError."""

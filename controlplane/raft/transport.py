@@ -118,7 +118,7 @@ class PeerTransport:
         """Connect to exactly these members, and refuse all others."""
         self._members = config
         self._known = {name: one.address for name, one in config.items() if name != self._me}
-        self.claims.forget(self._known)
+        self.claims.forget(name for name in self._known if not self.has_left(name))
         self.greetings.forget_all_but({**self._guests, **self._known})
         self._make_links()
 

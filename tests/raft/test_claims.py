@@ -14,7 +14,7 @@ from tests.raft.test_transport import Contexts, talk, until, until_open
 @pytest.mark.parametrize(
     ("expects", "claimants"),
     [(OLD, ["s2"]), (S1, []), ("", [])],
-    ids=["lost folder", "after recover, or an old copy", "removed, or an older version"],
+    ids=["lost folder", "an old copy", "removed, or an older version"],
 )
 async def test_only_the_greeting_of_another_cluster_is_read(
     contexts: Contexts, expects: str, claimants: list[str]
@@ -40,6 +40,22 @@ async def test_a_claim_ends_when_this_server_joins_that_cluster(contexts: Contex
         new.transport.set_peers(agreed)
         await until(lambda: new.transport.greetings.identity("s2") == NEW)
     assert new.transport.claims.claimants(0.0) == []
+
+
+async def test_the_claim_of_a_former_member_outlasts_a_change_of_the_members(
+    contexts: Contexts,
+) -> None:
+    """Its connection stays open, so it does not greet again."""
+    port1, port2 = free_ports(2)
+    known = {"s1": MemberRecord(at(port1), votes=True), "s2": MemberRecord(at(port2), votes=True)}
+    recovered = Place("s1", S1, at(port1), contexts["s1"], known)
+    recovered.transport.has_left = lambda name: name == "s2"
+    former = Place("s2", NEW, at(port2), contexts["s2"], known)
+    former.transport.folder_of = lambda _name: OLD
+    async with running(recovered, former):
+        await until(lambda: recovered.transport.claims.claimants(0.0) == ["s2"])
+        recovered.transport.set_peers(known)
+        assert recovered.transport.claims.claimants(0.0) == ["s2"]
 
 
 def test_a_claim_ends_when_it_is_withdrawn_or_not_repeated() -> None:

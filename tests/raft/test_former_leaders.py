@@ -1,5 +1,8 @@
 """Leaders from before a recovery or a removal neither stop a server nor replace its data."""
 
+import errno
+from contextlib import suppress
+
 import pytest
 
 from controlplane.raft.core import RaftState
@@ -7,6 +10,7 @@ from controlplane.raft.founding import go_on_alone
 from controlplane.raft.messages import SnapshotChunk
 from controlplane.raft.snapshots import MemberRecord
 from tests.raft.ledger import Ledger
+from tests.raft.simdisk import PowerCut
 from tests.raft.test_founding import write
 from tests.raft.world import Host, World
 
@@ -103,3 +107,69 @@ def test_a_leader_that_was_paused_and_removed_does_not_stop_the_only_server() ->
     world.run(10.0)
 
     assert (world.leader(), stale.gone) == (last, True)
+
+
+def recover(host: Host) -> None:
+    go_on_alone(host.disk, host.name, MemberRecord("s1:1", votes=True), lambda: b"saltsalt")
+
+
+def stopped_cluster() -> tuple[World, Host]:
+    world = World(4, 3)
+    world.run(5.0)
+    for host in world.hosts.values():
+        host.crash()
+    return world, world.hosts["s1"]
+
+
+def test_a_mistaken_recovery_does_not_end_a_cluster_that_has_changed_nothing_since() -> None:
+    world = World(4, 3)
+    world.run(5.0)
+    mistaken = next(host for host in world.hosts.values() if host is not world.leader())
+    mistaken.crash()
+    recover(mistaken)
+    mistaken.wiped = True  # it may stop
+
+    start_apart(mistaken)
+    world.run(15.0)
+
+    assert [host for host in world.hosts.values() if host.gone] == [mistaken]
+
+
+@pytest.mark.parametrize("file", ["log-", "identity"])
+def test_after_a_recovery_that_could_not_write_the_server_is_still_a_member(
+    file: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    world, host = stopped_cluster()
+    plain = host.disk.write
+
+    def refuse(name: str, offset: int, data: bytes) -> None:
+        if name.startswith(file):
+            raise OSError(errno.ENOSPC, "no space left")
+        plain(name, offset, data)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(host.disk, "write", refuse)
+        with pytest.raises(OSError, match="no space left"):
+            recover(host)
+    for name in ("s2", "s3", "s1"):
+        world.hosts[name].start()
+        world.run(5.0)
+    world.hosts["s2"].crash()
+    world.run(5.0)
+
+    assert write(world) == 5
+
+
+@pytest.mark.parametrize("operations", range(1, 14))
+def test_after_an_interrupted_recovery_the_log_knows_the_folder(operations: int) -> None:
+    world, host = stopped_cluster()
+    host.disk.cut_after = operations
+    with suppress(PowerCut):
+        recover(host)
+    host.disk.crash()
+
+    host.start()
+    world.run(5.0)
+
+    assert host.server is not None
+    assert host.server.config["s1"].identity == host.server.identity
