@@ -20,10 +20,10 @@ def above(where: str) -> Iterator[str]:
 def has_served(state: State, service: Service) -> tuple[bool, set[int]]:
     """Whether a task of the current revision has had requests, and the TCP ports of all such tasks.
     It may be down now: a release that has failed is never done, and its paths must not return to
-    another service at each restart."""
+    another service at each restart. It may have no port yet: agents find some only by the route."""
     tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
     served = [task for task in tasks if task.ready or task.served_since is not None]
-    is_current = any(t.revision == service.revision and (t.ports or t.ended) for t in served)
+    is_current = any(task.revision == service.revision for task in served)
     return is_current, {one.container for t in served for one in t.ports if one.protocol == "tcp"}
 
 

@@ -28,23 +28,24 @@ def renumbered(state: State, service: Service, revision: int) -> Mapping[Numbere
     new = {entry_point: port for entry_point, port in now.items() if port not in own}
     found = {port: known for at, port in new.items() if (known := before.get(at))}
     used = set(now.values())
-    gone = {at: port for at, port in former.items() if at not in now and port not in used}
-    return {**dict(_with_other_rules(gone, new)), **found}
+    gone = {at: None if at in now or port in used else port for at, port in former.items()}
+    return {**dict(_of_narrower_rules(gone, new)), **found}
 
 
-def _with_other_rules(
-    gone: Mapping[EntryPoint, Numbered], new: Mapping[EntryPoint, Numbered]
+def _of_narrower_rules(
+    gone: Mapping[EntryPoint, Numbered | None], new: Mapping[EntryPoint, Numbered]
 ) -> Iterator[tuple[Numbered, Numbered]]:
-    """The new and the former port of rules that become wider or narrower in the same release."""
-    for where, port in gone.items():
-        if wider := _wider(where, new):
-            yield wider, port
+    """The new and the former port, if that has had all requests that the new one gets. A wider rule
+    would publish private pages of the former port, such as those beside `/metrics`."""
+    had: dict[Numbered, set[Numbered | None]] = {}
     for where, port in new.items():
-        if wider := _wider(where, gone):
-            yield port, wider
+        had.setdefault(port, set()).add(_wider(where, gone))
+    for port, (before, *others) in had.items():
+        if before and not others:
+            yield port, before
 
 
-def _wider(where: EntryPoint, ports: Mapping[EntryPoint, Numbered]) -> Numbered | None:
+def _wider(where: EntryPoint, ports: Mapping[EntryPoint, Numbered | None]) -> Numbered | None:
     """The port of the rule among *ports* that gets the requests for a host and path."""
     if not isinstance(where, str):
         return None

@@ -10,7 +10,7 @@ from controlplane.state.tables import Service, State, Task
 from orb.autoscale import Autoscale
 from orb.ids import AppKey, NodeName, ServiceKey
 from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
-from orb.spec import Port
+from orb.spec import Port, ServiceSpec
 from orb.traffic import TLS_AUTO, Ingress
 from tests.factories import a_service, a_service_key, an_app_spec
 from tests.routing.test_handing import HOST, INSIDE, WEB, spec, state_after, task, the_route
@@ -92,14 +92,14 @@ def test_a_new_path_of_the_same_service_waits_for_its_port(port: int, found: lis
     ("before", "after", "ports"),
     [
         (ROOT, BELOW, [80, 90]),
-        (BELOW, ROOT, [80, 90]),
-        (BELOW, replace(ROOT, host="*.example"), [80, 90]),
+        (BELOW, ROOT, [80]),
+        (BELOW, replace(ROOT, host="*.example"), [80]),
         (replace(ROOT, host="*.example"), ROOT, [80, 90]),
         (BELOW, replace(ROOT, path="/apis"), [80]),
         (ROOT, replace(ROOT, host="other.example"), [80]),
     ],
 )
-def test_old_tasks_answer_if_a_rule_changes_together_with_its_port(
+def test_old_tasks_answer_at_a_new_port_only_with_pages_that_were_public(
     before: Ingress, after: Ingress, ports: list[int]
 ) -> None:
     web = a_service(spec=spec("web", Port(target=90), host=replace(after, port=90)), revision=2)
@@ -138,3 +138,28 @@ def test_the_rules_of_a_service_are_read_once_for_all_its_hosts() -> None:
 
     assert list(NewPaths(hosting([api]), left_by).taken_over_by(api)) == []
     assert asked == [API]
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ({"/metrics": 80}, {"/metrics/v2": 90, "/": 90}),
+        ({"/": 80, "/api": 81}, {"/api": 81, "/api/v2": 90}),
+    ],
+)
+def test_a_former_port_gets_no_requests_that_it_has_not_had(
+    before: dict[str, int], after: dict[str, int]
+) -> None:
+    def with_rules(made: ServiceSpec, ports: dict[str, int]) -> ServiceSpec:
+        rules = (replace(HOST, path=path, port=port) for path, port in ports.items())
+        return replace(made, ingress=tuple(rules))
+
+    web = a_service(spec=with_rules(spec("web", Port(target=90)), after), revision=2)
+    state = state_after(with_rules(spec("web"), before), [web], task(1, "web/1"))
+    (old,) = the_route(state, WEB).targets
+    assert [port.container for port in old.ports] == [80]
+
+
+def test_a_ready_task_gets_its_path_before_its_port_is_known() -> None:
+    """Agents look for a high port, or one of the node's network, only if the route names it."""
+    assert paths(with_api(replace(task(2, "api/1", revision=2), ports=())), API) == ["/api/"]
