@@ -4,14 +4,20 @@ Such a port is not in the spec of the task, because an ingress changes without a
 """
 
 from collections.abc import Iterator
+from itertools import islice
 from typing import Final, NamedTuple
 
 from controlplane.routing.moved_entry_points import is_served
 from controlplane.routing.renumbered import spec_at
 from controlplane.state.tables import Service, State, Task
-from orb.ids import ServiceKey
+from orb.colocation import service_in
+from orb.ids import ReplicaKey, ServiceKey
 from orb.lifecycle import Desired
 from orb.traffic import Ingress
+
+REPLICAS_ASKED: Final = 3
+"""Replicas at each end of a service in which a task that answers is looked for; an update reaches
+one end last. The leader does this every second for each task that starts."""
 
 
 class Awaited(NamedTuple):
@@ -34,12 +40,24 @@ def awaited_by(state: State, task: Task) -> Awaited:
     if service is None or not service.spec.ingress or not node or node.facts.runtime == "process":
         return NO_PORT
     spec = spec_at(state, service, task.revision)
+    if spec.task.healthcheck is not None or spec.task.healthcheck_disabled:
+        return NO_PORT
     named = {0, *(port.target for port in spec.task.ports)}
     rule = next((one for one in spec.ingress if one.port not in named), None)
     if rule is None:
         return NO_PORT
+    if _is_joined(state, service):
+        return Awaited(rule.port, answers=False)
     owners = _owners(state, service, rule)
     return Awaited(rule.port, any(_answers_before(state, one, rule, task) for one in owners))
+
+
+def _is_joined(state: State, service: Service) -> bool:
+    """Whether a sidecar may be the one that listens. It may start only when the task is ready."""
+    ties = state.ties.get(service.key.owner)
+    names = () if ties is None else ties.followers.get(service.key.service, ())
+    others = (state.services[ServiceKey(*service.key.owner, name)].spec.task for name in names)
+    return any(service_in(one.container.networking.mode) == service.key.service for one in others)
 
 
 def _owners(state: State, service: Service, rule: Ingress) -> Iterator[Service]:
@@ -54,8 +72,10 @@ def _owners(state: State, service: Service, rule: Ingress) -> Iterator[Service]:
 def _answers_before(state: State, service: Service, rule: Ingress, task: Task) -> bool:
     """Whether the *task* replaces one of the *service* that gets the requests of that rule."""
     ports: dict[int, int] = {}
-    for replica in state.replicas_in(service.key):
-        for other in state.tasks_in(replica.key):
+    numbers = state.replicas_of_service.get(service.key, {})
+    ends = (*islice(numbers, REPLICAS_ASKED), *islice(reversed(numbers), REPLICAS_ASKED))
+    for number in dict.fromkeys((task.replica.number, *ends)):
+        for other in state.tasks_in(ReplicaKey(*service.key, number)):
             is_replaced = other.revision != task.revision or other.replica == task.replica
             if not (is_replaced and is_served(state, other)):
                 continue

@@ -4,14 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.dispatcher.assignments import assignment
+from controlplane.dispatcher.assignments import Awaiting, assignment
 from controlplane.dispatcher.sessions import Session, Sessions
 from controlplane.state.tables import State, Task
+from orb.colocation import Ties
 from orb.ids import NodeName, TaskId
 from orb.lifecycle import Desired
-from orb.spec import Port
+from orb.spec import Healthcheck, Port
 from tests.dispatcher.test_sessions import told
 from tests.factories import a_service
+from tests.reconcilers.test_cost_of_renames import calls
 from tests.routing.test_handing import HOST, WEB, spec, state_after, task
 
 BEFORE = spec("web", host=replace(HOST, port=81))
@@ -62,3 +64,46 @@ def test_a_node_learns_of_a_port_that_is_corrected_while_its_task_waits() -> Non
         sessions.sweep(state, 0)
         sent.append([one.ingress_port for part in told(session, state) for one in part.set])
     assert sent == [[99], [], [81]]
+
+
+@pytest.mark.parametrize(("mode", "answers"), [("service:web", False), ("", True)])
+def test_the_wait_has_a_limit_if_a_sidecar_may_be_the_one_that_listens(
+    mode: str, *, answers: bool
+) -> None:
+    state, side = releasing(OLD, NEW), spec("side")
+    container = side.task.container
+    container = replace(container, networking=replace(container.networking, mode=mode))
+    service = a_service("side", spec=replace(side, task=replace(side.task, container=container)))
+    state.services[service.key] = service
+    state.ties[WEB.owner] = Ties(
+        follows={"side": ("web",)}, followers={"web": ("side",)}, shares={}, counts={}
+    )
+    assert awaited(state) == (81, answers)
+
+
+def test_a_task_with_a_health_check_is_not_followed() -> None:
+    state = releasing(OLD, NEW)
+    web = state.services[WEB]
+    checked = replace(web.spec.task, healthcheck=Healthcheck(test=("CMD", "true")))
+    state.services[WEB] = replace(web, spec=replace(web.spec, task=checked))
+    assert awaited(state) == (0, False)
+
+
+def starting(count: int) -> list[Task]:
+    made = (task(number + 1, f"web/{number}", revision=2) for number in range(1, count + 1))
+    return [replace(one, ready=False, served_since=None, ports=()) for one in made]
+
+
+@pytest.mark.parametrize("number", [1, 20])
+def test_an_older_task_is_found_at_either_end_of_a_large_service(number: int) -> None:
+    old = task(1, f"web/{number}", port=81)
+    state = releasing(*starting(20), old)
+    assert assignment(state, TaskId(11), Desired.RUN).ingress_answers
+
+
+def test_twice_as_many_tasks_that_start_cost_about_twice_as_much() -> None:
+    def cost(count: int) -> int:
+        state = releasing(*starting(count))
+        return calls(lambda: Awaiting().changed(dict.fromkeys(state.tasks, Desired.RUN), state))
+
+    assert cost(100) < 2.4 * cost(50)
