@@ -190,6 +190,7 @@ MOVED: Final = {
     "controlplane.reconcilers.places": "controlplane.reconcilers.replica_tasks",
     "controlplane.reconcilers.sizes": "controlplane.reconcilers.isolation",
     "controlplane.reconcilers.stand_ins": "controlplane.reconcilers.silent_nodes",
+    "controlplane.reconcilers.suitability": "controlplane.state.suitability",
     "controlplane.reconcilers.together": "controlplane.reconcilers.joined_containers",
     "controlplane.reconcilers.tries": "controlplane.reconcilers.replica_tasks",
     "controlplane.rehearse.fork": "controlplane.rehearse.play",
