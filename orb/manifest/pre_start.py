@@ -72,8 +72,9 @@ def _warn_of_anonymous_volumes(name: str, service: MapNode, problems: Problems) 
 def _is_anonymous(volume: Node) -> bool:
     if not isinstance(volume, MapNode):
         return isinstance(volume, Scalar) and ":" not in volume.text
-    kind = volume.entries["type"].node if "type" in volume.entries else None
-    return "source" not in volume.entries and isinstance(kind, Scalar) and kind.text == "volume"
+    nodes = {key: entry.node for key, entry in volume.entries.items() if not is_null(entry.node)}
+    texts = {key: node.text for key, node in nodes.items() if isinstance(node, Scalar)}
+    return not texts.get("source") and texts.get("type", "volume") == "volume"
 
 
 def _job(service: MapNode, step: Node, problems: Problems) -> MapNode:

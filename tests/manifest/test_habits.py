@@ -171,7 +171,11 @@ def test_a_step_has_neither_the_names_nor_the_addresses_of_its_service(
     [
         ("/data", 1),
         ("{type: volume, target: /data}", 1),
+        ("{type: volume, source: '', target: /data}", 1),
+        ("{type: volume, source: null, target: /data}", 1),
+        ("{target: /data}", 1),
         ("'data:/data'", 0),
+        ("{source: data, target: /data}", 0),
         ("{type: volume, source: data, target: /data}", 0),
         ("{type: tmpfs, target: /data}", 0),
     ],
