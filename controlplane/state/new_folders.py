@@ -15,9 +15,10 @@ def told(state: State, app: AppKey, spec: AppSpec, earlier: AppSpec | None) -> I
     if state.rules < bound_paths.ASKS_ALL_RULES:
         return
     before = {} if earlier is None else diffs.by_name(earlier)
+    nodes = Suitability(state.nodes)
     for service in spec.services:
         new = _folders(service) - _folders(before.get(service.name))
-        if new and not service.is_global and (who := _who_creates(state, app, service)):
+        if new and not service.is_global and (who := _who_creates(state, app, service, nodes)):
             yield (
                 f"warning: {service.name} may start with an empty {', '.join(sorted(new))}: {who}. "
                 "If another node has the data, name that node in `placement`, or copy the data"
@@ -29,14 +30,14 @@ def _folders(service: ServiceSpec | None) -> frozenset[str]:
     return frozenset(path for path in paths if not (is_a_file(path) or is_everywhere(path)))
 
 
-def _who_creates(state: State, app: AppKey, service: ServiceSpec) -> str:
+def _who_creates(state: State, app: AppKey, service: ServiceSpec, nodes: Suitability) -> str:
     """Which node creates a folder before all are asked; empty if none does."""
-    suitability, placement = Suitability(state.nodes), service.task.placement
-    suiting = {name for name in state.nodes if suitability.suits(placement, name)}
-    replicas = state.replicas_in(ServiceKey(*app, service.name))
-    if len(suiting) > 1 and any((one.bound or one.home) in suiting for one in replicas):
+    placement, most = service.task.placement, bound_paths.NODES_MAX
+    suiting = nodes.count(placement, most + 1)
+    used = (one.bound or one.home for one in state.replicas_in(ServiceKey(*app, service.name)))
+    if suiting > 1 and any(name and nodes.suits(placement, name) for name in used):
         return "the node where it has run creates a missing folder without asking the others"
-    if len(suiting) > bound_paths.NODES_MAX:
-        asked = bound_paths.NODES_TRIED_MAX + 1
-        return f"only {asked} of {len(suiting)} nodes are asked before one creates a missing folder"
+    if suiting > most:
+        asked = f"only {bound_paths.NODES_TRIED_MAX + 1} of more than {most} nodes are asked"
+        return f"{asked} before one creates a missing folder"
     return ""

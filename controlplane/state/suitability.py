@@ -1,11 +1,12 @@
 """Which nodes a task may use, by its constraints and platform; ignores free resources."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
+from itertools import islice
 
 from controlplane.state.tables import Node
-from orb.constraints import LABEL_PREFIX, Constraint, canonical_arch, matches, parse
+from orb.constraints import LABEL_PREFIX, Constraint, Operator, canonical_arch, matches, parse
 from orb.errors import InvalidInput
 from orb.ids import NodeName
 from orb.spec import Placement
@@ -18,6 +19,8 @@ class Suitability:
     nodes: Mapping[NodeName, Node]
     _attributes: dict[NodeName, dict[str, str]] = field(default_factory=dict)
     _answers: dict[tuple[tuple[str, ...], str, NodeName], bool] = field(default_factory=dict)
+    _counts: dict[tuple[tuple[str, ...], str, int], int] = field(default_factory=dict)
+    _with_value: dict[tuple[str, str], list[NodeName]] = field(default_factory=dict)
 
     def suits(self, placement: Placement, name: NodeName) -> bool:
         """Whether the node exists and satisfies the constraints and the platform."""
@@ -30,6 +33,31 @@ class Suitability:
         if key not in self._answers:
             self._answers[key] = self._satisfies(placement, node)
         return self._answers[key]
+
+    def count(self, placement: Placement, most: int) -> int:
+        """How many nodes suit, up to *most*. It avoids checking every node for every placement."""
+        key = (placement.constraints, placement.platform, most)
+        if key not in self._counts:
+            suiting = (name for name in self._candidates(placement) if self.suits(placement, name))
+            self._counts[key] = len([*islice(suiting, most)])
+        return self._counts[key]
+
+    def _candidates(self, placement: Placement) -> Collection[NodeName]:
+        """The nodes with a value that the narrowest `==` or `in` names; else all."""
+        found: list[Collection[NodeName]] = [self.nodes.keys()]
+        for each in map(_parse, placement.constraints):
+            if each and each.op in {Operator.EQUAL, Operator.IN}:
+                lists = (self._having(each.attribute, value) for value in each.values)
+                found.append({name for names in lists for name in names})
+        return min(found, key=len)
+
+    def _having(self, attribute: str, value: str) -> list[NodeName]:
+        if not self._with_value:
+            for node in self.nodes.values():
+                known = attributes(node) | {"node.platform.arch": canonical_arch(node.facts.arch)}
+                for name, has in known.items():
+                    self._with_value.setdefault((name, has.casefold()), []).append(node.name)
+        return self._with_value.get((attribute, value.casefold()), [])
 
     def _satisfies(self, placement: Placement, node: Node) -> bool:
         if placement.platform and not _is_platform(placement.platform, node):

@@ -17,6 +17,9 @@ NODES = Suitability({NODE.name: NODE})
         (Placement(constraints=("node.labels.disk == ssd", "node.zone == b")), False),
         (Placement(constraints=("node.labels.gpu == yes",)), False),
         (Placement(constraints=("node.hostname in n1, n2",)), True),
+        (Placement(constraints=("node.labels.disk in SSD, ssd", "node.name != n2")), True),
+        (Placement(constraints=("node.platform.arch == aarch64",)), True),
+        (Placement(constraints=("node.labels.disk =~ s+d",)), True),
         (Placement(constraints=("nonsense",)), False),
         (Placement(platform="linux/arm64"), True),
         (Placement(platform="linux/arm64/v8"), True),
@@ -28,6 +31,7 @@ NODES = Suitability({NODE.name: NODE})
 def test_constraints_and_platform_decide(placement: Placement, *, expected: bool) -> None:
     assert NODES.suits(placement, NODE.name) is expected
     assert NODES.suits(placement, NODE.name) is expected, "and it says the same twice"
+    assert NODES.count(placement, 5) == int(expected)
 
 
 def test_a_node_that_does_not_exist_suits_nothing() -> None:
