@@ -144,7 +144,7 @@ def _in_turn(survey: Survey, service: Service, places: Sequence[Place]) -> list[
     def turn(place: Place) -> tuple[bool, ...]:
         is_good = not all(is_withdrawn(survey.state, service, task) for task in place.wanted)
         waits = is_down and all(task.node is None for task in place.wanted)
-        nodes = (survey.node_of(task) for task in place.wanted if task.ready)
+        nodes = (survey.node_of(task) for task in place.wanted if survey.is_proven(task))
         is_held = goes_back and any(node and node.facts.trouble for node in nodes)
         return is_held, *_serves(survey, place), waits, is_good
 

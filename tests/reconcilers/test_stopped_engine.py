@@ -211,3 +211,16 @@ def test_a_sidecar_without_an_engine_does_not_hold_up_the_rollback_of_others() -
     toy.do(RollBack(app=AppKey("default", "shop"), number=2, cause="errors", service="web"))
     toy.run(30)
     assert [line.split("@")[0] for line in toy.living() if " r2 " in line] == ["web/1"]
+
+
+def test_a_replica_whose_node_fell_silent_after_its_engine_keeps_its_turn_in_a_rollback() -> None:
+    toy = Real(nodes=3)
+    for image in ("app:v1", "app:v2"):
+        toy.apply_app(a_service_spec(replicas=2, image=image, update=STOP_FIRST))
+        toy.run(20)
+    tell_of_engine(toy, "the engine does not answer")
+    toy.silent += ["n1", "n3"]
+    toy.run(12)
+    toy.do(RollBack(app=AppKey("default", "shop"), number=2, cause="errors", service="web"))
+    toy.run(10)
+    assert toy.living() == ["web/1@n1 r2 RUNNING", "web/2@n2 r2 RUNNING"]
