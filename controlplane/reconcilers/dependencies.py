@@ -221,7 +221,7 @@ def unmet(survey: Survey, service: Service) -> Iterator[tuple[ServiceKey, str]]:
         if why is not None:
             yield ServiceKey(*service.key.owner, dependency.service), why
     app, state = service.key.owner, survey.state
-    for name in first_links(state, service):
+    for name in first_links(survey, service):
         if app not in survey.updates_ahead:
             services = (state.services[ServiceKey(*app, one)] for one in state.services_of_app[app])
             survey.updates_ahead[app] = updates_ahead(services, partial(_is_updating, survey))

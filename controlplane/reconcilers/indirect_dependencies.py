@@ -6,22 +6,38 @@ them, those before and after it must still not stop together.
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from graphlib import CycleError, TopologicalSorter
+from typing import Final
 
 from controlplane.reconcilers.failing import has_failed_with_newest
-from controlplane.reconcilers.replica_tasks import Place
+from controlplane.reconcilers.replica_tasks import Place, is_over, place_of
 from controlplane.reconcilers.survey import Survey
-from controlplane.state.tables import Service, State
+from controlplane.state.tables import Service
+from orb.ids import Millis
 from orb.spec import Condition, FailureAction
 
+SERVED_MS: Final = Millis(60_000)
+"""A replica that crashes after it has served for so long is expected to return as it was."""
 
-def first_links(state: State, service: Service) -> list[str]:
+
+def first_links(survey: Survey, service: Service) -> list[str]:
     """The dependencies behind which it awaits updates, if it has data and has run. One that failed
     before its release and is down has nothing to lose, and that release may be its repair."""
     if not service.opened or not service.is_stateful:
         return []
-    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
-    is_down = service.was_failing and not any(task.wanted and task.served_since for task in tasks)
+    state = survey.state
+    places = (place_of(state, service, one.key) for one in state.replicas_in(service.key))
+    is_down = service.was_failing and not any(one and _is_alive(survey, one) for one in places)
     return [] if is_down else needed_healthy(service)
+
+
+def _is_alive(survey: Survey, place: Place) -> bool:
+    """Whether the replica has served with its present task, or starts again after one crash."""
+    last = place.last
+    if any(task.served_since for task in place.wanted):
+        return True
+    if last is None or last.served_since is None or last.since - last.served_since < SERVED_MS:
+        return False
+    return bool(place.wanted) or not is_over(place, survey.now)
 
 
 def is_given_up(survey: Survey, service: Service, places: Sequence[Place | None], of: int) -> bool:

@@ -8,7 +8,15 @@ from controlplane.api.look import Filter
 from controlplane.api.rollouts import rollouts
 from controlplane.reconcilers.indirect_dependencies import updates_ahead
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import Condition, Dependency, FailureAction, ServiceSpec, UpdateConfig
+from orb.spec import (
+    Condition,
+    Dependency,
+    FailureAction,
+    RestartCondition,
+    RestartPolicy,
+    ServiceSpec,
+    UpdateConfig,
+)
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service, a_service_spec, a_volume
@@ -147,6 +155,24 @@ def test_a_member_that_serves_again_after_a_crash_waits() -> None:
     toy.run(15)
     toy.apply_app(member(1, 2), member(2), member(3, 2))
     assert starting(toy) == ["db1", "db3"]
+
+
+@pytest.mark.parametrize(
+    ("condition", "revision"), [(RestartCondition.ANY, 1), (RestartCondition.NONE, 2)]
+)
+def test_a_member_that_starts_again_after_one_crash_waits(condition, revision) -> None:
+    restart = RestartPolicy(condition=condition)
+    toy = a_cluster(member(1), member(2), replace(member(3), restart=restart))
+    toy.run(60, step_ms=10_000)
+    starts = toy.behaviour
+    toy.behaviour = lambda task: (
+        failed(task) if task.replica.service == "db3" and task.ready else starts(task)
+    )
+    toy.run(0.5)
+    toy.behaviour = starts
+    toy.apply_app(member(1, 2), member(2), replace(member(3, 2), restart=restart))
+    toy.run(5)
+    assert toy.living()[-1] == f"db3/1@n1 r{revision} RUNNING"
 
 
 def test_a_member_says_for_which_update_it_waits() -> None:
