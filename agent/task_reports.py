@@ -98,8 +98,11 @@ def cut(message: str) -> str:
     return f"{message[:half]} … {message[-half:]}"
 
 
-def if_gone(made: Assignment, seen: Running | None) -> Report | None:
-    """The end of a task without a record here, if it has started before and has no container."""
+def recalled(made: Assignment, seen: Running | None) -> Report | None:
+    """The state of a task without a record here, if it has started before: its end if it has no
+    container, or that its `post_start` was not seen to succeed."""
+    if seen is not None and made.starting and made.spec.container.post_start:
+        return Report(task=made.task, state=TaskState.STARTING)
     if seen is not None or not made.started or made.desired is not Desired.RUN:
         return None
     return Report(task=made.task, state=TaskState.FAILED, message=GONE, unseen=True, gone=True)

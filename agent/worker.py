@@ -14,7 +14,7 @@ from agent.reporter import Reporter
 from agent.runner import RETRY_FIRST_MS, RETRY_MAX_MS, Runner, Tools
 from agent.runtime.base import Running, Runtime, RuntimeFailure
 from agent.store import Kept, Store
-from agent.task_reports import Lacks, if_gone
+from agent.task_reports import Lacks, recalled
 from orb.clock import Clock
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.concurrency import run_until_set
@@ -146,7 +146,8 @@ class Worker:
             runner = self._runners.get(assignment.task)
             if runner is None:
                 seen = self._unassigned.pop(assignment.task, None)
-                self._start_runner(Runner(self._tools, assignment, if_gone(assignment, seen)), seen)
+                runner = Runner(self._tools, assignment, recalled(assignment, seen))
+                self._start_runner(runner, seen)
             else:
                 runner.set_desired(assignment)
         for task in removed:

@@ -53,6 +53,8 @@ class Assignment:
     """A port that only an ingress names; 0: none. Without a health check, it delays the start."""
     ingress_answers: bool = False
     """The task replaces one that answers for that ingress, so the delay has no time limit."""
+    starting: bool = False
+    """The servers know that its start has begun, but not that it has finished."""
 
 
 def must_end_before(

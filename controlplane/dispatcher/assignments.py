@@ -123,6 +123,7 @@ def assignment(state: State, task_id: TaskId, desired: Desired) -> Assignment:
         allowed=allowed if spec.container.mounts else None,
         reserved=_reserved(state, task),
         started=task.state >= TaskState.STARTING,
+        starting=task.state is TaskState.STARTING,
         ingress_port=awaited.port,
         ingress_answers=awaited.answers,
     )

@@ -119,6 +119,7 @@ def encoded(record: Assignment, spec: types_pb2.TaskSpec) -> types_pb2.Assignmen
         keep_unhealthy=record.keep_unhealthy,
         reserved=record.reserved,
         started=record.started,
+        starting=record.starting,
         ingress_port=record.ingress_port,
         ingress_answers=record.ingress_answers,
         allowed=None if record.allowed is None else types_pb2.Words(items=record.allowed),

@@ -307,6 +307,41 @@ def test_work_has_not_completed_if_it_ends_while_no_agent_finishes_its_start(
     run(main())
 
 
+@pytest.mark.parametrize(
+    ("is_starting", "has_ended", "expected"),
+    [
+        (True, True, (S.FAILED, ENDED_IN_START, 1)),
+        (False, True, (S.STOPPED, "", 1)),
+        (True, False, (S.RUNNING, "", 2)),
+        (False, False, (S.RUNNING, "", 1)),
+    ],
+)
+def test_an_agent_without_its_store_hears_of_an_unfinished_start_from_the_servers(
+    *, is_starting: bool, has_ended: bool, expected: tuple[TaskState, str, int]
+) -> None:
+    class Telling(Hanging):
+        hangs = False
+
+        async def list(self) -> Sequence[Running]:
+            return [replace(each, stopped=False) for each in await super().list()]
+
+    async def main() -> None:
+        runtime, spec = Telling(LoopClock()), a_task_spec()
+        container = replace(spec.container, post_start=(Hook(command=("warm",)),))
+        made = an_assignment(1, spec=replace(spec, container=container))
+        await runtime.start(made)
+        if has_ended:
+            runtime.end(TaskId(1), 0)
+        bench = Bench(runtime)
+        async with bench.working() as worker:
+            worker.take([replace(made, started=True, starting=is_starting)])
+            await asyncio.sleep(1)
+        last = bench.reporter.last(1)
+        assert (last.state, last.message, runtime.starts) == expected
+
+    run(main())
+
+
 def test_a_start_that_fails_after_the_program_ran_reports_that_it_has_output() -> None:
     """Servers read the output only of tasks that have a time of their start."""
 

@@ -91,6 +91,12 @@ def test_an_assignment_is_the_task_with_the_spec_of_its_own_revision() -> None:
     )
 
 
+def test_an_assignment_tells_that_its_start_was_not_seen_to_finish() -> None:
+    task = a_task(1, "web/1", node="n1", state=TaskState.STARTING)
+    made = assignment(a_state_with(a_service(), task), TaskId(1), RUN)
+    assert (made.started, made.starting) == (True, True)
+
+
 def test_only_facts_that_the_state_does_not_know_are_registered() -> None:
     state = a_state_with(a_node("n1", zone="a"))
     assert not must_register(state, some_facts("n1", zone="a"))
@@ -158,6 +164,7 @@ def test_a_node_is_told_all_of_an_assignment() -> None:
         keep_unhealthy=True,
         reserved=("10.7.1.2",),
         started=True,
+        starting=True,
         ingress_port=81,
         ingress_answers=True,
     )
