@@ -32,7 +32,7 @@ from controlplane.reconcilers.steps import size, wanted_new
 from controlplane.reconcilers.stuck_sidecars import without_held
 from controlplane.reconcilers.surplus_tasks import is_joined, may_replace, overtaken_by_update
 from controlplane.reconcilers.survey import Survey
-from controlplane.reconcilers.unready_leaders import directed, waits_for_renamed
+from controlplane.reconcilers.unready_leaders import directed, waits_for_renamed, waits_for_retry
 from controlplane.reconcilers.withdrawn import to_replace
 from controlplane.state.colocation import leaders_of
 from controlplane.state.commands import CreateTasks, StopTasks
@@ -217,7 +217,7 @@ def _never_ready(survey: Survey) -> Iterator[Task]:
 
 def _may_try(survey: Survey, place: Place) -> bool:
     """Whether the node takes tasks, the back-off is over, and a sidecar may leave its service."""
-    if waits_for_renamed(survey, place):
+    if waits_for_renamed(survey, place) or waits_for_retry(survey, place):
         return False
     if not survey.may_start(place.service, place.replica) or survey.now < next_try_at(place):
         return False

@@ -14,6 +14,7 @@ from controlplane.reconcilers.failing import has_failed_with_newest
 from controlplane.reconcilers.moving_sidecars import is_in_removed
 from controlplane.reconcilers.replica_tasks import (
     Place,
+    has_failed,
     is_over,
     place_of,
     repeats_work,
@@ -33,7 +34,7 @@ from controlplane.state.former_revisions import is_outgoing, last_done
 from controlplane.state.tables import Service, Task
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import Millis, ReplicaKey, ServiceKey, TaskId
-from orb.lifecycle import TaskState
+from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Condition, FailureAction, Healthcheck
 
 COPY_AFTER_MS: Final = Millis(2_000)
@@ -80,10 +81,8 @@ def waits_for_renamed(survey: Survey, place: Place) -> bool:
 
 def _is_starting(survey: Survey, place: Place) -> bool:
     """Whether the replica may still become ready without its sidecars."""
-    service, release = place.service, survey.release_of(place.service)
-    update = service.spec.update
-    may_fail = update.max_failure_ratio or update.failure_action is FailureAction.CONTINUE
-    if may_fail and release is not None and has_failed_with_newest(survey, release, place):
+    service = place.service
+    if _is_given_up(survey, place):
         return False
     if not place.wanted:
         return survey.may_start(service, place.replica) and not is_over(place, survey.now)
@@ -91,6 +90,36 @@ def _is_starting(survey: Survey, place: Place) -> bool:
     running = (task for task in unchecked if task.state is TaskState.RUNNING)
     has_tried = any(survey.now - t.since >= _patience_ms(survey, service, t) for t in running)
     return not has_tried and not any(may_replace(survey, task) for task in place.wanted)
+
+
+def _is_given_up(survey: Survey, place: Place) -> bool:
+    """Whether the replica has failed, and its release may go on without it."""
+    update, release = place.service.spec.update, survey.release_of(place.service)
+    may_fail = update.max_failure_ratio or update.failure_action is FailureAction.CONTINUE
+    return bool(may_fail and release and has_failed_with_newest(survey, release, place))
+
+
+def waits_for_retry(survey: Survey, place: Place) -> bool:
+    """Whether the update of a sidecar waits for the next attempt of a new version that it joins.
+    It would start in the old container, and replace the task that serves there."""
+    state, key = survey.state, place.replica.key
+    inside = (_joins_more_than_mounts(survey, place, one) for one in colocation.leaders(state, key))
+    if not any(inside) or stops_first(state, place):
+        return False
+    leaders = (_place(survey, one) for one in colocation.all_leaders(state, key))
+    return any(_tries_again(survey, one) for one in leaders if one is not None)
+
+
+def _tries_again(survey: Survey, place: Place) -> bool:
+    """Whether its new version has failed and may be tried again, while only an old one runs."""
+    service, last = place.service, place.last
+    if last is None or last.revision != service.revision or not has_failed(place, last):
+        return False
+    running = {task.revision for task in place.wanted if task.state is TaskState.RUNNING}
+    if not running or service.revision in running or _is_given_up(survey, place):
+        return False
+    goes_on = survey.status_for(service) in {ReleaseStatus.ROLLING, ReleaseStatus.PAUSED}
+    return goes_on and survey.retained_revision(service) is not None
 
 
 def serving_without(survey: Survey, place: Place) -> tuple[TaskId, ...]:
@@ -137,9 +166,9 @@ def directed(
 
 def _for_next_task(survey: Survey, place: Place, revision: int) -> tuple[TaskId, ...]:
     place = place if revision == place.revision else replace(place, stays_at=revision)
-    if must_stop(survey, place):
-        return waiting_for(survey, place)
-    return waiting_for(survey, place, at_once=True) if place.wanted else ()
+    if place.wanted and not stops_first(survey.state, place):  # an update repeats no work
+        return waiting_for(survey, place, at_once=True)
+    return waiting_for(survey, place) if must_stop(survey, place) else ()
 
 
 def _place(survey: Survey, key: ReplicaKey) -> Place | None:

@@ -14,6 +14,8 @@ from orb.spec import (
     Dependency,
     FailureAction,
     Healthcheck,
+    RestartCondition,
+    RestartPolicy,
     ServiceSpec,
     UpdateConfig,
     UpdateOrder,
@@ -284,3 +286,53 @@ def test_a_sidecar_that_fails_beside_its_old_task_is_told_to_stop_first() -> Non
         "side/1 failed 4 times, last on n1: exit code 1 (its old task runs in the same network: if "
         "both need one port, give side `order: stop-first` in `update_config`)"
     )
+
+
+NO_POLICY = replace(SIDE, may_finish=True)
+ON_FAILURE = replace(SIDE, restart=RestartPolicy(condition=RestartCondition.ON_FAILURE))
+
+
+@pytest.mark.parametrize("side", [NO_POLICY, ON_FAILURE], ids=["no policy", "on failure"])
+@pytest.mark.parametrize("new", [vpn("vpn:v2"), in_steps(vpn("vpn:v2"))], ids=["plain", "steps"])
+def test_the_update_of_a_sidecar_that_may_run_only_once_starts_once_beside_the_new_version(
+    side: ServiceSpec, new: ServiceSpec
+) -> None:
+    cluster = a_cluster(vpn(), side)
+    cluster.apply_app(new, changed(side))
+    assert gap(cluster, 120) == 0
+    assert sum(task.replica.service == "side" for task in cluster.state.tasks.values()) == 2
+    assert revisions(cluster) == ["side/1 r2", "vpn/1 r2"]
+
+
+@pytest.mark.parametrize("side", [SIDE, NO_POLICY], ids=["plain", "no policy"])
+@pytest.mark.parametrize("action", [FailureAction.ROLLBACK, FailureAction.PAUSE])
+@pytest.mark.parametrize("crashes", [False, True], ids=["never ready", "crashes"])
+def test_the_old_sidecar_serves_on_if_the_new_version_of_its_service_fails(
+    side: ServiceSpec, action: FailureAction, *, crashes: bool
+) -> None:
+    cluster = a_cluster(vpn(action=action), side)
+    old, usual = newest(cluster, "side/1"), cluster.behaviour
+
+    def behaviour(task: Task) -> Report | None:
+        is_bad = task.replica.service == "vpn" and task.revision == 2
+        is_over = crashes and is_bad and cluster.now - task.created_at >= 3_000
+        return failed(task) if is_over else usual(task)
+
+    cluster.behaviour = behaviour
+    deadline = RolloutSpec(deadline_ms=Millis(70_000))
+    cluster.apply_app(replace(vpn("vpn:bad", action), rollout=deadline), changed(side))
+    assert gap(cluster, 90) == 0
+    assert cluster.state.tasks[old.id] == old
+    ends = (2, ReleaseStatus.PAUSED) if action is FailureAction.PAUSE else (3, ReleaseStatus.DONE)
+    assert cluster.release()[:2] == ends
+
+
+def test_the_update_of_a_sidecar_goes_on_once_the_new_version_of_its_service_stays_up() -> None:
+    cluster = a_cluster(vpn(), SIDE)
+    cluster.apply_app(vpn("vpn:v2"), changed(SIDE))
+    cluster.run(1)
+    crash, usual = breaks(newest(cluster, "vpn/1").id), cluster.behaviour
+    cluster.behaviour = lambda task: crash(task) or usual(task)
+    assert gap(cluster, 60) == 0
+    assert cluster.release()[:2] == (2, ReleaseStatus.DONE)
+    assert revisions(cluster) == ["side/1 r2", "vpn/1 r2"]
