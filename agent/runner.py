@@ -143,10 +143,7 @@ class Runner:
                 "an ended container was started from outside: it is stopped", task=self.task
             )
         return next_step(
-            self._wanted,
-            phase,
-            condemned=self._is_condemned,
-            half_started=self._is_half_started,
+            self._wanted, phase, condemned=self._is_condemned, half_started=self._is_half_started
         )
 
     @property
@@ -217,9 +214,8 @@ class Runner:
             await run_until_set(self._changed, self._tools.clock.sleep(CHECK_AGAIN_MS / 1000))
             return
         if other := self._tools.missing_joined_service(self._assignment):
-            self._publish(
-                replace(self._report, message=f"waiting for {other}, whose network it joins")
-            )
+            message = f"waiting for {other}, whose network it joins"
+            self._publish(replace(self._report, message=message))
             await run_until_set(self._changed, self._tools.clock.sleep(CHECK_AGAIN_MS / 1000))
             return
         if not await self._write_files():
@@ -231,7 +227,10 @@ class Runner:
         self._is_half_started = False
 
     async def _start_container(self) -> None:
+        missing = await self._tools.lacks.folders_to_make(self._assignment)
         self._container = await self._tools.runtime.start(self._assignment)
+        if missing and await self._tools.lacks.are_there(missing):
+            self._publish(replace(self._report, made_paths=True))
 
     async def _end_unwanted_start(self) -> None:
         """End a start that is no longer wanted: a command after the start may hang, and ends with

@@ -18,6 +18,7 @@ from agent.runtime.base import Running, Runtime, RuntimeFailure
 from agent.runtime.lookups import Lookups
 from agent.runtime.placeholders import with_placeholders
 from agent.runtime.task_files import is_needless
+from orb.host_paths import is_a_file
 from orb.lifecycle import Desired, TaskState
 from orb.spec import MountKind, Port
 from orb.work import (
@@ -150,6 +151,15 @@ def _has_content(path: str) -> bool:
         return any(entries)
 
 
+def _is_missing(path: str) -> bool:
+    """Raises OSError if that is unknown."""
+    try:
+        os.lstat(path)
+    except FileNotFoundError:
+        return True
+    return False
+
+
 class Lacks:
     """Reports what this machine lacks for a task that it cannot start."""
 
@@ -167,6 +177,24 @@ class Lacks:
             path_missing=failure.path_missing,
             has_paths=failure.no_room and await self._has_paths(made),
         )
+
+    async def folders_to_make(self, made: Assignment) -> tuple[str, ...]:
+        """The folders that the start of a task may create, if none of them exists; else empty."""
+        mounts = made.spec.container.mounts if made.make_paths else ()
+        paths = (one.source for one in mounts if one.create_host_path)
+        folders = tuple(path for path in paths if not is_a_file(path))
+        return folders if folders and await self._are_all(_is_missing, folders) else ()
+
+    async def are_there(self, folders: tuple[str, ...]) -> bool:
+        """Whether the folders exist. An agent that does not see the files of its engine finds none,
+        also after the start."""
+        return await self._are_all(os.path.isdir, folders)
+
+    async def _are_all(self, test: Callable[[str], bool], paths: tuple[str, ...]) -> bool:
+        try:
+            return await self._lookups.result((test, paths), lambda: all(map(test, paths)))
+        except (OSError, ValueError):  # also if it hangs
+            return False
 
     async def _has_paths(self, made: Assignment) -> bool:
         mounts = with_placeholders(made, OF_EACH_NODE).spec.container.mounts

@@ -142,6 +142,8 @@ class Report:
     has_paths: bool = False
     """The node has no room, but all bound paths, with content: none may be created empty
     elsewhere."""
+    made_paths: bool = False
+    """Its start has created all folders that it may create: the node had none of them."""
     unseen: bool = False
     """It did not end by itself, as far as known: its machine probably failed, or someone stopped or
     removed its container. It is not at fault. Also true if it was told to stop: servers that were

@@ -64,6 +64,19 @@ def without_place(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[Tas
     return (one for one in _users(state, key, spec) if one.node and _excludes(state, one, spec))
 
 
+def nodes_that_made(state: State, key: ReplicaKey, spec: TaskSpec) -> frozenset[NodeName]:
+    """The nodes that have reported creating, for this app, all paths that nodes may create for
+    *spec*."""
+    app, paths = AppKey(key.environment, key.app), created(spec)
+    made = {
+        each
+        for name in state.services_of_app.get(app, ())
+        for replica in state.replicas_in(ServiceKey(*app, name))
+        for each in replica.made_paths
+    }
+    return frozenset(node for node, _ in made if all((node, path) in made for path in paths))
+
+
 def _excludes(state: State, task: Task, spec: TaskSpec) -> bool:
     """Whether the node of a task is too small for both, or both need the same port of it."""
     node, other = state.nodes.get(task.node) if task.node else None, state.spec_of(task)

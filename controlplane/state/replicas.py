@@ -4,6 +4,7 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.state import (
+    bound_paths,
     colocation,
     finishing,
     homes,
@@ -43,6 +44,8 @@ LACKING_NODES_MAX: Final = 20
 
 LOOKS_FREELY_RULES: Final = 3
 """Since these rules, looking for a path on a node uses up no attempt of the restart policy."""
+NOTES_MADE_PATHS_RULES: Final = 3
+"""Since these rules, a replica records the folders that a node has created for it."""
 
 NO_TASK: Final = TaskId(0)
 NEEDS_A_START_RULES: Final = 3
@@ -276,6 +279,10 @@ def note_paths(state: State, task: Task, report: Report) -> None:
     replica = state.replicas.get(task.replica)
     if replica is None or task.node is None:
         return
+    if report.made_paths and state.rules >= NOTES_MADE_PATHS_RULES:
+        made = tuple((task.node, path) for path in sorted(bound_paths.created(state.spec_of(task))))
+        replica = replace(replica, made_paths=made)
+        indexes.put_replica(state, replica)
     if report.path_missing and task.ended:
         others = tuple(name for name in replica.lacks if name != task.node)
         lacks = (*others, task.node)[-LACKING_NODES_MAX:]

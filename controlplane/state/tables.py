@@ -11,11 +11,7 @@ from orb.address_blocks import BLOCK_PREFIX
 from orb.certificates import OWN, Account, Authority, Certificate
 from orb.colocation import Ties
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey, TaskId
-from orb.lifecycle import (
-    Availability,
-    NodeStatus,
-    ReleaseStatus,
-)
+from orb.lifecycle import Availability, NodeStatus, ReleaseStatus
 from orb.resources import Resources
 from orb.routes import SERVICE_NETWORK
 from orb.spec import AppSpec, ServiceSpec, TaskSpec, UpdateOrder
@@ -193,6 +189,8 @@ class Replica:
     home_since: TaskId = TaskId(0)
     """The task that is starting with the first data at *home*: if it never runs, there is none. 0
     if there is data. Since rules 3."""
+    made_paths: tuple[tuple[NodeName, str], ...] = ()
+    """The bound folders that were last created for it, each with its node. Since rules 3."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

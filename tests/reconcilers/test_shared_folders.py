@@ -5,12 +5,13 @@ from dataclasses import replace
 import pytest
 
 from controlplane.dispatcher.assignments import may_make_paths
+from controlplane.state.commands import RegisterNode
 from controlplane.state.tables import Task
 from orb.ids import TaskId
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
 from orb.spec import Mount, MountKind, Placement, Port, PublishMode, RestartCondition, RestartPolicy
 from orb.work import Report
-from tests.factories import a_service_spec, a_task_spec, a_volume, some_resources
+from tests.factories import a_service_spec, a_task_spec, a_volume, some_facts, some_resources
 from tests.reconcilers.settling import Toy, runs_well
 from tests.reconcilers.test_joiners import Real
 
@@ -23,13 +24,17 @@ NEVER = RestartPolicy(condition=RestartCondition.NONE)
 
 def without_paths(toy: Toy) -> set[tuple[str | None, str]]:
     """Let no node have a path that a task binds; return the nodes and paths that are created."""
-    having = set[tuple[str | None, str]]()
+    having, makers = set[tuple[str | None, str]](), set[TaskId]()
 
     def behaviour(task: Task) -> Report | None:
         paths = {(task.node, mount.source) for mount in toy.state.spec_of(task).container.mounts}
         if not (paths <= having or may_make_paths(toy.state, task)):
             return Report(task=task.id, state=TaskState.FAILED, path_missing=True)
+        if paths and having.isdisjoint(paths):
+            makers.add(task.id)
         having.update(paths)
+        if task.id in makers and task.wanted and task.state < TaskState.RUNNING:
+            return Report(task=task.id, state=TaskState.RUNNING, ready=True, made_paths=True)
         return None
 
     toy.behaviour = behaviour
@@ -280,3 +285,45 @@ def test_an_old_task_without_the_bind_does_not_show_where_the_folder_is(*, is_th
     toy.run(60)
     assert toy.where("web/1") == toy.where("work/1") == [node for node, _ in having]
     assert toy.release()[:2] == (2, ReleaseStatus.DONE)
+
+
+def scale_up_after(change: str, toy: Real, *mounts: Mount) -> None:
+    """Run one replica that wants a node to itself, make the change, and ask for three."""
+    alone = Placement(max_replicas_per_node=1)
+    web = a_service_spec(replicas=1, mounts=mounts, placement=alone)
+    toy.apply_app(web)
+    toy.run(20, step_ms=2_000)
+    if change == "update":
+        web = a_service_spec(replicas=1, mounts=mounts, placement=alone, image="web:2")
+        toy.apply_app(web)
+        toy.run(40, step_ms=2_000)
+    else:
+        toy.do(RegisterNode(facts=some_facts("x", cpus=64, memory_gib=64)))
+    toy.apply_app(replace(web, replicas=3))
+    toy.run(400, step_ms=4_000)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "change"), [(2, "join"), (4, "update"), (8, "join"), (20, "update"), (22, "update")]
+)
+def test_a_created_folder_keeps_no_later_replica_from_getting_its_own(
+    nodes: int, change: str
+) -> None:
+    toy = Real(nodes=nodes)
+    having = without_paths(toy)
+    scale_up_after(change, toy, DATA)
+    assert [len(toy.where(f"web/{number}")) for number in (1, 2, 3)] == [1, 1, 1]
+    assert len(having) == 3
+
+
+@pytest.mark.parametrize("mounts", [(DATA,), (DATA, MORE)])
+@pytest.mark.parametrize(("nodes", "change"), [(1, "join"), (3, "join"), (3, "update")])
+def test_a_folder_on_the_node_that_was_asked_last_does_not_count_as_created(
+    nodes: int, change: str, mounts: tuple[Mount, ...]
+) -> None:
+    """That node was allowed to create it, but found it."""
+    toy, last = Real(nodes=nodes), f"n{nodes}"
+    having = without_paths(toy)
+    having.add((last, DATA.source))
+    scale_up_after(change, toy, *mounts)
+    assert having == {(last, mount.source) for mount in mounts}

@@ -1,5 +1,7 @@
 """What a replica remembers of the paths that its tasks bind."""
 
+import pytest
+
 from controlplane.state import replicas
 from controlplane.state.apply import apply
 from controlplane.state.commands import Entry, ReportTasks
@@ -19,7 +21,7 @@ from tests.factories import (
     a_task,
 )
 
-BIND = Mount(kind=MountKind.BIND, source="/srv", target="/data")
+BIND = Mount(kind=MountKind.BIND, source="/srv", target="/data", create_host_path=True)
 
 
 def a_state() -> State:
@@ -53,3 +55,12 @@ def test_where_it_has_run_with_its_paths_is_remembered() -> None:
     state = a_state()
     report(state, Report(task=TaskId(1), state=TaskState.RUNNING, ready=True))
     assert state.replicas[a_replica_key()].bound == "n1"
+
+
+@pytest.mark.parametrize(("rules", "made"), [(2, ()), (3, (("n1", "/srv"),))])
+def test_a_created_folder_is_remembered_beyond_the_next_revision(rules: int, made: object) -> None:
+    state = a_state()
+    state.rules = rules
+    report(state, Report(task=TaskId(1), state=TaskState.RUNNING, made_paths=True))
+    replicas.forgive(state, a_service_key())
+    assert state.replicas[a_replica_key()].made_paths == made
