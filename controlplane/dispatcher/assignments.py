@@ -215,13 +215,12 @@ def _with_new_path(
     it there, it may have content, and an empty one elsewhere would hide that."""
     taken = [*_beside_which_none_fits(state, task)]
     taken += bound_paths.without_place(state, task.replica, state.spec_of(task))
-    if not taken:
-        return frozenset()
+    made = bound_paths.nodes_that_made(state, task.replica, state.spec_of(task))
+    filled = frozenset(one for one in made if bound_paths.is_filled_by_siblings(state, task, one))
     replicas = {one.replica: state.replicas[one.replica] for one in taken}
     lacking = {name for replica in replicas.values() for name in replica.lacks}
-    lacking |= {*state.replicas[task.replica].lacks}
-    lacking |= bound_paths.nodes_that_made(state, task.replica, state.spec_of(task))
-    return frozenset(
+    lacking |= {*state.replicas[task.replica].lacks, *made}
+    return filled | frozenset(
         one.node
         for one in taken
         if one.node in lacking

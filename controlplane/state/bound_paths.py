@@ -77,6 +77,15 @@ def nodes_that_made(state: State, key: ReplicaKey, spec: TaskSpec) -> frozenset[
     return frozenset(node for node, _ in made if all((node, path) in made for path in paths))
 
 
+def is_filled_by_siblings(state: State, task: Task, node: NodeName) -> bool:
+    """Whether other replicas of its service leave no place for the task on the node."""
+    spec, own = state.spec_of(task), task.replica
+    there = (one for one in state.tasks_at(node) if one.wanted and one.replica != own)
+    siblings = [one for one in there if one.replica.owner == own.owner]
+    is_at_limit = 0 < spec.placement.max_replicas_per_node <= len({one.replica for one in siblings})
+    return is_at_limit or any(_excludes(state, one, spec) for one in siblings)
+
+
 def _excludes(state: State, task: Task, spec: TaskSpec) -> bool:
     """Whether the node of a task is too small for both, or both need the same port of it."""
     node, other = state.nodes.get(task.node) if task.node else None, state.spec_of(task)

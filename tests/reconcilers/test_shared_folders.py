@@ -297,6 +297,8 @@ def scale_up_after(change: str, toy: Real, *mounts: Mount) -> None:
         web = a_service_spec(replicas=1, mounts=mounts, placement=alone, image="web:2")
         toy.apply_app(web)
         toy.run(40, step_ms=2_000)
+    elif change == "cordon":
+        toy.set_availability(toy.where("web/1")[0], Availability.CORDONED)
     else:
         toy.do(RegisterNode(facts=some_facts("x", cpus=64, memory_gib=64)))
     toy.apply_app(replace(web, replicas=3))
@@ -304,7 +306,8 @@ def scale_up_after(change: str, toy: Real, *mounts: Mount) -> None:
 
 
 @pytest.mark.parametrize(
-    ("nodes", "change"), [(2, "join"), (4, "update"), (8, "join"), (20, "update"), (22, "update")]
+    ("nodes", "change"),
+    [(2, "join"), (4, "update"), (4, "cordon"), (8, "join"), (20, "update"), (22, "update")],
 )
 def test_a_created_folder_keeps_no_later_replica_from_getting_its_own(
     nodes: int, change: str
@@ -317,7 +320,9 @@ def test_a_created_folder_keeps_no_later_replica_from_getting_its_own(
 
 
 @pytest.mark.parametrize("mounts", [(DATA,), (DATA, MORE)])
-@pytest.mark.parametrize(("nodes", "change"), [(1, "join"), (3, "join"), (3, "update")])
+@pytest.mark.parametrize(
+    ("nodes", "change"), [(1, "join"), (3, "join"), (3, "cordon"), (3, "update")]
+)
 def test_a_folder_on_the_node_that_was_asked_last_does_not_count_as_created(
     nodes: int, change: str, mounts: tuple[Mount, ...]
 ) -> None:
