@@ -60,8 +60,11 @@ def nodes_with_paths(
 
 def without_place(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[Task]:
     """The tasks of other services with such a path that leave no place for a task of *spec* on
-    their node: they cannot share it."""
-    return (one for one in _users(state, key, spec) if one.node and _excludes(state, one, spec))
+    their node: they cannot share it. Not those of removed services, which may be renamed ones."""
+    app = state.apps.get(AppKey(key.environment, key.app))
+    outgoing = app.outgoing if app else ()
+    staying = (one for one in _users(state, key, spec) if one.replica.service not in outgoing)
+    return (one for one in staying if one.node and _excludes(state, one, spec))
 
 
 def nodes_that_made(state: State, key: ReplicaKey, spec: TaskSpec) -> frozenset[NodeName]:

@@ -9,7 +9,17 @@ from controlplane.state.commands import RegisterNode
 from controlplane.state.tables import Task
 from orb.ids import TaskId
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
-from orb.spec import Mount, MountKind, Placement, Port, PublishMode, RestartCondition, RestartPolicy
+from orb.spec import (
+    Mount,
+    MountKind,
+    Placement,
+    Port,
+    PublishMode,
+    RestartCondition,
+    RestartPolicy,
+    UpdateConfig,
+    UpdateOrder,
+)
 from orb.work import Report
 from tests.factories import a_service_spec, a_task_spec, a_volume, some_facts, some_resources
 from tests.reconcilers.settling import Toy, runs_well
@@ -19,6 +29,7 @@ DATA, MORE = (
     Mount(kind=MountKind.BIND, source=path, target=path, create_host_path=True)
     for path in ("/srv/data", "/srv/more")
 )
+STOP_FIRST = UpdateConfig(order=UpdateOrder.STOP_FIRST)
 NEVER = RestartPolicy(condition=RestartCondition.NONE)
 
 
@@ -332,3 +343,19 @@ def test_a_folder_on_the_node_that_was_asked_last_does_not_count_as_created(
     having.add((last, DATA.source))
     scale_up_after(change, toy, *mounts)
     assert having == {(last, mount.source) for mount in mounts}
+
+
+@pytest.mark.parametrize("images", [("db:1",), ("db:1", "db:2")])
+@pytest.mark.parametrize("new_image", ["db:2", "other:1"])
+def test_a_renamed_service_that_fills_its_node_keeps_the_folder_that_was_created_for_it(
+    images: tuple[str, ...], new_image: str
+) -> None:
+    """It has no place beside its former self, but that leaves."""
+    toy, needs = Real(nodes=3), some_resources(cpus=40)
+    having = without_paths(toy)
+    for name, image in [*(("db", one) for one in images), ("store", new_image)]:
+        task = a_task_spec(image=image, mounts=(DATA,), needs=needs)
+        toy.apply_app(a_service_spec(name, replicas=1, task=task, update=STOP_FIRST))
+        toy.run(120, step_ms=2_000)
+    assert (having, toy.where("store/1")) == ({("n3", DATA.source)}, ["n3"])
+    assert toy.release()[:2] == (len(images) + 1, ReleaseStatus.DONE)
