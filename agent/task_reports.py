@@ -18,7 +18,7 @@ from agent.runtime.base import Running, Runtime, RuntimeFailure
 from agent.runtime.lookups import Lookups
 from agent.runtime.placeholders import with_placeholders
 from agent.runtime.task_files import is_needless
-from orb.host_paths import is_a_file
+from orb.host_paths import is_a_file, is_everywhere
 from orb.lifecycle import Desired, TaskState
 from orb.spec import MountKind, Port
 from orb.work import (
@@ -182,7 +182,7 @@ class Lacks:
         """The folders that the start of a task may create, if none of them exists; else empty."""
         mounts = made.spec.container.mounts if made.make_paths else ()
         paths = (one.source for one in mounts if one.create_host_path)
-        folders = tuple(path for path in paths if not is_a_file(path))
+        folders = tuple(path for path in paths if not (is_a_file(path) or is_everywhere(path)))
         return folders if folders and await self._are_all(_is_missing, folders) else ()
 
     async def are_there(self, folders: tuple[str, ...]) -> bool:

@@ -201,32 +201,23 @@ def may_make_paths(state: State, task: Task) -> bool:
         return True
     nodes = bound_paths.nodes_with_paths(state, task.replica, spec, or_first=True)
     suiting = frozenset(name for name in state.nodes if suitability.suits(spec.placement, name))
-    others = suiting - _with_new_path(state, task, suiting) - {task.node}
+    others = suiting - _with_new_path(state, task) - {task.node}
     if not nodes.isdisjoint(others):
         return False  # another service of the app has it there
     enough = bound_paths.nodes_tried_max(state, len(suiting))
     return len(replica.lacks) >= enough or others <= {*replica.lacks}
 
 
-def _with_new_path(
-    state: State, task: Task, suiting: frozenset[NodeName]
-) -> frozenset[NodeName | None]:
+def _with_new_path(state: State, task: Task) -> frozenset[NodeName | None]:
     """The nodes where tasks that leave no place for this one had to create the path. If they found
     it there, it may have content, and an empty one elsewhere would hide that."""
     taken = [*_beside_which_none_fits(state, task)]
     taken += bound_paths.without_place(state, task.replica, state.spec_of(task))
     made = bound_paths.nodes_that_made(state, task.replica, state.spec_of(task))
     filled = frozenset(one for one in made if bound_paths.is_filled_by_siblings(state, task, one))
-    replicas = {one.replica: state.replicas[one.replica] for one in taken}
-    lacking = {name for replica in replicas.values() for name in replica.lacks}
+    lacking = {name for one in taken for name in state.replicas[one.replica].lacks}
     lacking |= {*state.replicas[task.replica].lacks, *made}
-    return filled | frozenset(
-        one.node
-        for one in taken
-        if one.node in lacking
-        or len(replicas[one.replica].lacks) >= bound_paths.nodes_tried_max(state, len(suiting))
-        or suiting <= {one.node, *replicas[one.replica].lacks}
-    )
+    return filled | frozenset(one.node for one in taken if one.node in lacking)
 
 
 def _beside_which_none_fits(state: State, task: Task) -> list[Task]:

@@ -22,6 +22,7 @@ from tests.virtual_time import LoopClock
     [
         (("logs",), ("logs",), True),
         (("logs", "app.conf"), ("logs",), True),
+        (("logs", "/proc"), ("logs",), True),
         (("site",), (), False),
         (("logs", "site"), ("logs",), False),
         (("app.conf",), (), False),
@@ -35,7 +36,7 @@ def test_a_task_reports_whether_all_its_folders_are_new(
     (tmp_path / "site").mkdir()
     (tmp_path / "app.conf").touch()
     mounts = tuple(
-        Mount(kind=MountKind.BIND, source=f"{tmp_path}/{name}", target=f"/{name}") for name in bound
+        Mount(kind=MountKind.BIND, source=str(tmp_path / name), target=f"/{name}") for name in bound
     )
     spec = a_task_spec(mounts=tuple(replace(one, create_host_path=True) for one in mounts))
 

@@ -310,7 +310,7 @@ def scale_up_after(change: str, toy: Real, *mounts: Mount) -> None:
         toy.run(40, step_ms=2_000)
     elif change == "cordon":
         toy.set_availability(toy.where("web/1")[0], Availability.CORDONED)
-    else:
+    elif change == "join":
         toy.do(RegisterNode(facts=some_facts("x", cpus=64, memory_gib=64)))
     toy.apply_app(replace(web, replicas=3))
     toy.run(400, step_ms=4_000)
@@ -318,7 +318,15 @@ def scale_up_after(change: str, toy: Real, *mounts: Mount) -> None:
 
 @pytest.mark.parametrize(
     ("nodes", "change"),
-    [(2, "join"), (4, "update"), (4, "cordon"), (8, "join"), (20, "update"), (22, "update")],
+    [
+        (2, "join"),
+        (3, "none"),
+        (4, "update"),
+        (4, "cordon"),
+        (8, "join"),
+        (20, "update"),
+        (22, "update"),
+    ],
 )
 def test_a_created_folder_keeps_no_later_replica_from_getting_its_own(
     nodes: int, change: str
@@ -332,7 +340,7 @@ def test_a_created_folder_keeps_no_later_replica_from_getting_its_own(
 
 @pytest.mark.parametrize("mounts", [(DATA,), (DATA, MORE)])
 @pytest.mark.parametrize(
-    ("nodes", "change"), [(1, "join"), (3, "join"), (3, "cordon"), (3, "update")]
+    ("nodes", "change"), [(1, "join"), (3, "none"), (3, "join"), (3, "cordon"), (3, "update")]
 )
 def test_a_folder_on_the_node_that_was_asked_last_does_not_count_as_created(
     nodes: int, change: str, mounts: tuple[Mount, ...]
