@@ -37,6 +37,7 @@ from controlplane.reconcilers.withdrawn import to_replace
 from controlplane.state.colocation import leaders_of
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import (
+    NEVER_READY,
     PROVEN_FIRST_RULES,
     has_been_good,
     is_outgoing,
@@ -55,7 +56,7 @@ def rollout(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     """Replace tasks of old revisions, unless the release has failed or waits for dependencies."""
     never_ready = tuple(task.id for task in _never_ready(survey))
     if never_ready:
-        yield StopTasks(tasks=never_ready, reason="it never became ready: the old version returns")
+        yield StopTasks(tasks=never_ready, reason=NEVER_READY)
     yield from _left_by_completed(survey)
     chosen = without_early_sidecars(survey, without_held(survey, list(_chosen(survey))))
     yield from _overtaken(survey, chosen)
@@ -201,10 +202,14 @@ def _left_by_completed(survey: Survey) -> Iterator[StopTasks]:
 def _never_ready(survey: Survey) -> Iterator[Task]:
     """New tasks of a paused release that did not become ready in time, so that the old version
     returns. Only where the old task had to stop first or has crashed before a rollback; elsewhere
-    it still serves."""
+    it still serves. Also in services that the pause does not hold: they have no other deadline."""
     for key, places in survey.kept.items():
         service = survey.state.services[key]
-        if survey.status_for(service) is not ReleaseStatus.PAUSED:
+        release = survey.release_of(service)
+        if release is None or release.status is not ReleaseStatus.PAUSED:
+            continue
+        goes_on = service.spec.update.failure_action is FailureAction.CONTINUE
+        if goes_on and not survey.is_held(service):
             continue
         returns = survey.retained_revision(service) or survey.after_exchange(service)
         has_crashed = returns == left_by_rollback(survey.state, service)

@@ -21,6 +21,8 @@ from orb.work import written_paths
 
 HELD: Final = frozenset({ReleaseStatus.FAILED, ReleaseStatus.PAUSED})
 """The statuses in which a release replaces no more tasks, so that older revisions stay."""
+NEVER_READY: Final = "it never became ready: the old version returns"
+"""Why a new task stops in a paused release. Its service then counts as failed."""
 PROVEN_FIRST_RULES: Final = 2
 """Since these rules, an older revision also stays during a rollout without steps."""
 
@@ -82,7 +84,9 @@ def status_for(state: State, service: Service, release: Release) -> ReleaseStatu
         return release.status
     failures = (at for replica in state.replicas_in(service.key) for at in replica.failures)
     has_failed = failed == service.key.service or any(at >= release.at for at in failures)
-    return ReleaseStatus.PAUSED if has_failed else ReleaseStatus.ROLLING
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    stops = (task.stop_reason for task in tasks if task.revision == service.revision)
+    return ReleaseStatus.PAUSED if has_failed or NEVER_READY in stops else ReleaseStatus.ROLLING
 
 
 def spec_before(state: State, service: Service, number: int) -> TaskSpec | None:
