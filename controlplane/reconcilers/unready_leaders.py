@@ -14,6 +14,7 @@ from controlplane.reconcilers.failing import has_failed_with_newest
 from controlplane.reconcilers.moving_sidecars import is_in_removed
 from controlplane.reconcilers.replica_tasks import (
     Place,
+    ended_by_itself,
     has_failed,
     is_over,
     place_of,
@@ -111,10 +112,13 @@ def waits_for_retry(survey: Survey, place: Place) -> bool:
 
 
 def _tries_again(survey: Survey, place: Place) -> bool:
-    """Whether its new version has failed and may be tried again, while only an old one runs."""
+    """Whether its new version has failed, or was stopped with one that it had joined, and may be
+    tried again, while only an old one runs."""
     service, last = place.service, place.last
-    if last is None or last.revision != service.revision or not has_failed(place, last):
+    if last is None or last.revision != service.revision:
         return False
+    if ended_by_itself(last) and not has_failed(place, last):
+        return False  # it has completed
     running = {task.revision for task in place.wanted if task.state is TaskState.RUNNING}
     if not running or service.revision in running or _is_given_up(survey, place):
         return False

@@ -336,3 +336,20 @@ def test_the_update_of_a_sidecar_goes_on_once_the_new_version_of_its_service_sta
     assert gap(cluster, 60) == 0
     assert cluster.release()[:2] == (2, ReleaseStatus.DONE)
     assert revisions(cluster) == ["side/1 r2", "vpn/1 r2"]
+
+
+def test_the_old_sidecar_of_a_sidecar_serves_on_if_the_new_version_of_the_service_crashes() -> None:
+    mid = replace(joining("mid", "vpn", replicas=1), depends_on=(Dependency(service="vpn"),))
+    side = replace(joining("side", "mid", replicas=1), depends_on=(Dependency(service="mid"),))
+    cluster = a_cluster(vpn(), mid, side)
+    old, usual = newest(cluster, "side/1"), cluster.behaviour
+
+    def behaviour(task: Task) -> Report | None:
+        is_bad = task.replica.service == "vpn" and task.revision == 2
+        return failed(task) if is_bad and cluster.now - task.created_at >= 3_000 else usual(task)
+
+    cluster.behaviour = behaviour
+    cluster.apply_app(vpn("vpn:bad"), changed(mid), changed(side))
+    assert gap(cluster, 90) == 0
+    assert cluster.state.tasks[old.id] == old
+    assert cluster.release()[:2] == (3, ReleaseStatus.DONE)
