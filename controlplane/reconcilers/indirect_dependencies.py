@@ -17,6 +17,8 @@ from orb.spec import Condition, FailureAction
 
 SERVED_MS: Final = Millis(60_000)
 """A replica that crashes after it has served for so long is expected to return as it was."""
+RETURNS_WITHIN_MS: Final = Millis(60_000)
+"""If it is not ready so long after that crash, it may need the new version."""
 
 
 def first_links(survey: Survey, service: Service) -> list[str]:
@@ -37,7 +39,8 @@ def _is_alive(survey: Survey, place: Place) -> bool:
         return True
     if last is None or last.served_since is None or last.since - last.served_since < SERVED_MS:
         return False
-    return bool(place.wanted) or not is_over(place, survey.now)
+    is_recent = survey.now - last.since < RETURNS_WITHIN_MS
+    return is_recent and (bool(place.wanted) or not is_over(place, survey.now))
 
 
 def is_given_up(survey: Survey, service: Service, places: Sequence[Place | None], of: int) -> bool:

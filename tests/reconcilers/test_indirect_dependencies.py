@@ -7,6 +7,7 @@ import pytest
 from controlplane.api.look import Filter
 from controlplane.api.rollouts import rollouts
 from controlplane.reconcilers.indirect_dependencies import updates_ahead
+from controlplane.state.tables import Task
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import (
     Condition,
@@ -173,6 +174,23 @@ def test_a_member_that_starts_again_after_one_crash_waits(condition, revision) -
     toy.apply_app(member(1, 2), member(2), replace(member(3, 2), restart=restart))
     toy.run(5)
     assert toy.living()[-1] == f"db3/1@n1 r{revision} RUNNING"
+
+
+def test_a_member_that_hangs_at_its_start_after_one_crash_gets_its_repair() -> None:
+    toy = a_cluster(member(1), member(2), member(3))
+    toy.run(60, step_ms=10_000)
+    starts = toy.behaviour
+
+    def hangs(task: Task) -> Report | None:
+        if task.replica.service != "db3":
+            return starts(task)
+        return failed(task) if task.ready else Report(task=task.id, state=TaskState.RUNNING)
+
+    toy.behaviour = hangs
+    toy.run(70, step_ms=10_000)
+    toy.apply_app(member(1, 2), member(2), member(3, 2))
+    toy.run(5)
+    assert toy.living()[-1] == "db3/1@n1 r2 RUNNING"
 
 
 def test_a_member_says_for_which_update_it_waits() -> None:
