@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from orb.manifest import chapters
 from orb.manifest import other_keys as build
 from orb.manifest import other_keys as other
 from orb.manifest import service_keys as service
@@ -141,188 +142,6 @@ _PERMISSIONS: Final = {
     "`sysctls` of the whole node; `oom_kill_disable`, a negative `oom_score_adj`, "
     "`cpu_rt_runtime`",
 }
-_INTRODUCTION: Final = (
-    "This page lists the keys of a Compose file and what Orb does with each. A key that is not",
-    "listed is an error, and the message suggests the most similar one. Orb ignores `x-` keys",
-    "except `x-orb`. In a path, `*` stands for any name or list item.",
-)
-_PERMITTED: Final = (
-    "Some settings give a container access to its node or to other containers. The environment",
-    "must permit them. Environments called `prod`, `prod-…` or `production…` permit none by",
-    "default; all others permit everything. `orbctl env allow` and `orbctl env deny` change that.",
-    "",
-    "Every bind needs permission, and so does every volume that shows a path or disk of the node.",
-    "Read-only time zone files do not. Servers check the path as written, without `..` and double",
-    "slashes. The node also follows links, and refuses a task that would reach more.",
-)
-_PROJECT: Final = (
-    "**Apps without a name.** Two projects may have folders of the same name. So the cluster",
-    "remembers the project of an app that is named after its folder: the folder in the remote Git",
-    "repository, which is the same for all clones and CI jobs, else the machine and path. `apply`",
-    "and `plan` refuse to remove or change services of another project. Write `name:` into one of",
-    "the manifests, or replace the app with `--take-over`. An app with a name of its own can be",
-    "applied from anywhere. `delete` removes the app of another project only if you name it.",
-    "`undo`, `rollout`, `scale` and `exec` need its name too (`shop`, `shop.web`), unless the",
-    "manifest here has all its services: then it counts as a copy of that project.",
-    "Names are cut to 63 characters; folders that differ only after these are different projects.",
-    "",
-    "**Profiles.** A service that no enabled profile selects stays in the cluster as it runs,",
-    "until the manifest no longer contains it. `orbctl config` omits it, as Compose does, and",
-    "lists it under `x-orb`, so that applying this output does not remove it.",
-)
-_DIFFERENCES: Final = (
-    "**Differences from Compose.**",
-    "",
-    "* A `build` without `context` that is extended from another folder uses that folder, not the",
-    "  folder of the app.",
-    "* `docker-compose.yaml` takes precedence over `docker-compose.yml`; a warning says so.",
-    "* A file that is listed twice in `env_file` is read twice, so its last position counts.",
-    "* `${PWD}` is empty, with a warning, if the environment lacks it, as under `sudo`.",
-    "* The braces in the default of a variable must be balanced: `${A:-{}` is an error.",
-    "* A line end of Windows in a quoted value of an env file becomes a plain line end.",
-    "* A volume with `:ro,rw` is read-only.",
-    "* An override cannot repeat single ports of a range. Replace the list with `!override`.",
-    "* If you entered the folder by a symbolic link, `..` is the parent of the real folder.",
-)
-_BINDS: Final = (
-    "**Read-only binds**, such as `./conf:/etc/app:ro`: Orb sends a small file, or a folder with",
-    "at most 100 files and 1 MiB, with the app as configs. Files that usually contain passwords",
-    "or private keys (`.env`, `*.key`, `id_rsa`, …) are sent as secrets. A changed file makes a",
-    "release. All users in the container can read the files. A file that only one user other than",
-    "you may read keeps its owner and permissions.",
-    "",
-    "**Other binds** may contain data, so Orb never converts them, nor a read-only bind of a path",
-    "that another service writes to. The service runs only on nodes that have these paths. If no",
-    "node has a folder, one creates it empty. A node that is cordoned, drained, full or off may",
-    "have it: the service waits for that, or until you create the folder on another. A replica",
-    "that never fits beside the user of a folder gets an empty one of its own if Orb created the",
-    "first; else it may wait too. Of more than 20 suitable nodes only six are asked, and a replica",
-    "that has run with a bind or volume creates a new folder on its own node: set `placement`.",
-    "`apply` warns of both, and if the folder has content on your machine. Use a named volume for",
-    "data. If services write only above or below a read-only bind, it is converted, and `apply`",
-    "warns that it does not get their changes.",
-    "",
-    "If your machine is the only node, every bind is the path itself. A changed small file in a",
-    "read-only bind makes a release there too.",
-    "",
-    "Orb creates no folder for a path that is probably a file, such as `/etc/passwd`, `app.conf`",
-    "or `docker.sock`. It omits `/etc/timezone` and `/etc/localtime` on nodes without them.",
-)
-_VOLUMES: Final = (
-    "**Named volumes** stay on their node when an app is deleted or scaled down. A replica returns",
-    "to the node with its data, and waits while that node is down. If the node is lost for good,",
-    "rename the volume in the manifest: the replica then starts with an empty volume on another",
-    "node. A volume on a network file system such as NFS does not tie a replica to a node, so it",
-    "is replaced once its node is down, though it may still run there if that is only cut off.",
-    "Nodes that run processes [need it mounted](agent.md#the-process-runtime).",
-    "A volume with a `name` is the same for all apps, so a new app that uses it starts on the node",
-    "with the data.",
-    "",
-    "Each node has its own volume of a name. Replicas on the same node share it. Replicas on other",
-    "nodes have other data, and requests go to all of them. So run a single replica of a database,",
-    "or use the replication of the database. Replicas with data on several nodes stay there if a",
-    "service with fewer replicas begins to share one of their volumes, or a new one. Only those",
-    "beside it share the data, and `apply` warns of that. The others keep their own copies, and",
-    "return to them after an `undo`, a rename or `down`. This includes replicas that were scaled",
-    "away at the time: when they return, their copy of a new shared volume is empty. But they wait",
-    "rather than start with an empty copy of a volume that the other service had before.",
-    "`apply` and `undo` warn if a volume that returns from another service is on too many nodes,",
-    "or if a new service has data on several nodes or gets an older copy, and say what helps.",
-    "",
-    "Other services that share a volume or join each other's containers run on one node. A running",
-    "service moves to the data of its sidecar only if the release changes it too. Otherwise the",
-    "release fails at its `deadline`, as it does if it ties data on several nodes together, even",
-    "while one of them is lost. Meanwhile a service keeps its version if its sidecar cannot get to",
-    "another service, or if it would have to stop for data on another node. If a release gives a",
-    "sidecar its first volume and moves its service, the sidecar is updated once that is ready. If",
-    "a sidecar cannot return to its node because its service is on another one, the service moves",
-    "there. One that stops first is down meanwhile, and moves only if its version has served",
-    "there. A service does not move if it or another sidecar has data elsewhere, if it is a",
-    "one-time task, or without room and ports for all. The sidecar then stays down rather than",
-    "start without its data, also if an app that you apply after `down` ties it to data on another",
-    "node. `orbctl status` names both nodes and what helps.",
-    "",
-    "**Volumes of plugins** have a scope, which `docker volume inspect` shows. With `global`,",
-    "such as a disk of a cloud, a replica finds its data on all nodes; also if an option names a",
-    "file server, as in `host:/data` or `//host/data`. Otherwise it returns to its node, as with",
-    "an anonymous volume, and services that share the volume need the same node by `placement`. A",
-    "new `name` of the volume lets the replica move once, for others that say `local` although",
-    "all nodes reach the data. Volumes by agents before 0.2 have the name of their node in theirs,",
-    "which `docker volume ls` shows: set it as `name` to use such a volume on all nodes.",
-    "",
-    "**Anonymous volumes** (`- /var/lib/db`, or `VOLUME` in an image) are kept in the same way,",
-    "one for each replica. If their node is lost, the replica waits until the node returns. After",
-    "`orbctl forget` it starts with empty volumes on another node. A `tmpfs`, bind or named volume",
-    "at the same path replaces an anonymous volume. The data belongs to the name of the service: a",
-    "renamed service starts with empty volumes.",
-    "",
-    "A migration with the image of a database has its `VOLUME` too, and so waits for its node.",
-    "A `tmpfs` at that path lets it run anywhere. Once a release to an image without the `VOLUME`",
-    "is done, the replica may move; another image with it can then start empty on another node.",
-    "",
-    "A service that may write to the anonymous volumes of another by `volumes_from` keeps data",
-    "too: it runs where they are, and its old task stops before a new one starts. With `:ro`, it",
-    "does not, so use that for a web server that must have no gap in a release.",
-    "",
-    "A user with anonymous volumes of its own is tied to its node too, also while those of the",
-    "other service cover them. So can be one whose containers are from before 0.2. Keep the",
-    "numbers of replicas equal then: a replica whose counterpart was scaled away stays pending",
-    "until it returns. To take the volumes of a service on another node, rename such a user in",
-    "the same release; otherwise it can be down until the rollback. Its own anonymous volumes",
-    "then start empty. After `orbctl forget`, restart a service that had completed on that node:",
-    "its users wait for it.",
-    "",
-    "Anonymous volumes for temporary files do not tie a replica to a node, and are new for each",
-    "task: `/tmp`, `/run`, `/var/cache`, `/var/log`, and folders called `cache`, `tmp` or",
-    "`node_modules`. A job that runs on another node also gets new volumes.",
-    "",
-    "**Many volumes.** For each node, Orb records the newest 1,000 volumes that replicas have",
-    "used there, and as many of their own copies. Without its record, a replica still returns to",
-    "its node, but a release that changes its volumes can start it with an empty one elsewhere.",
-    "",
-    "**Location.** The data is in `orb-volumes` in the root folder of the engine, usually",
-    "`/var/lib/docker`. `docker volume prune` and `docker system prune --volumes` do not delete",
-    "it. An engine that is rootless or remote, or that uses SELinux or user namespaces, keeps the",
-    "data itself. So does one whose agent is not root, as in an `orbctl dev` of an ordinary user.",
-    "Docker 20.10 and later do not prune these volumes either. A prune can delete volumes that an",
-    "agent before 0.2 or another program has created: `docker volume inspect` shows no `Options`",
-    "for them.",
-    "",
-    "To move the engine's data to another disk, stop the engine, copy its folder, and start the",
-    "engine with the copy. Volumes then use the copy too. If `orbctl status` warns not to delete a",
-    "folder in the former place, a container wrote there after the copy was made.",
-    "",
-    "**Deleting data.** `orbctl delete` keeps all volumes. To empty the volume `data` of the app",
-    "`shop`, as `docker compose down -v` does, delete the app. On the volume's node, ask for the",
-    "engine's name of the volume, and empty the folder of that name:",
-    "",
-    "```console",
-    "# docker volume ls --quiet --filter label=orb.volume=default.shop.data",
-    "orb-3f9a1c-n1-default-shop-data",
-    "# find /var/lib/docker/orb-volumes/orb-3f9a1c-n1-default-shop-data -mindepth 1 -delete",
-    "```",
-    "",
-    "Each environment has its own volumes. An app that you move to another one starts empty, and",
-    "`plan` says where its former data is. Save the database before, for example with `pg_dump`.",
-    "",
-    "A task does not start with an empty volume where there was data before, also if another",
-    "machine has taken the name of the node. It waits, and its message explains how to start it",
-    "anyway.",
-    "",
-    "If a release gives a running service a volume whose data is on another node than its other",
-    "data, the old version stays; `plan`, `status` and `rollout status` name both nodes. Use",
-    "another key for that volume: it is then empty, and you can copy the data into it. A service",
-    "that does not run waits too, and so does a renamed one, whose old version has stopped.",
-    "",
-    "Orb learns the volumes of an image when it first runs. If a service returns to an image",
-    "with a `VOLUME` after versions without one, it finds the former data with that same image.",
-    "",
-    "To replace an anonymous volume by a named one whose data is on another node, use two",
-    "releases: remove the first, then add the second.",
-    "",
-    "A service with `volumes_from` gets new tasks when the manifest changes these volumes. If only",
-    "a new image of the other service adds or removes a `VOLUME`, restart it yourself.",
-)
 
 
 def markdown() -> str:
@@ -334,16 +153,16 @@ def _lines() -> Iterator[str]:
     yield from ("# Compose reference", "")
     yield "<!-- Generated by `python -m orb.manifest.tables`; a test compares it with the code. -->"
     yield ""
-    yield from _INTRODUCTION
+    yield from chapters.INTRODUCTION
     yield ""
     meanings = ((support.label, meaning) for support, meaning in _MEANINGS.items())
     yield from _table(("Support", "Meaning"), meanings)
     yield from _chapter("Files", "`orbctl config` prints the result of all files.", "")
     yield from _table(("What", "Source"), _FILES.items())
-    yield from ("", *_PROJECT, "", *_DIFFERENCES)
-    yield from _chapter("Binds", *_BINDS)
-    yield from _chapter("Volumes", *_VOLUMES)
-    yield from _chapter("Permissions", *_PERMITTED, "")
+    yield from ("", *chapters.PROJECT, "", *chapters.DIFFERENCES)
+    yield from _chapter("Binds", *chapters.BINDS)
+    yield from _chapter("Volumes", *chapters.VOLUMES)
+    yield from _chapter("Permissions", *chapters.PERMITTED, "")
     settings = ((f"`{name}`", what) for name, what in _PERMISSIONS.items())
     yield from _table(("Permission", "Settings that need it"), settings)
     yield from _chapter("Short form", "The short form also accepts every key of a service.", "")
