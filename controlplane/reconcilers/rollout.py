@@ -202,19 +202,21 @@ def _left_by_completed(survey: Survey) -> Iterator[StopTasks]:
 def _never_ready(survey: Survey) -> Iterator[Task]:
     """New tasks of a paused release that did not become ready in time, so that the old version
     returns. Only where the old task had to stop first or has crashed before a rollback; elsewhere
-    it still serves. Also in services that the pause does not hold: they have no other deadline."""
+    it still serves. Also in services that the pause does not hold: they have no other deadline.
+    But not in their updated replicas, whose data may no longer suit the old version."""
     for key, places in survey.kept.items():
         service = survey.state.services[key]
         release = survey.release_of(service)
         if release is None or release.status is not ReleaseStatus.PAUSED:
             continue
-        goes_on = service.spec.update.failure_action is FailureAction.CONTINUE
-        if goes_on and not survey.is_held(service):
+        is_held = survey.is_held(service)
+        if service.spec.update.failure_action is FailureAction.CONTINUE and not is_held:
             continue
         returns = survey.retained_revision(service) or survey.after_exchange(service)
         has_crashed = returns == left_by_rollback(survey.state, service)
         if returns is not None and (service.stops_first or has_crashed):
-            for task in chain.from_iterable(place.wanted for place in places):
+            due = (place for place in places if is_held or not place.has_left(returns))
+            for task in chain.from_iterable(place.wanted for place in due):
                 is_new = task.revision == service.revision and task.served_since is None
                 if is_new and survey.now - task.created_at > allowed_ms(service):
                     yield task

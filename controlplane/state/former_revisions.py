@@ -84,9 +84,15 @@ def status_for(state: State, service: Service, release: Release) -> ReleaseStatu
         return release.status
     failures = (at for replica in state.replicas_in(service.key) for at in replica.failures)
     has_failed = failed == service.key.service or any(at >= release.at for at in failures)
-    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    each = (state.tasks_in(one.key) for one in state.replicas_in(service.key))
+    tasks = (task for some in each if not _has_served(service, some) for task in some)
     stops = (task.stop_reason for task in tasks if task.revision == service.revision)
     return ReleaseStatus.PAUSED if has_failed or NEVER_READY in stops else ReleaseStatus.ROLLING
+
+
+def _has_served(service: Service, tasks: Iterable[Task]) -> bool:
+    """Whether one of the newest revision has been ready, perhaps only after a `resume`."""
+    return any(task.served_since for task in tasks if task.revision == service.revision)
 
 
 def spec_before(state: State, service: Service, number: int) -> TaskSpec | None:
