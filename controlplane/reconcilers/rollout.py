@@ -37,7 +37,7 @@ from controlplane.reconcilers.withdrawn import to_replace
 from controlplane.state.colocation import leaders_of
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import (
-    NEVER_READY,
+    PAUSES_SERVICES_RULES,
     PROVEN_FIRST_RULES,
     has_been_good,
     is_outgoing,
@@ -56,7 +56,9 @@ def rollout(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     """Replace tasks of old revisions, unless the release has failed or waits for dependencies."""
     never_ready = tuple(task.id for task in _never_ready(survey))
     if never_ready:
-        yield StopTasks(tasks=never_ready, reason=NEVER_READY)
+        reason = "it never became ready: the old version returns"
+        is_marked = survey.state.rules >= PAUSES_SERVICES_RULES
+        yield StopTasks(tasks=never_ready, reason=reason, never_ready=is_marked)
     yield from _left_by_completed(survey)
     chosen = without_early_sidecars(survey, without_held(survey, list(_chosen(survey))))
     yield from _overtaken(survey, chosen)

@@ -21,8 +21,6 @@ from orb.work import written_paths
 
 HELD: Final = frozenset({ReleaseStatus.FAILED, ReleaseStatus.PAUSED})
 """The statuses in which a release replaces no more tasks, so that older revisions stay."""
-NEVER_READY: Final = "it never became ready: the old version returns"
-"""Why a new task stops in a paused release. Its service then counts as failed."""
 PROVEN_FIRST_RULES: Final = 2
 """Since these rules, an older revision also stays during a rollout without steps."""
 
@@ -86,8 +84,8 @@ def status_for(state: State, service: Service, release: Release) -> ReleaseStatu
     has_failed = failed == service.key.service or any(at >= release.at for at in failures)
     each = (state.tasks_in(one.key) for one in state.replicas_in(service.key))
     tasks = (task for some in each if not _has_served(service, some) for task in some)
-    stops = (task.stop_reason for task in tasks if task.revision == service.revision)
-    return ReleaseStatus.PAUSED if has_failed or NEVER_READY in stops else ReleaseStatus.ROLLING
+    was_late = any(task.never_ready for task in tasks if task.revision == service.revision)
+    return ReleaseStatus.PAUSED if has_failed or was_late else ReleaseStatus.ROLLING
 
 
 def _has_served(service: Service, tasks: Iterable[Task]) -> bool:

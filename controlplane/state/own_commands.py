@@ -113,6 +113,8 @@ class StopTasks:
     """The revision that replaces them; 0 if they stop for another reason."""
     makes_room_for: TaskId = TaskId(0)
     """The task that needs their room; 0 if there is none."""
+    never_ready: bool = False
+    """They are new tasks of a paused release, and their time to become ready is over."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -83,6 +83,8 @@ class Task:
     abandoned: bool = False
     """It counts as failed because it was lost, and its work must not be repeated
     (controlplane.state.lost_work)."""
+    never_ready: bool = False
+    """A paused release has stopped it at its deadline, so its service counts as failed."""
 
     @property
     def ended(self) -> bool:

@@ -210,6 +210,8 @@ def stop(state: State, stamp: Stamp, command: StopTasks) -> Answer:
         return Refused(f"more than {TASKS_PER_COMMAND_MAX} tasks in one command")
     known = _known(state, command.tasks)
     room_for = command.makes_room_for or first_release.makes_room_for(command.reason)
+    if command.never_ready:
+        known = [changed(task, never_ready=True) for task in known]
     told = stop_these(state, stamp, known, command.reason, command.successor, room_for)
     return Applied(number=told, changed=told > 0)
 
