@@ -14,7 +14,6 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from random import Random
 from typing import IO, Final
 
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # gRPC's own messages do not follow our log format
@@ -31,36 +30,30 @@ from agent.metrics.gauge import KernelGauge
 from agent.metrics.node import NodeReader
 from agent.metrics.tasks import TaskReader
 from agent.network.addresses import ip_of, own_address
-from agent.network.setup import Made, leave, make
-from agent.previous_runtime import previous_runtime, remember
+from agent.network.setup import Made, leave
+from agent.previous_runtime import remember
 from agent.reporter import Reporter
 from agent.runtime.base import Runtime, RuntimeFailure
-from agent.runtime.blocks import Blocks
 from agent.runtime.firewall import Firewall
 from agent.runtime.former_volumes import FormerVolumes
 from agent.runtime.mount_table import mount_table
 from agent.runtime.processes.folder import check_not_copied
-from agent.runtime.task_files import Places, memory_folder
+from agent.runtime.task_files import memory_folder
+from agent.runtime_choice import chance, choose_runtime, cluster_of, owner_of, places_of
 from agent.store import DiskStore
 from orb import logs, telemetry
 from orb.clock import Clock, SystemClock
 from orb.concurrency import run_until_first_ends
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
-from orb.extras import check_extra
 from orb.file_permissions import keep_folder_private
 from orb.ids import NodeName
 from orb.logs import Logger
 from orb.open_files import raise_limit
-from orb.routes import CONTAINER_RANGES
 from orb.systemd import ServiceManager
-from orb.tls import Credentials, cluster_mark
+from orb.tls import Credentials
 from orb.tls_renewal import warn_in_time
 
 STATUS_EVERY_MS: Final = 5_000
-AUTO_DOCKER_SECONDS: Final = 10.0
-"""How long `runtime = auto` waits for an engine before it falls back to processes."""
-KNOWN_DOCKER_SECONDS: Final = 1.0
-"""How long it waits where containers of the last agent may run: it uses the engine in any case."""
 MIB: Final = 1024 * 1024
 
 LEAVE: Final = "leave"
@@ -113,7 +106,7 @@ def _leave(config: AgentConfig) -> int:
         forget(config.data)
         (config.data / NODE_FILE).unlink(missing_ok=True)
         if memory := memory_folder(config.memory, mount_table()):
-            shutil.rmtree(memory / _owner(config), ignore_errors=True)
+            shutil.rmtree(memory / owner_of(config), ignore_errors=True)
     sys.stdout.write(f"tasks ended: {count}; nothing of the cluster runs on this machine now\n")
     return 0
 
@@ -132,7 +125,7 @@ def _change_cluster(config: AgentConfig) -> int:
 
 
 async def _end_tasks(config: AgentConfig) -> int:
-    runtime, _ = await _runtime(config, SystemClock(), "127.0.0.1", Reporter())
+    runtime, _ = await choose_runtime(config, SystemClock(), "127.0.0.1", Reporter())
     try:
         here = await runtime.list()
         await asyncio.gather(*(runtime.stop(one.task, "", one.stop_grace_ms) for one in here))
@@ -151,7 +144,7 @@ async def _close_openings(config: AgentConfig) -> None:
     from agent.runtime.containers.body import Owner  # noqa: PLC0415 - loaded only if it is used
     from agent.runtime.containers.open_ports import chain_of  # noqa: PLC0415 - as above
 
-    chain = chain_of(Owner(_cluster(config.certs), config.name))
+    chain = chain_of(Owner(cluster_of(config.certs), config.name))
     await Firewall().forget(chain, f"{chain}-BACK")
 
 
@@ -163,7 +156,7 @@ async def _serve(config: AgentConfig) -> Collection[str]:
     _stop_on_signals(manager)
     address = config.address or _own_address(config)
     ip, reporter = ip_of(address), Reporter()
-    runtime, made = await _runtime(config, clock, ip, reporter)
+    runtime, made = await choose_runtime(config, clock, ip, reporter)
     parts, missing = _parts(config, clock, runtime, address, made, reporter), missing_address(ip)
     agent = Agent(replace(parts, remark=lambda: missing() or made.trouble(ip)))
     remember(config.data, runtime.name)
@@ -207,12 +200,12 @@ def _parts(
         addresses=[str(server) for server in config.servers],
         dial=dial_with(config.certs, config.name),
         clock=clock,
-        chance=_chance(),
+        chance=chance(),
         runtime=runtime,
         store=DiskStore(config.data),
         cluster=DiskCluster(config.data),
         former_volumes=FormerVolumes(config.data),
-        files=DiskFiles(_places(config, runtime.name)),
+        files=DiskFiles(places_of(config, runtime.name)),
         facts=facts,
         last_facts=facts.last,
         meter=UsageMeter(config.data),
@@ -242,107 +235,6 @@ def _forward(
         return None
     node = NodeName(config.name)
     return partial(forward_to, config.otlp_endpoint, runtime, node, config.data, clock)
-
-
-async def _runtime(
-    config: AgentConfig, clock: Clock, address: str, reporter: Reporter
-) -> tuple[Runtime, Made]:
-    """The configured runtime and its network; its dependencies are imported only here."""
-    network = partial(make, config, clock, reporter, _cluster(config.certs), _certificates(config))
-    made = network()
-    if config.runtime is RuntimeKind.DOCKER:
-        return _docker(config, address, made), made
-    if config.runtime is RuntimeKind.FAKE:
-        from agent.runtime.fake import FakeRuntime  # noqa: PLC0415 - loaded only if it is used
-
-        return FakeRuntime(clock, directory=config.data), made
-    if config.runtime is RuntimeKind.AUTO:
-        if (docker := await _docker_if_used(config, address, made)) is not None:
-            return docker, made
-        made = network()  # the first one would keep asking the missing engine
-    return _process(config, address, made), made
-
-
-async def _docker_if_used(config: AgentConfig, address: str, made: Made) -> Runtime | None:
-    """Docker if it ran tasks here before, or if no processes did and an engine answers."""
-    left = previous_runtime(config.data)
-    if left is RuntimeKind.PROCESS:
-        return None
-    runtime = _docker(config, address, made)
-    try:
-        async with asyncio.timeout(KNOWN_DOCKER_SECONDS if left else AUTO_DOCKER_SECONDS):
-            await runtime.facts()
-    except (RuntimeFailure, TimeoutError) as failure:
-        if left is RuntimeKind.DOCKER:
-            remedy = "`runtime = process` has tasks run as processes instead"
-            log.warning("containers ran here: waiting for the engine", why=failure, remedy=remedy)
-            return runtime
-        log.warning("no Docker Engine answers: tasks run as processes", why=str(failure))
-        await runtime.close()
-        return None
-    return runtime
-
-
-def _docker(config: AgentConfig, address: str, made: Made) -> Runtime:
-    check_extra("agent", f"`runtime = {config.runtime.value}`")
-    from agent.runtime.containers.body import Owner  # noqa: PLC0415 - as above
-    from agent.runtime.containers.runtime import DockerRuntime  # noqa: PLC0415 - it takes 21 MB of memory
-    from agent.runtime.surroundings import Surroundings  # noqa: PLC0415 - as above
-
-    owner, places = Owner(_cluster(config.certs), config.name), _places(config, DockerRuntime.name)
-    around = Surroundings(
-        Firewall() if Firewall().is_ours else None,
-        is_reached=made.services is not None,
-        ranges=config.container_ranges,
-        free_at=(lambda _: ()) if config.proxy_address else lambda one: made.free_at(address, one),
-        # A network from blocks may consist of several parts, which only service addresses connect.
-        blocks=made.blocks if made.services is not None else Blocks(),
-        routes=made.route,
-    )
-    if config.container_ranges == CONTAINER_RANGES and made.services is not None:
-        made.blocks.ask()
-    runtime = DockerRuntime(config.docker_host, owner, address, places, made.resolver, around)
-    if made.services is not None:
-        made.services.callers = runtime.callers
-    return runtime
-
-
-def _process(config: AgentConfig, address: str, made: Made) -> Runtime:
-    from agent.runtime.processes.runtime import ProcessRuntime  # noqa: PLC0415 - loaded only if it is used
-
-    data, places = config.data / "processes", _places(config, ProcessRuntime.name)
-    return ProcessRuntime(data, address, _owner(config), _chance(), places, made.addresses)
-
-
-def _places(config: AgentConfig, runtime: str) -> Places:
-    """The folders of configs and secrets. Processes run as users that cannot enter the agent's
-    folder, so their configs are next to the secrets. Raises InvalidInput if `memory` is not in
-    memory."""
-    volumes, former = config.data / "volumes.json", config.data / "former-networks"
-    if (found := memory_folder(config.memory, mount_table())) is None:
-        return Places(config.data / "configs", None, volumes, former)
-    mine = found / _owner(config)
-    configs = mine if runtime == RuntimeKind.PROCESS.value else config.data
-    return Places(configs / "configs", mine / "secrets", volumes, former)
-
-
-def _certificates(config: AgentConfig) -> Path | None:
-    """The folder of TLS keys, in memory next to the secrets. Raises InvalidInput."""
-    found = memory_folder(config.memory, mount_table())
-    return None if found is None else found / _owner(config) / "certificates"
-
-
-def _owner(config: AgentConfig) -> str:
-    return f"{_cluster(config.certs)}-{config.name}"
-
-
-def _chance() -> Random:
-    return Random()  # noqa: S311 - it only spreads retries and ports
-
-
-def _cluster(certificates: Path) -> str:
-    """The cluster of this node, which labels everything that Orb creates on this machine."""
-    return cluster_mark(Credentials.in_directory(certificates).ca)
 
 
 def _own_ip(config: AgentConfig) -> str:

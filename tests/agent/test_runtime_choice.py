@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from agent import main
 from agent.config import read_config
 from agent.reporter import Reporter
+from agent.runtime_choice import choose_runtime
 from orb.clock import SystemClock
 from orb.tls import Authority, Identity
 
@@ -31,7 +31,7 @@ async def test_only_a_node_with_containers_prepares_a_network_for_them(
         *("--docker-host", f"unix://{tmp_path}/no-engine.sock"),
     ]
 
-    runtime, made = await main._runtime(
+    runtime, made = await choose_runtime(
         read_config(options, {}), SystemClock(), "127.0.0.1", Reporter()
     )
     await runtime.close()

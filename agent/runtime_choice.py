@@ -1,0 +1,135 @@
+"""Chooses the runtime of an agent, and builds it with its network and folders."""
+
+import asyncio
+from functools import partial
+from pathlib import Path
+from random import Random
+from typing import Final
+
+from agent.config import AgentConfig, RuntimeKind
+from agent.network.setup import Made, make
+from agent.previous_runtime import previous_runtime
+from agent.reporter import Reporter
+from agent.runtime.base import Runtime, RuntimeFailure
+from agent.runtime.blocks import Blocks
+from agent.runtime.firewall import Firewall
+from agent.runtime.mount_table import mount_table
+from agent.runtime.task_files import Places, memory_folder
+from orb.clock import Clock
+from orb.extras import check_extra
+from orb.logs import Logger
+from orb.routes import CONTAINER_RANGES
+from orb.tls import Credentials, cluster_mark
+
+AUTO_DOCKER_SECONDS: Final = 10.0
+"""How long `runtime = auto` waits for an engine before it falls back to processes."""
+KNOWN_DOCKER_SECONDS: Final = 1.0
+"""How long it waits where containers of the last agent may run: it uses the engine in any case."""
+
+log = Logger("main")
+
+
+async def choose_runtime(
+    config: AgentConfig, clock: Clock, address: str, reporter: Reporter
+) -> tuple[Runtime, Made]:
+    """The configured runtime and its network; its dependencies are imported only here."""
+    network = partial(
+        make, config, clock, reporter, cluster_of(config.certs), _certificates(config)
+    )
+    made = network()
+    if config.runtime is RuntimeKind.DOCKER:
+        return _docker(config, address, made), made
+    if config.runtime is RuntimeKind.FAKE:
+        from agent.runtime.fake import FakeRuntime  # noqa: PLC0415 - loaded only if it is used
+
+        return FakeRuntime(clock, directory=config.data), made
+    if config.runtime is RuntimeKind.AUTO:
+        if (docker := await _docker_if_used(config, address, made)) is not None:
+            return docker, made
+        made = network()  # the first one would keep asking the missing engine
+    return _process(config, address, made), made
+
+
+async def _docker_if_used(config: AgentConfig, address: str, made: Made) -> Runtime | None:
+    """Docker if it ran tasks here before, or if no processes did and an engine answers."""
+    left = previous_runtime(config.data)
+    if left is RuntimeKind.PROCESS:
+        return None
+    runtime = _docker(config, address, made)
+    try:
+        async with asyncio.timeout(KNOWN_DOCKER_SECONDS if left else AUTO_DOCKER_SECONDS):
+            await runtime.facts()
+    except (RuntimeFailure, TimeoutError) as failure:
+        if left is RuntimeKind.DOCKER:
+            remedy = "`runtime = process` has tasks run as processes instead"
+            log.warning("containers ran here: waiting for the engine", why=failure, remedy=remedy)
+            return runtime
+        log.warning("no Docker Engine answers: tasks run as processes", why=str(failure))
+        await runtime.close()
+        return None
+    return runtime
+
+
+def _docker(config: AgentConfig, address: str, made: Made) -> Runtime:
+    check_extra("agent", f"`runtime = {config.runtime.value}`")
+    from agent.runtime.containers.body import Owner  # noqa: PLC0415 - loaded only if it is used
+    from agent.runtime.containers.runtime import DockerRuntime  # noqa: PLC0415 - it takes 21 MB of memory
+    from agent.runtime.surroundings import Surroundings  # noqa: PLC0415 - as above
+
+    owner = Owner(cluster_of(config.certs), config.name)
+    places = places_of(config, DockerRuntime.name)
+    around = Surroundings(
+        Firewall() if Firewall().is_ours else None,
+        is_reached=made.services is not None,
+        ranges=config.container_ranges,
+        free_at=(lambda _: ()) if config.proxy_address else lambda one: made.free_at(address, one),
+        # A network from blocks may consist of several parts, which only service addresses connect.
+        blocks=made.blocks if made.services is not None else Blocks(),
+        routes=made.route,
+    )
+    if config.container_ranges == CONTAINER_RANGES and made.services is not None:
+        made.blocks.ask()
+    runtime = DockerRuntime(config.docker_host, owner, address, places, made.resolver, around)
+    if made.services is not None:
+        made.services.callers = runtime.callers
+    return runtime
+
+
+def _process(config: AgentConfig, address: str, made: Made) -> Runtime:
+    from agent.runtime.processes.runtime import ProcessRuntime  # noqa: PLC0415 - loaded only if it is used
+
+    data, places = config.data / "processes", places_of(config, ProcessRuntime.name)
+    return ProcessRuntime(data, address, owner_of(config), chance(), places, made.addresses)
+
+
+def places_of(config: AgentConfig, runtime: str) -> Places:
+    """The folders of configs and secrets. Processes run as users that cannot enter the agent's
+    folder, so their configs are next to the secrets. Raises InvalidInput if `memory` is not in
+    memory."""
+    volumes, former = config.data / "volumes.json", config.data / "former-networks"
+    if (found := memory_folder(config.memory, mount_table())) is None:
+        return Places(config.data / "configs", None, volumes, former)
+    mine = found / owner_of(config)
+    configs = mine if runtime == RuntimeKind.PROCESS.value else config.data
+    return Places(configs / "configs", mine / "secrets", volumes, former)
+
+
+def _certificates(config: AgentConfig) -> Path | None:
+    """The folder of TLS keys, in memory next to the secrets. Raises InvalidInput."""
+    found = memory_folder(config.memory, mount_table())
+    return None if found is None else found / owner_of(config) / "certificates"
+
+
+def owner_of(config: AgentConfig) -> str:
+    """The name that tells this node from others on the same machine."""
+    return f"{cluster_of(config.certs)}-{config.name}"
+
+
+def chance() -> Random:
+    """A source of random numbers that is not for secrets."""
+    return Random()  # noqa: S311 - it only spreads retries and ports
+
+
+def cluster_of(certificates: Path) -> str:
+    """The cluster of this node, which labels everything that Orb creates on this machine."""
+    return cluster_mark(Credentials.in_directory(certificates).ca)
