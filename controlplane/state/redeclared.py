@@ -3,8 +3,10 @@
 An engine can change neither of them: a service gets another one, or the former one as it is.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import replace
+from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 
 from controlplane.state import new_folders
@@ -14,6 +16,8 @@ from orb.spec import AppSpec, VolumeSpec
 
 WARNS_RULES: Final = 3
 """Since these rules, a release warns of them."""
+
+Subnet = IPv4Network | IPv6Network
 
 
 def told(state: State, release: Release, earlier: AppSpec | None) -> Iterator[str]:
@@ -30,6 +34,11 @@ def told(state: State, release: Release, earlier: AppSpec | None) -> Iterator[st
     for name, network in _networks(spec).items():
         if effect := _of_network(networks.get(name, network), network):
             yield f"warning: the network {name} {effect}"
+        if not release.restores and (subnet := _held_subnet(networks.values(), network)):
+            yield (
+                f"warning: the network {name} cannot be created on nodes where the former one has "
+                f"{subnet}, so the release may fail. Use another subnet, or delete the app first"
+            )
 
 
 def _of_volume(old: VolumeSpec, new: VolumeSpec) -> str:
@@ -59,3 +68,20 @@ def _of_network(old: NetworkSpec, new: NetworkSpec) -> str:
         return ""
     why = "an engine cannot change a network"
     return f"may keep its former settings: {why}. Change its `name` too, in all apps that use it"
+
+
+def _held_subnet(former: Iterable[NetworkSpec], new: NetworkSpec) -> Subnet | None:
+    """A subnet of a *former* network that overlaps one of *new*, unless *new* is one of them."""
+    held: list[Subnet] = []
+    for old in former:
+        if old == new or (new.outside and old.outside == new.outside):
+            return None
+        held += _subnets(old)
+    return next((one for one in held if any(map(one.overlaps, _subnets(new)))), None)
+
+
+def _subnets(network: NetworkSpec) -> Iterator[Subnet]:
+    """Those that the engine's own IPAM driver gives to this network only."""
+    for pool in () if network.external or network.ipam.driver else network.ipam.pools:
+        with suppress(ValueError):  # a pool need not name one
+            yield ip_network(pool.subnet, strict=False)

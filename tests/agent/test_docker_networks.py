@@ -186,6 +186,17 @@ def test_a_network_takes_the_next_subnet_if_another_node_takes_the_first() -> No
     assert engine.changed == ["198.51.100.0/25", "198.51.100.128/27", "198.51.100.160/27"]
 
 
+def test_a_declared_subnet_that_is_taken_is_named() -> None:
+    spec = NetworkSpec(name="back", ipam=Ipam(pools=(IpamPool(subnet="198.51.100.0/24"),)))
+    with pytest.raises(RuntimeFailure) as caught:
+        run(Networks(Taken(), Owner("cluster", "n1")).have("default", "shop", spec))
+    assert not caught.value.temporary
+    assert str(caught.value) == (
+        "the network back needs 198.51.100.0/24, which overlaps another network of this node: use "
+        "another subnet, or remove that network"
+    )
+
+
 class Agreeing(Firewall):
     """It has every rule already."""
 

@@ -7,7 +7,7 @@ import pytest
 
 from controlplane.state.apply import apply
 from controlplane.state.commands import Applied, ApplyApp, Entry, UndoRelease
-from orb.container import Networking, NetworkSpec
+from orb.container import Ipam, IpamPool, Networking, NetworkSpec
 from orb.ids import AppKey
 from orb.spec import AppSpec, VolumeSpec
 from tests.factories import NOW, a_service_spec, an_app_spec
@@ -24,6 +24,14 @@ SAME = (
 KEPT = (
     "warning: the network back may keep its former settings: an engine cannot change a network. "
     "Change its `name` too, in all apps that use it"
+)
+HELD = (
+    "warning: the network back cannot be created on nodes where the former one has 10.7.0.0/24, so "
+    "the release may fail. Use another subnet, or delete the app first"
+)
+OWN, WIDER, ELSEWHERE, SIX = (
+    {"ipam": Ipam(pools=(IpamPool(subnet=subnet),))}
+    for subnet in ("10.7.0.0/24", "10.7.0.0/16", "10.8.0.0/24", "fd00::/64")
 )
 NAMED, DISK = {"outside_name": "common"}, {"driver_opts": {"device": "/dev/sdb"}}
 
@@ -67,6 +75,13 @@ def test_a_changed_volume(old: Settings, new: Settings, expected: list[str]) -> 
         (NAMED, NAMED | {"external": True}, []),
         (NAMED | {"external": True}, NAMED, []),
         ({}, {"internal": True}, []),
+        (OWN, OWN | {"internal": True}, [HELD]),
+        (OWN, WIDER, [HELD]),
+        (OWN | NAMED, OWN | {"outside_name": "other"}, [HELD]),
+        (OWN | NAMED, WIDER | NAMED, [KEPT]),
+        (OWN, OWN, []),
+        (OWN, ELSEWHERE, []),
+        (OWN, SIX, []),
     ],
 )
 def test_a_changed_network(old: Settings, new: Settings, expected: list[str]) -> None:

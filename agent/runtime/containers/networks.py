@@ -36,7 +36,7 @@ from agent.runtime.containers.network_names import (
     wall,
 )
 from agent.runtime.containers.segments import PARTS_MAX, drop_ways, is_full, may_grow, open_ways
-from agent.runtime.containers.subnets import Subnets, ipam_body, room_of
+from agent.runtime.containers.subnets import Subnets, explained, ipam_body, room_of
 from agent.runtime.containers.way_out import way_out, with_ipv6
 from agent.runtime.firewall import FORWARDING, Firewall, precedes_engine
 from agent.runtime.names import Resolving, no_resolver
@@ -235,8 +235,8 @@ class Networks:
         except RuntimeFailure as failure:
             if found := await self._created_by_another_node(name, failure):
                 return found
-            taken = _SAME_BRIDGE in str(failure)
-            raise RuntimeFailure(str(failure), temporary=taken or failure.temporary) from failure
+            may_pass = failure.temporary or _SAME_BRIDGE in str(failure)
+            raise RuntimeFailure(explained(failure, spec), temporary=may_pass) from failure
 
     async def _created_by_another_node(self, name: str, failure: RuntimeFailure) -> str | None:
         """Find a network that another node has created at the same moment, once the engine lists

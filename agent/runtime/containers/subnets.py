@@ -14,7 +14,7 @@ from docker import types
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.blocks import LARGE, SMALL, Blocks, free_subnet, reached
 from agent.runtime.containers.engine import Engine
-from orb.container import Ipam, IpamPool
+from orb.container import Ipam, IpamPool, NetworkSpec
 from orb.routes import CONTAINER_RANGES, SERVICE_NETWORK
 
 SUBNETS_TRIED_MAX: Final = 5
@@ -113,6 +113,15 @@ def room_of(network: Mapping[str, Any]) -> int | None:
     if not subnets or min(one.prefixlen for one in subnets) <= LARGE:
         return None
     return sum(one.num_addresses - NOT_FOR_CONTAINERS for one in subnets)
+
+
+def explained(failure: RuntimeFailure, spec: NetworkSpec) -> str:
+    """Why a network was not created. The engine names neither it nor a subnet that is taken."""
+    subnets = " and ".join(pool.subnet for pool in spec.ipam.pools if pool.subnet)
+    if not subnets or "Pool overlaps" not in str(failure):
+        return str(failure)
+    why = f"the network {spec.name} needs {subnets}, which overlaps another network of this node"
+    return f"{why}: use another subnet, or remove that network"
 
 
 def ipam_body(ipam: Ipam, reserved: Sequence[str] = ()) -> types.IPAMConfig | None:
