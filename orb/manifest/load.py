@@ -48,6 +48,7 @@ from orb.manifest.files import (
     overrides,
     overrides_of_others,
 )
+from orb.manifest.fixed_addresses import warn_of_fixed_addresses
 from orb.manifest.merge import once, without_directives
 from orb.manifest.nodes import MapNode, Node
 from orb.manifest.pre_start import with_jobs
@@ -367,6 +368,7 @@ def _checked(app: AppSpec, context: Context) -> AppSpec:
     note_confining_sidecars(app, context)
     warn_of_missing_sidecars(app, context)
     warn_of_shared_addresses(app, context)
+    warn_of_fixed_addresses(app, context)
     warn_of_unreachable(app, context)
     before = context.problems.of(Severity.NOTE)
     note_defaults(app, context)

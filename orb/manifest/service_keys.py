@@ -236,8 +236,12 @@ NETWORK_OF_SERVICE: Final[Table] = table(
     honoured(
         "interface_name", "the name of the interface in the container; needs Docker Engine 28"
     ),
-    honoured("ipv4_address", "a fixed address; only for a single replica"),
-    honoured("ipv6_address", "a fixed address; only for a single replica"),
+    honoured(
+        "ipv4_address", "a fixed address for one replica; on a bridge, only its node reaches it"
+    ),
+    honoured(
+        "ipv6_address", "a fixed address for one replica; on a bridge, only its node reaches it"
+    ),
     honoured("link_local_ips", "additional link-local addresses"),
     honoured("mac_address", "the MAC address"),
     honoured("priority", "the container joins the network with the highest value first"),

@@ -19,8 +19,8 @@ _FILES: Final = {
     "`docker-compose.yml` in this folder or the nearest one above it",
     "Overrides": "Further files of `-f`, merged by the rules of Compose. Without `-f`, "
     "`compose.override.yaml` next to the manifest. With `-e prod`, `compose.prod.yaml` instead, "
-    "also with `-f`: it is merged last, unless you name it. It is named after the manifest: "
-    "`orb.prod.yaml` for `orb.yaml`",
+    "also with `-f`: it is merged last, unless you name it. Both are named after the manifest: "
+    "`orb.override.yaml` and `orb.prod.yaml` for `orb.yaml`",
     "Variables": "`.env` next to the manifest. Without `-f`, `.env` in the current folder "
     "overrides it. The files of `--env-file`, else those in COMPOSE_ENV_FILES, replace both. With "
     "`-e prod`, `.env.prod` overrides them. Variables of the shell override all files. "

@@ -1,0 +1,67 @@
+"""A fixed address belongs to the bridge of one node."""
+
+from pathlib import Path
+
+import pytest
+
+from orb.manifest import load
+from tests.manifest.loading import warnings_of
+
+APART = (
+    "compose.yaml:2:29: warning: services on other nodes do not reach db at 10.7.0.5\n"
+    "  Let them use the name db, or give all services of the network the same constraint, such as "
+    "`node.name == n1`."
+)
+SHARED = (
+    "compose.yaml:2:29: warning: all replicas of db have the address 10.7.0.5: a second one on a "
+    "node fails to start\n"
+    "  Run one replica, or remove the address and use the name of the service."
+)
+OWN = "ipam: {config: [{subnet: 10.7.0.0/24}]}"
+JOINS = "networks: [back]"
+
+
+def manifest(db: str, web: str, network: str = OWN) -> str:
+    return (
+        "services:\n"
+        f"  db: {{image: i, networks: {{back: {{ipv4_address: 10.7.0.5}}}}, {db}}}\n"
+        f"  web: {{image: i, {web}}}\n"
+        f"networks: {{back: {{{network}}}}}\n"
+    )
+
+
+def on(constraint: str) -> str:
+    return f"deploy: {{placement: {{constraints: [{constraint}]}}}}"
+
+
+@pytest.mark.parametrize(
+    ("db", "web", "expected"),
+    [
+        ("", JOINS, [APART]),
+        (on("node.name == n1"), JOINS, [APART]),
+        (on("node.name == n1"), f"{JOINS}, {on('node.name == n2')}", [APART]),
+        (on("node.name != n1"), f"{JOINS}, {on('node.name != n1')}", [APART]),
+        (on("node.name == n1"), f"{JOINS}, {on('node.hostname==N1')}", []),
+        ("deploy: {mode: global}", JOINS, []),
+        ("pre_start: [{command: migrate}]", "", []),
+        ("", "network_mode: 'service:db'", []),
+        ("scale: 2", "", [SHARED]),
+        ("x-orb: {autoscale: {min: 1, max: 3, cpu: 50%}}, cpus: 1", "", [SHARED]),
+        ("deploy: {replicas: 2, placement: {max_replicas_per_node: 1}}", "", []),
+    ],
+)
+def test_an_address_that_may_fail_on_a_cluster_gets_a_warning(
+    tmp_path: Path, db: str, web: str, expected: list[str]
+) -> None:
+    assert warnings_of(tmp_path, manifest(db, web)) == expected
+
+
+@pytest.mark.parametrize("network", ["external: true", f"driver: macvlan, {OWN}"])
+def test_other_networks_may_span_nodes(tmp_path: Path, network: str) -> None:
+    assert warnings_of(tmp_path, manifest("", JOINS, network)) == []
+
+
+def test_on_the_only_node_all_services_reach_the_address(tmp_path: Path) -> None:
+    path = tmp_path / "compose.yaml"
+    path.write_text(manifest("", JOINS))
+    assert load([path], environment={}, here=True).warnings == ()
