@@ -19,6 +19,7 @@ from agent.runtime.containers.body import (
     without_own_labels,
 )
 from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.events import Events
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.runtime import DockerRuntime
 from agent.runtime.containers.tasks import TaskContainers
@@ -294,6 +295,6 @@ def test_events_of_a_broken_connection_end_without_an_error(error: OSError) -> N
     async def hears() -> bool:
         reader = asyncio.StreamReader()
         reader.set_exception(error)
-        return await DockerRuntime("unix:///nowhere", OWNER, "127.0.0.1")._hears(reader)
+        return await Events(Engine("unix:///nowhere"), OWNER, bool, lambda: None)._hears(reader)
 
     assert not run(hears())

@@ -6,10 +6,11 @@ from collections.abc import Awaitable, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.connections import is_heard, judged
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.hooks import CONFLICT
-from agent.runtime.containers.observed import was_paused
-from agent.runtime.containers.streams import Command
+from agent.runtime.containers.observed import network_of, reached_at, was_paused
+from agent.runtime.containers.streams import Command, tcp_answers
 from agent.runtime.probe_answers import cause_in
 from orb.clock import SystemClock
 from orb.concurrency import run_until_first_ends
@@ -46,6 +47,24 @@ async def ask(
     if not well and await was_paused(engine, container, began):
         raise RuntimeFailure(PAUSED, temporary=True)
     return well, answer
+
+
+async def listens(
+    engine: Engine, found: Mapping[str, Any], port: int, timeout_ms: Millis
+) -> tuple[bool, str]:
+    """Whether a listed container accepts connections at *port*, and if not, why.
+
+    Raises RuntimeFailure(temporary=True) if the engine is why there is no answer.
+    """
+    network = await of_engine(network_of(engine, found["Id"]))
+    if await asyncio.to_thread(is_heard, network, port, found["Id"]):
+        return True, ""
+    addresses = await of_engine(reached_at(engine, found))
+    well, answer = await tcp_answers(addresses, port, timeout_ms)
+    if well or not network:
+        return well, answer
+    shared = found["HostConfig"]["NetworkMode"].partition(":")[0] in {"host", "container"}
+    return await asyncio.to_thread(judged, network, port, answer, is_own=not shared)
 
 
 async def answer_of(running: Command, timeout_ms: Millis) -> tuple[bool, str]:

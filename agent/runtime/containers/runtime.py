@@ -2,24 +2,23 @@
 
 import asyncio
 import contextlib
-import json
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
 import docker.errors
 
 from agent.runtime.base import ImageStore, LogFile, OutputLine, Running, RuntimeFailure, Terminal
-from agent.runtime.connections import is_heard, judged
 from agent.runtime.containers.announcements import announce
 from agent.runtime.containers.attachments import Attachment
-from agent.runtime.containers.body import LABEL_OWNER, Owner, as_made, container_body
-from agent.runtime.containers.engine import Engine, closing
+from agent.runtime.containers.body import Owner, as_made, container_body
+from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.engine_dns import inherited_dns
+from agent.runtime.containers.events import Events
 from agent.runtime.containers.firewall_rules import Rules
 from agent.runtime.containers.former_networks import FormerNetworks
-from agent.runtime.containers.health import ask, check_runs, of_engine
+from agent.runtime.containers.health import ask, check_runs, listens, of_engine
 from agent.runtime.containers.hidden_reach import HiddenReach
 from agent.runtime.containers.hooks import CONFLICT, after_start, check_ended
 from agent.runtime.containers.host_config import at_all_addresses, by_engine, known_ports
@@ -34,17 +33,14 @@ from agent.runtime.containers.mounts import (
 )
 from agent.runtime.containers.networks import Networks
 from agent.runtime.containers.observed import (
-    UPDATED,
     end_orphans,
-    network_of,
-    reached_at,
     running_as_listed,
     seen_of,
 )
 from agent.runtime.containers.open_ports import Openings
 from agent.runtime.containers.other_writers import OtherWriters
 from agent.runtime.containers.past_the_node import DefaultRoutes
-from agent.runtime.containers.streams import Relayed, tcp_answers
+from agent.runtime.containers.streams import Relayed
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
 from agent.runtime.containers.volumes import Volumes
 from agent.runtime.docker_inspections import Inspections
@@ -56,12 +52,6 @@ from orb.ids import Millis, TaskId
 from orb.images import is_identity
 from orb.logs import Logger
 from orb.work import Assignment
-
-LOOK_AGAIN_SECONDS: Final = 10
-"""Events may be lost: users of `changes` are woken at this interval in any case."""
-EVENTS_RETRY_SECONDS: Final = 1.0
-HEARD: Final = ("create", "start", "die", "destroy", "pause", "unpause", "rename", "update", "oom")
-"""The subscribed events; a health test would cause three others."""
 
 log = Logger("docker")
 
@@ -208,36 +198,15 @@ class DockerRuntime:
             await self._openings.open()
         return [running for running in seen if running is not None]
 
-    async def changes(self) -> AsyncIterator[None]:
-        """Yield at each event of our containers, at each reconnect, and every
-        LOOK_AGAIN_SECONDS."""
-        label = f"{LABEL_OWNER}={self._owner.label}"
-        query = {"filters": json.dumps({"label": [label], "type": ["container"], "event": HEARD})}
-        while True:
-            yield
-            try:
-                reader, writer = await self._engine.open("GET", "/events", query, None)
-            except RuntimeFailure as failure:
-                log.debug("the events of the engine cannot be heard", why=failure)
-                await asyncio.sleep(EVENTS_RETRY_SECONDS)
-                continue
-            async with closing(writer):
-                yield
-                while await self._hears(reader):
-                    yield
-            await asyncio.sleep(EVENTS_RETRY_SECONDS)
+    def changes(self) -> AsyncIterator[None]:
+        """Yield whenever our containers, their ports or their networks may have changed."""
+        return Events(self._engine, self._owner, self._has_changed, self._forget_ended).changes()
 
-    async def _hears(self, reader: asyncio.StreamReader) -> bool:
-        """Wait for an event, a changed port or network, or the time limit; False: no more come."""
-        for _ in range(LOOK_AGAIN_SECONDS):
-            with contextlib.suppress(OSError):  # a second has passed, or the connection is broken
-                async with asyncio.timeout(1):
-                    if UPDATED in (told := await reader.read(65_536)):  # also ended containers
-                        self._shown = {key: one for key, one in self._shown.items() if one.running}
-                    return bool(told)
-            if self._former.has_changed or (self._openings and self._openings.have_changed):
-                break
-        return reader.exception() is None
+    def _has_changed(self) -> bool:
+        return self._former.has_changed or bool(self._openings and self._openings.have_changed)
+
+    def _forget_ended(self) -> None:
+        self._shown = {key: one for key, one in self._shown.items() if one.running}
 
     def logs(
         self, task: TaskId, *, tail: int | None, since: Millis | None, follow: bool
@@ -281,20 +250,12 @@ class DockerRuntime:
         found = await of_engine(self._containers.find(task))
         if found is None or not check_runs(found):
             return False, "the container does not run"
-        if test[0] == "TCP":
-            port = int(test[1])
-            if self._openings and self._openings.hears(found["Id"], port):
-                return True, ""
-            network = await of_engine(network_of(self._engine, found["Id"]))
-            if await asyncio.to_thread(is_heard, network, port, found["Id"]):
-                return True, ""
-            addresses = await of_engine(reached_at(self._engine, found))
-            well, answer = await tcp_answers(addresses, port, timeout_ms)
-            if well or not network:
-                return well, answer
-            shared = found["HostConfig"]["NetworkMode"].partition(":")[0] in {"host", "container"}
-            return await asyncio.to_thread(judged, network, port, answer, is_own=not shared)
-        return await ask(self._engine, found["Id"], test, timeout_ms)
+        if test[0] != "TCP":
+            return await ask(self._engine, found["Id"], test, timeout_ms)
+        port = int(test[1])
+        if self._openings and self._openings.hears(found["Id"], port):
+            return True, ""
+        return await listens(self._engine, found, port, timeout_ms)
 
     async def close(self) -> None:
         """Disconnect from the engine; the containers keep running."""

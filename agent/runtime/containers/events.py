@@ -1,0 +1,64 @@
+"""Follows the events of the engine, so that the agent looks at its containers when they change."""
+
+import asyncio
+import contextlib
+import json
+from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass
+from typing import Final
+
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.body import LABEL_OWNER, Owner
+from agent.runtime.containers.engine import Engine, closing
+from agent.runtime.containers.observed import UPDATED
+from orb.logs import Logger
+
+LOOK_AGAIN_SECONDS: Final = 10
+"""Events may be lost: users of `changes` are woken at this interval in any case."""
+EVENTS_RETRY_SECONDS: Final = 1.0
+HEARD: Final = ("create", "start", "die", "destroy", "pause", "unpause", "rename", "update", "oom")
+"""The subscribed events; a health test would cause three others."""
+
+log = Logger("docker")
+
+
+@dataclass(frozen=True, slots=True)
+class Events:
+    """The events of the containers of *owner*."""
+
+    engine: Engine
+    owner: Owner
+    has_changed: Callable[[], bool]
+    """Whether something has changed that causes no event, such as a port."""
+    on_update: Callable[[], None]
+    """Called when the settings of a container have changed, also of one that has ended."""
+
+    async def changes(self) -> AsyncIterator[None]:
+        """Yield at each event, at each reconnect, and every LOOK_AGAIN_SECONDS."""
+        label = f"{LABEL_OWNER}={self.owner.label}"
+        query = {"filters": json.dumps({"label": [label], "type": ["container"], "event": HEARD})}
+        while True:
+            yield
+            try:
+                reader, writer = await self.engine.open("GET", "/events", query, None)
+            except RuntimeFailure as failure:
+                log.debug("the events of the engine cannot be heard", why=failure)
+                await asyncio.sleep(EVENTS_RETRY_SECONDS)
+                continue
+            async with closing(writer):
+                yield
+                while await self._hears(reader):
+                    yield
+            await asyncio.sleep(EVENTS_RETRY_SECONDS)
+
+    async def _hears(self, reader: asyncio.StreamReader) -> bool:
+        """Wait for an event, another change, or the time limit; False: no more come."""
+        for _ in range(LOOK_AGAIN_SECONDS):
+            with contextlib.suppress(OSError):  # a second has passed, or the connection is broken
+                async with asyncio.timeout(1):
+                    if UPDATED in (told := await reader.read(65_536)):
+                        self.on_update()
+                    return bool(told)
+            if self.has_changed():
+                break
+        return reader.exception() is None
