@@ -1,6 +1,6 @@
 """The input of all reconcilers in one pass: the view, and facts derived from it."""
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import chain
@@ -8,11 +8,10 @@ from typing import Final
 
 from controlplane.reconcilers.data_moves import DataMoves, given_up, leaving
 from controlplane.reconcilers.paused_exchange import exchanges
-from controlplane.reconcilers.replica_tasks import Place, is_asked_for_health, needs_no_more, place
+from controlplane.reconcilers.replica_tasks import Place, needs_no_more, place
 from controlplane.reconcilers.returning import has_finished_with, replaces_beside_old, returns_to
-from controlplane.reconcilers.sweep import PROVE_MS, SweepResult, sweep
-from controlplane.scheduler.data_nodes import home_of_group
-from controlplane.scheduler.spread import Crowd, Spread, Where, spread_over, where
+from controlplane.reconcilers.sweep import SweepResult, sweep
+from controlplane.reconcilers.task_survey import TaskSurvey
 from controlplane.state import homes
 from controlplane.state.cordons import takes
 from controlplane.state.former_revisions import (
@@ -26,22 +25,19 @@ from controlplane.state.former_revisions import (
 )
 from controlplane.state.shares import is_in_steps
 from controlplane.state.suitability import Suitability
-from controlplane.state.tables import Node, Release, Replica, Service, SpecKey, State, Task
+from controlplane.state.tables import Release, Replica, Service, SpecKey, State, Task
 from controlplane.state.view import View
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey
-from orb.lifecycle import RUNNING, Availability, NodeStatus, ReleaseStatus, TaskState
+from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
 
 NO_NODE_MS: Final = Millis(10_000)
 """How long a task may wait for a node before releases no longer wait for its replica."""
 
 
 @dataclass(frozen=True)
-class Survey:
+class Survey(TaskSurvey):
     """The view and what one sweep over it found; all reconcilers of a pass share it."""
 
-    view: View
-    now: Millis
-    suitability: Suitability
     opening: dict[ServiceKey, bool] = field(default_factory=dict)
     """Caches whether the dependencies of a newest revision are met."""
     starts_no_tasks: dict[ServiceKey, bool] = field(default_factory=dict)
@@ -61,17 +57,9 @@ class Survey:
     taken_room: dict[AppKey, tuple[Service, str] | None] = field(default_factory=dict)
     """Caches which service of a release keeps a replica down, and how."""
     _exchanges: dict[AppKey, Mapping[ServiceKey, int]] = field(default_factory=dict)
-    _data_users: dict[AppKey, dict[str, dict[ServiceKey, None]]] = field(default_factory=dict)
     _retained_revisions: dict[ServiceKey, int | None] = field(default_factory=dict)
     _serves_newest: dict[ServiceKey, bool] = field(default_factory=dict)
     _statuses: dict[ServiceKey, ReleaseStatus] = field(default_factory=dict)
-    _data_homes: dict[ReplicaKey, NodeName | None] = field(default_factory=dict)
-    _spreads: dict[ServiceKey, Spread] = field(default_factory=dict)
-
-    @property
-    def state(self) -> State:
-        """The replicated state."""
-        return self.view.state
 
     @cached_property
     def data_moves(self) -> DataMoves:
@@ -143,83 +131,7 @@ class Survey:
             if not service.spec.is_global and filled.get(key, 0) < service.spec.replicas
         }
 
-    # --- what is true of a task ---------------------------------------------------------------
-    def node_of(self, task: Task) -> Node | None:
-        """The node of a task; None if it has none or the node was removed."""
-        return None if task.node is None else self.state.nodes.get(task.node)
-
-    def is_proven(self, task: Task) -> bool:
-        """Whether the task is ready and, as far as its health shows, will stay so."""
-        if task.state is not RUNNING or not task.ready or task.ready_since is None:
-            return False
-        node = self.node_of(task)
-        if node is None or node.status is not NodeStatus.READY:
-            return False
-        age = self.now - task.ready_since
-        return age >= PROVE_MS or age >= self._proof_ms(task)
-
-    def is_leaving(self, task: Task) -> bool:
-        """Whether the task must leave: its node is being drained, or no longer suits it."""
-        node = self.node_of(task)
-        if node is None:
-            return False
-        if node.availability is Availability.DRAINING:
-            return True
-        return not self.suitability.suits(self.state.spec_of(task).placement, node.name)
-
-    def crowd(self, task: Task) -> Crowd:
-        """How many other tasks of the service are nearby; empty for one that must be with
-        others."""
-        service, node = self.state.services.get(task.replica.owner), self.node_of(task)
-        ties = self.state.ties.get(task.replica.owner.owner, ())
-        if service is None or node is None or task.replica.service in ties:
-            return ()
-        if service.key not in self._spreads:
-            everybody = (replica.key for replica in self.state.replicas_in(service.key))
-            self._spreads[service.key] = Spread(self._places(service, everybody))
-        own = list(self._places(service, [task.replica]))
-        return self._spreads[service.key].crowd(
-            where(node, spread_over(service.spec.task.placement)), own
-        )
-
-    def _places(self, service: Service, replicas: Iterable[ReplicaKey]) -> Iterator[Where]:
-        """The locations of the wanted tasks of these replicas."""
-        for key in replicas:
-            for task in self.state.tasks_in(key):
-                node = self.node_of(task)
-                if node is not None and task.wanted:
-                    yield where(node, spread_over(service.spec.task.placement))
-
-    def _proof_ms(self, task: Task) -> int:
-        service = self.state.services.get(task.replica.owner)
-        if service is None or is_asked_for_health(self.state.spec_of(task)):
-            return 0
-        return min(PROVE_MS, service.spec.update.monitor_ms)
-
-    def data_home(self, key: ReplicaKey) -> NodeName | None:
-        """The node with the data of a replica, or of one that must be on the same node."""
-        if key not in self._data_homes:
-            self._data_homes[key] = home_of_group(self.state, key)
-        return self._data_homes[key]
-
-    def data_users(self, app: AppKey, data: Iterable[str]) -> Iterator[Service]:
-        """The services of an app with any of these volumes and folders in a stored revision."""
-        if app not in self._data_users:
-            self._data_users[app] = {}
-            for name in self.state.services_of_app.get(app, ()):
-                key = ServiceKey(*app, name)
-                for revision in self.state.revisions_of_service.get(key, ()):
-                    for each in data_of(self.state.specs[key, revision]):
-                        self._data_users[app].setdefault(each, {})[key] = None
-        users = (self._data_users[app].get(each, ()) for each in data)
-        yield from (self.state.services[key] for key in dict.fromkeys(chain.from_iterable(users)))
-
-    def left_data(self, service: Service, revision: int) -> frozenset[str]:
-        """The data of an older revision that the service no longer has."""
-        spec = self.state.specs.get((service.key, revision))
-        had = () if spec is None or revision == service.revision else data_of(spec)
-        return frozenset(had).difference(data_of(service.spec.task)) if had else frozenset()
-
+    # --- what is true of a service and its replicas -------------------------------------------
     def takes(self, service: Service, data: Collection[str]) -> bool:
         """Whether the newest revision of the service has any of this data, and the version before
         had not: that of the last good release, else the running one."""
@@ -230,7 +142,6 @@ class Survey:
         before = spec_before(self.state, service, release.number)
         return before is None or not mine.issubset(data_of(before))
 
-    # --- what is true of a service and its replicas -------------------------------------------
     def keeps(self, service: Service, replica: Replica) -> bool:
         """Whether the service wants this replica."""
         if not service.spec.is_global:

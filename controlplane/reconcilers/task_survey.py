@@ -1,0 +1,111 @@
+"""The part of a survey that does not depend on releases: facts about tasks and their data."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from itertools import chain
+
+from controlplane.reconcilers.replica_tasks import is_asked_for_health
+from controlplane.reconcilers.sweep import PROVE_MS
+from controlplane.scheduler.data_nodes import home_of_group
+from controlplane.scheduler.spread import Crowd, Spread, Where, spread_over, where
+from controlplane.state.former_revisions import (
+    data_of,
+)
+from controlplane.state.suitability import Suitability
+from controlplane.state.tables import Node, Service, State, Task
+from controlplane.state.view import View
+from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey
+from orb.lifecycle import RUNNING, Availability, NodeStatus
+
+
+@dataclass(frozen=True)
+class TaskSurvey:
+    """The view at one time, and what is true of its tasks."""
+
+    view: View
+    now: Millis
+    suitability: Suitability
+    _data_users: dict[AppKey, dict[str, dict[ServiceKey, None]]] = field(default_factory=dict)
+    _data_homes: dict[ReplicaKey, NodeName | None] = field(default_factory=dict)
+    _spreads: dict[ServiceKey, Spread] = field(default_factory=dict)
+
+    @property
+    def state(self) -> State:
+        """The replicated state."""
+        return self.view.state
+
+    def node_of(self, task: Task) -> Node | None:
+        """The node of a task; None if it has none or the node was removed."""
+        return None if task.node is None else self.state.nodes.get(task.node)
+
+    def is_proven(self, task: Task) -> bool:
+        """Whether the task is ready and, as far as its health shows, will stay so."""
+        if task.state is not RUNNING or not task.ready or task.ready_since is None:
+            return False
+        node = self.node_of(task)
+        if node is None or node.status is not NodeStatus.READY:
+            return False
+        age = self.now - task.ready_since
+        return age >= PROVE_MS or age >= self._proof_ms(task)
+
+    def is_leaving(self, task: Task) -> bool:
+        """Whether the task must leave: its node is being drained, or no longer suits it."""
+        node = self.node_of(task)
+        if node is None:
+            return False
+        if node.availability is Availability.DRAINING:
+            return True
+        return not self.suitability.suits(self.state.spec_of(task).placement, node.name)
+
+    def crowd(self, task: Task) -> Crowd:
+        """How many other tasks of the service are nearby; empty for one that must be with
+        others."""
+        service, node = self.state.services.get(task.replica.owner), self.node_of(task)
+        ties = self.state.ties.get(task.replica.owner.owner, ())
+        if service is None or node is None or task.replica.service in ties:
+            return ()
+        if service.key not in self._spreads:
+            everybody = (replica.key for replica in self.state.replicas_in(service.key))
+            self._spreads[service.key] = Spread(self._places(service, everybody))
+        own = list(self._places(service, [task.replica]))
+        return self._spreads[service.key].crowd(
+            where(node, spread_over(service.spec.task.placement)), own
+        )
+
+    def _places(self, service: Service, replicas: Iterable[ReplicaKey]) -> Iterator[Where]:
+        """The locations of the wanted tasks of these replicas."""
+        for key in replicas:
+            for task in self.state.tasks_in(key):
+                node = self.node_of(task)
+                if node is not None and task.wanted:
+                    yield where(node, spread_over(service.spec.task.placement))
+
+    def _proof_ms(self, task: Task) -> int:
+        service = self.state.services.get(task.replica.owner)
+        if service is None or is_asked_for_health(self.state.spec_of(task)):
+            return 0
+        return min(PROVE_MS, service.spec.update.monitor_ms)
+
+    def data_home(self, key: ReplicaKey) -> NodeName | None:
+        """The node with the data of a replica, or of one that must be on the same node."""
+        if key not in self._data_homes:
+            self._data_homes[key] = home_of_group(self.state, key)
+        return self._data_homes[key]
+
+    def data_users(self, app: AppKey, data: Iterable[str]) -> Iterator[Service]:
+        """The services of an app with any of these volumes and folders in a stored revision."""
+        if app not in self._data_users:
+            self._data_users[app] = {}
+            for name in self.state.services_of_app.get(app, ()):
+                key = ServiceKey(*app, name)
+                for revision in self.state.revisions_of_service.get(key, ()):
+                    for each in data_of(self.state.specs[key, revision]):
+                        self._data_users[app].setdefault(each, {})[key] = None
+        users = (self._data_users[app].get(each, ()) for each in data)
+        yield from (self.state.services[key] for key in dict.fromkeys(chain.from_iterable(users)))
+
+    def left_data(self, service: Service, revision: int) -> frozenset[str]:
+        """The data of an older revision that the service no longer has."""
+        spec = self.state.specs.get((service.key, revision))
+        had = () if spec is None or revision == service.revision else data_of(spec)
+        return frozenset(had).difference(data_of(service.spec.task)) if had else frozenset()
