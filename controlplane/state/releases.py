@@ -1,7 +1,7 @@
 """Creates releases, which change all services at once, and sets their status."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from controlplane.state import (
@@ -12,7 +12,6 @@ from controlplane.state import (
     diffs,
     environments,
     events,
-    finishing,
     first_release,
     homes,
     indexes,
@@ -23,24 +22,18 @@ from controlplane.state import (
     release_tasks,
     replicas,
     scaling,
-    service_addresses,
     tasks,
 )
 from controlplane.state.commands import Answer, Applied, Refused, SetReleaseStatus
 from controlplane.state.drafts import changed
-from controlplane.state.former_folders import has_good_contents, with_former_folders
 from controlplane.state.former_revisions import (
-    NOT_FROM_ZERO_RULES,
-    has_been_good,
-    is_off,
     last_done,
-    next_rollout,
     releases_in_use,
-    revisions_like,
 )
+from controlplane.state.new_revisions import Origin, put
 from controlplane.state.predecessors import still_serving
 from controlplane.state.records import Rollout
-from controlplane.state.shares import carried_over, is_in_steps, step_count
+from controlplane.state.shares import is_in_steps, step_count
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import (
     RELEASES_PER_APP_MAX,
@@ -53,7 +46,6 @@ from controlplane.state.used_volumes import return_to_volumes
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec, ServiceSpec
-from orb.traffic import TLS_AUTO, TLS_OFF
 
 NAMES_PARTS_RULES: Final = 3
 """Since these rules, a release names its changed parts."""
@@ -67,19 +59,6 @@ ENDS_STEPS_RULES: Final = 3
 """Since these rules, the steps of all services end when their release is done."""
 KEEPS_POLICIES_RULES: Final = 3
 """Since these rules, a release is dropped last while it has the policy of a revision in use."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Origin:
-    """The origin of a release that is not a new spec."""
-
-    restores: int = 0
-    automatic: bool = False
-    restarts: tuple[str, ...] = ()
-    """Services that get new tasks without a change."""
-    is_side_effect: bool = False
-    """Whether the release follows from another change, such as a new secret. A paused app stays
-    paused."""
 
 
 class Blame(NamedTuple):
@@ -288,7 +267,7 @@ def _take_effect(
     _remove(state, stamp, made, (one for one in names if one not in wanted and one not in going))
     specs = scaling.all_in_force(state, key, (*made.spec.services, *going.values()))
     for name, one in specs.items():
-        _put(state, stamp, made, one, _RESTORED if name in going else origin)
+        put(state, stamp, made, one, _RESTORED if name in going else origin)
     indexes.tie(state, key)
     own_copies.pass_on(state, key, before)
     homes.leave(state, before)
@@ -326,73 +305,3 @@ def end_steps(state: State, stamp: Stamp, key: AppKey) -> None:
         if is_in_steps(service):
             ended = Rollout(step=step_count(service), began_at=stamp.now)
             indexes.put_service(state, replace(service, rollout=ended))
-
-
-def _put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Origin) -> None:
-    key = ServiceKey(*made.app, spec.name)
-    old = state.services.get(key)
-    old = old and scaling.after_release(old, spec)
-    restarts, finishes = spec.name in origin.restarts, finishing.may_finish(state, key, spec)
-    if old is not None and old.spec == spec and not restarts:
-        if any(one.tls not in {TLS_AUTO, TLS_OFF} for one in spec.ingress):
-            indexes.touch_route(state, key)  # the certificate in its secret may have changed
-        return
-    done = () if old is None or restarts else release_tasks.that_stay(state, old, spec, made.spec)
-    if old is not None and (done or old.spec.task.runs_as(spec.task)) and not restarts:
-        rollout = carried_over(old, spec, stamp.now)
-        service = changed(
-            old,
-            spec=spec,
-            release=made.number,
-            trace=stamp.trace,
-            rollout=rollout,
-            may_finish=finishes,
-        )
-        if done:
-            service = changed(service, revision=made.number, opened=made.number)
-            replicas.forgive(state, key)
-        indexes.put_service(state, service_addresses.settle(state, service, made.spec))
-        release_tasks.count_for(state, done, made.number)
-        replicas.begin_anew(state, old, service)
-    else:
-        running = None if restarts else _running_revision(state, key, spec)
-        has_run = old is not None and not (state.rules >= NOT_FROM_ZERO_RULES and is_off(old.spec))
-        service = Service(key=key, spec=spec, release=0, revision=0, created_at=stamp.now)
-        if old is not None:
-            was_good = has_good_contents(state, old)
-            service = with_former_folders(old, spec, state.rules, was_good=was_good)
-        service = changed(
-            service,
-            spec=spec,
-            release=made.number,
-            revision=running or made.number,
-            opened=running or (service.opened if has_run else 0),
-            trace=stamp.trace,
-            since=stamp.now,
-            was_failing=replicas.are_failing(state, stamp, key),
-            rollout=next_rollout(state, old, running or made.number, stamp.now),
-            may_finish=finishes,
-        )
-        comes_back = running is not None or bool(origin.restores)
-        if not has_run or (comes_back and has_been_good(state, key, spec)):
-            # there is nothing to compare it with, or it was good before
-            service = changed(service, rollout=replace(service.rollout, step=step_count(service)))
-        indexes.put_service(state, service_addresses.settle(state, service, made.spec))
-        replicas.forgive(state, key)
-    if old is not None and old.spec.is_global is not spec.is_global:
-        homes.change_homes(state, key)
-
-
-def _running_revision(state: State, key: ServiceKey, spec: ServiceSpec) -> int | None:
-    """The newest revision with the same spec and a wanted task: restoring a spec must not replace
-    tasks that still run it."""
-    if key not in state.services:
-        return None
-    same = revisions_like(state, key, spec)
-    living = (
-        task.revision
-        for replica in state.replicas_in(key)
-        for task in state.tasks_in(replica.key)
-        if task.wanted and task.revision in same
-    )
-    return max(living, default=None)

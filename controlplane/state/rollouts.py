@@ -22,7 +22,8 @@ from controlplane.state.commands import (
     UndoRelease,
 )
 from controlplane.state.former_revisions import last_done
-from controlplane.state.releases import Blame, Origin
+from controlplane.state.new_revisions import Origin
+from controlplane.state.releases import Blame
 from controlplane.state.restored import (
     IGNORES_NOTATION_RULES,
     good_before,

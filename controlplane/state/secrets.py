@@ -10,6 +10,7 @@ from controlplane.state.commands import Answer, Applied, Refused, RemoveSecret, 
 from controlplane.state.externals import KEEPS_RESTORED_RULES, KEEPS_SECRETS_RULES
 from controlplane.state.failed_rollbacks import release_before_rollback
 from controlplane.state.former_revisions import last_done
+from controlplane.state.new_revisions import Origin
 from controlplane.state.records import SecretKey, StoredSecret
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import SECRETS_MAX, State
@@ -126,7 +127,7 @@ def _roll_users(state: State, stamp: Stamp, key: SecretKey) -> Answer:
         else:
             changed = externals.resolved(state, environment, spec)
         if isinstance(changed, AppSpec) and changed != spec:
-            origin = releases.Origin(is_side_effect=True)
+            origin = Origin(is_side_effect=True)
             made = releases.release(state, stamp, app, changed, f"secret {name} changed", origin)
             is_paused = state.releases[app][made.number].status is ReleaseStatus.PAUSED
             how = f", paused as the one before: `orbctl rollout resume {app.app}`"

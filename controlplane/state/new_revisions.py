@@ -1,0 +1,116 @@
+"""Gives a service its spec from a release, and decides whether it gets a new revision."""
+
+from dataclasses import dataclass, replace
+
+from controlplane.state import (
+    finishing,
+    homes,
+    indexes,
+    release_tasks,
+    replicas,
+    scaling,
+    service_addresses,
+)
+from controlplane.state.drafts import changed
+from controlplane.state.former_folders import has_good_contents, with_former_folders
+from controlplane.state.former_revisions import (
+    NOT_FROM_ZERO_RULES,
+    has_been_good,
+    is_off,
+    next_rollout,
+    revisions_like,
+)
+from controlplane.state.shares import carried_over, step_count
+from controlplane.state.stamp import Stamp
+from controlplane.state.tables import (
+    Release,
+    Service,
+    State,
+)
+from orb.ids import ServiceKey
+from orb.spec import ServiceSpec
+from orb.traffic import TLS_AUTO, TLS_OFF
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Origin:
+    """The origin of a release that is not a new spec."""
+
+    restores: int = 0
+    automatic: bool = False
+    restarts: tuple[str, ...] = ()
+    """Services that get new tasks without a change."""
+    is_side_effect: bool = False
+    """Whether the release follows from another change, such as a new secret. A paused app stays
+    paused."""
+
+
+def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Origin) -> None:
+    """Give the service its *spec* of the release *made*, and a new revision if its tasks change."""
+    key = ServiceKey(*made.app, spec.name)
+    old = state.services.get(key)
+    old = old and scaling.after_release(old, spec)
+    restarts, finishes = spec.name in origin.restarts, finishing.may_finish(state, key, spec)
+    if old is not None and old.spec == spec and not restarts:
+        if any(one.tls not in {TLS_AUTO, TLS_OFF} for one in spec.ingress):
+            indexes.touch_route(state, key)  # the certificate in its secret may have changed
+        return
+    done = () if old is None or restarts else release_tasks.that_stay(state, old, spec, made.spec)
+    if old is not None and (done or old.spec.task.runs_as(spec.task)) and not restarts:
+        rollout = carried_over(old, spec, stamp.now)
+        service = changed(
+            old,
+            spec=spec,
+            release=made.number,
+            trace=stamp.trace,
+            rollout=rollout,
+            may_finish=finishes,
+        )
+        if done:
+            service = changed(service, revision=made.number, opened=made.number)
+            replicas.forgive(state, key)
+        indexes.put_service(state, service_addresses.settle(state, service, made.spec))
+        release_tasks.count_for(state, done, made.number)
+        replicas.begin_anew(state, old, service)
+    else:
+        running = None if restarts else _running_revision(state, key, spec)
+        has_run = old is not None and not (state.rules >= NOT_FROM_ZERO_RULES and is_off(old.spec))
+        service = Service(key=key, spec=spec, release=0, revision=0, created_at=stamp.now)
+        if old is not None:
+            was_good = has_good_contents(state, old)
+            service = with_former_folders(old, spec, state.rules, was_good=was_good)
+        service = changed(
+            service,
+            spec=spec,
+            release=made.number,
+            revision=running or made.number,
+            opened=running or (service.opened if has_run else 0),
+            trace=stamp.trace,
+            since=stamp.now,
+            was_failing=replicas.are_failing(state, stamp, key),
+            rollout=next_rollout(state, old, running or made.number, stamp.now),
+            may_finish=finishes,
+        )
+        comes_back = running is not None or bool(origin.restores)
+        if not has_run or (comes_back and has_been_good(state, key, spec)):
+            # there is nothing to compare it with, or it was good before
+            service = changed(service, rollout=replace(service.rollout, step=step_count(service)))
+        indexes.put_service(state, service_addresses.settle(state, service, made.spec))
+        replicas.forgive(state, key)
+    if old is not None and old.spec.is_global is not spec.is_global:
+        homes.change_homes(state, key)
+
+
+def _running_revision(state: State, key: ServiceKey, spec: ServiceSpec) -> int | None:
+    """The newest revision with the same spec and a wanted task: restoring a spec must not replace
+    tasks that still run it."""
+    if key not in state.services:
+        return None
+    same = revisions_like(state, key, spec)
+    living = (
+        task.revision
+        for replica in state.replicas_in(key)
+        for task in state.tasks_in(replica.key)
+        if task.wanted and task.revision in same
+    )
+    return max(living, default=None)
