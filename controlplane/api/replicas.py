@@ -5,7 +5,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from controlplane.api.look import Filter, Look, reported
-from controlplane.reconcilers.dependencies import Next, next_step
+from controlplane.reconcilers.next_steps import Next, next_step
 from controlplane.reconcilers.survey import look as survey
 from controlplane.scheduler.preempt import why_displaced
 from controlplane.state.tables import State, Task

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.reconcilers.dependencies import what_next
+from controlplane.reconcilers.next_steps import what_next
 from controlplane.state.former_revisions import data_of
 from controlplane.state.tables import Task
 from orb.lifecycle import ReleaseStatus, TaskState

@@ -1,6 +1,6 @@
 from dataclasses import replace
 
-from controlplane.reconcilers.dependencies import what_next
+from controlplane.reconcilers.next_steps import what_next
 from controlplane.state.tables import Node, Replica, Service, Task
 from orb.ids import Millis
 from orb.lifecycle import Desired, NodeStatus, TaskState

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.reconcilers.dependencies import what_next
+from controlplane.reconcilers.next_steps import what_next
 from controlplane.state.commands import RegisterNode, RestartServices
 from controlplane.state.lost_work import ABANDONS_RULES
 from controlplane.state.tables import Task

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.reconcilers.dependencies import what_next
+from controlplane.reconcilers.next_steps import what_next
 from controlplane.state.commands import Steering, SteerRollout, UndoRelease
 from controlplane.state.tables import Task
 from orb.ids import AppKey

@@ -1,0 +1,64 @@
+"""Explains what a replica without a task waits for."""
+
+from typing import Final, NamedTuple
+
+from controlplane.reconcilers.dependencies import starts_no_tasks, waits_for
+from controlplane.reconcilers.replica_tasks import (
+    Place,
+    has_succeeded,
+    is_over,
+    next_try_at,
+    place_of,
+    stops_first,
+)
+from controlplane.reconcilers.survey import Survey
+from controlplane.state.tables import Service
+from orb.ids import ReplicaKey
+
+
+class Next(NamedTuple):
+    """The next step of a replica without a wanted task."""
+
+    words: str
+    """The text for people; empty if there is nothing to report."""
+    is_timed: bool = False
+    """Whether the text counts seconds, so that it soon changes."""
+
+
+NOTHING: Final = Next("")
+
+
+def what_next(survey: Survey, key: ReplicaKey) -> str:
+    """The next step of a replica without a wanted task; empty if there is nothing to report."""
+    return next_step(survey, key).words
+
+
+def next_step(survey: Survey, key: ReplicaKey) -> Next:
+    """Like `what_next`, with the information whether the text counts seconds."""
+    service = survey.state.services.get(key.owner)
+    if service is None:
+        return NOTHING
+    found = place_of(survey.state, service, key)
+    if found is None or not service.opened:
+        return Next(waits_for(survey, service) or "")
+    if found.wanted:
+        return NOTHING
+    if starts_no_tasks(survey, service):
+        return Next(waits_for(survey, service) or "")
+    return _of_a_place(survey, service, found)
+
+
+def _of_a_place(survey: Survey, service: Service, place: Place) -> Next:
+    if not survey.keeps(service, place.replica):
+        return NOTHING if place.stopping else Next("it is no longer needed")
+    if place.last is not None and is_over(place, survey.now):
+        is_done = has_succeeded(place.last)
+        return Next(
+            "it has completed" if is_done else "its restart policy allows no further attempt"
+        )
+    if not survey.may_start(service, place.replica):
+        return Next(f"it waits until node {place.replica.home} takes tasks")
+    if place.stopping and stops_first(survey.state, place):
+        return Next("its old task must stop first")
+    wait = next_try_at(place) - survey.now
+    return Next(f"next try in {-(-wait // 1000)} s", is_timed=True) if wait > 0 else NOTHING
