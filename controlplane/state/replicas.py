@@ -60,6 +60,8 @@ STARTS_STOPPED_RULES: Final = 3
 """Since these rules, applying an unchanged app starts replicas that their policy gave up."""
 RETRIES_ANEW_RULES: Final = 3
 """Since these rules, a release that continues a paused one clears the failures that paused it."""
+KEEPS_FAILURES_RULES: Final = 3
+"""Since these rules, a good task of an older revision does not clear the failures of the newest."""
 COUNTS_ALL_ATTEMPTS_RULES: Final = 2
 """Since these rules, as many failures are stored as `max_attempts` needs."""
 
@@ -113,7 +115,7 @@ def note(
     if old is None:
         return
     replica = _with_home(state, old, after, is_unseen=not is_to_blame)
-    if after.ended and replica.failures and _was_healthy(stamp, before):
+    if after.ended and replica.failures and _clears_failures(state, stamp, before):
         replica = replace(replica, failures=(), failed_on=())
     has_failed = after.ended and is_to_blame and is_attempt and _counts_as_failure(state, after)
     if has_failed and _is_wanted_revision(state, after):
@@ -330,7 +332,9 @@ def _counts_as_failure(state: State, task: Task) -> bool:
     return not finishing.is_meant_to_end(service.spec, task)
 
 
-def _was_healthy(stamp: Stamp, task: Task) -> bool:
+def _clears_failures(state: State, stamp: Stamp, task: Task) -> bool:
+    if state.rules >= KEEPS_FAILURES_RULES and not _is_wanted_revision(state, task):
+        return False
     return task.ready_since is not None and stamp.now - task.ready_since >= HEALTHY_AFTER_MS
 
 
