@@ -11,7 +11,7 @@ from controlplane.reconcilers.braked import (
 )
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import is_opening, unmet, waits_for
-from controlplane.reconcilers.failing import Failure, watch_ms
+from controlplane.reconcilers.failing import Failure
 from controlplane.reconcilers.first_data import awaited_services
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
 from controlplane.reconcilers.recovery_wait import would_wait
@@ -24,6 +24,7 @@ from controlplane.reconcilers.replica_tasks import (
 )
 from controlplane.reconcilers.split_data import why_it_cannot_join, why_old_task_stays
 from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.updated import watch_ms
 from controlplane.scheduler.affinity import tasks_joining
 from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.lost_work import is_awaited

@@ -12,6 +12,7 @@ from controlplane.reconcilers.replica_tasks import (
 )
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.sweep import PROVE_MS
+from controlplane.reconcilers.updated import watch_ms
 from controlplane.state import colocation
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import has_been_good, last_done
@@ -202,13 +203,6 @@ def is_watched(state: State, release: Release, service: Service) -> bool:
     if good is None or service.since <= good.at:
         return False
     return not (release.restores and has_been_good(state, service.key, service.spec))
-
-
-def watch_ms(service: Service) -> int:
-    """How long a new task is monitored: for a step's bake time or `update`'s monitoring period."""
-    rollout = service.spec.rollout
-    baked = rollout.bake_ms if rollout is not None and steps_of(service) else 0
-    return max(service.spec.update.monitor_ms, baked)
 
 
 def _was_its_own_fault(survey: Survey, service: Service, task: Task) -> bool:

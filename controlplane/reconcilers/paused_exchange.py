@@ -1,12 +1,13 @@
 """Services that exchange data in a paused release: all return to their old versions, or none does.
 
 One alone cannot return while another one has its data. So all keep the new version as long as a
-task of it has data that another service had before.
+task of it has data that another service had before, or has been updated with it.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from controlplane.reconcilers.updated import keeps_new_version
 from controlplane.state.former_revisions import (
     CLOSES_AGAIN_RULES,
     data_of,
@@ -74,5 +75,8 @@ def _has_begun(state: State, group: Sequence[_Change], one: _Change) -> bool:
     """Whether a new task of a service has, or may have, data that another one had before."""
     if all(one.got.isdisjoint(other.left) for other in group):
         return False
-    tasks = (t for each in state.replicas_in(one.service.key) for t in state.tasks_in(each.key))
+    keys = [each.key for each in state.replicas_in(one.service.key)]
+    if any(keeps_new_version(state, key, one.old) for key in keys):
+        return True
+    tasks = (task for key in keys for task in state.tasks_in(key))
     return any(task.revision == one.service.revision and not task.ended for task in tasks)

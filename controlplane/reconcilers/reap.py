@@ -11,6 +11,7 @@ from controlplane.reconcilers.replica_tasks import (
     repeats_work,
 )
 from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.updated import updated_by
 from controlplane.state.commands import ReapReplicas, ReapTasks
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import good_revisions, left_by_rollback, retained_revision
@@ -48,14 +49,16 @@ def _old_tasks(survey: Survey) -> Iterator[TaskId]:
 def _of_use(survey: Survey, place: Place) -> Sequence[Task | None]:
     """The last good task and the last successful one from before an unfinished release. Reaping
     them would drop the spec of a revision that may have to return, and the record that its work is
-    done."""
+    done. Also the tasks which show that the replica is updated, or that its update has failed."""
     release = survey.release_of(place.service)
     if release is None or release.status is ReleaseStatus.DONE:
         return ()
     done = next((task for task in reversed(place.ended) if has_succeeded(task)), None)
     left = left_by_rollback(survey.state, place.service)
     before = next((task for task in reversed(place.ended) if task.revision == left), None)
-    return _last_good(survey, place), done, before
+    late = next((task for task in reversed(place.ended) if task.never_ready), None)
+    updated = updated_by(place.service, place.ended) if place.service.stops_first else None
+    return _last_good(survey, place), done, before, late, updated
 
 
 def _last_placed(place: Place) -> Task | None:

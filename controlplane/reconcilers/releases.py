@@ -15,7 +15,6 @@ from controlplane.reconcilers.failing import (
     may_relapse,
     relapse,
     was_added,
-    watch_ms,
     why_failed,
 )
 from controlplane.reconcilers.fitting import finds_data
@@ -39,6 +38,7 @@ from controlplane.reconcilers.steps import (
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.taken_room import taken_room
 from controlplane.reconcilers.unreachable import judge_reach
+from controlplane.reconcilers.updated import watch_ms
 from controlplane.state.commands import RollBack, SetReleaseStatus
 from controlplane.state.counts import introduced_by
 from controlplane.state.former_revisions import good_revisions, last_done

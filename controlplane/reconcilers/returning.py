@@ -13,10 +13,10 @@ from controlplane.reconcilers.replica_tasks import (
     runs_once,
 )
 from controlplane.reconcilers.single_sidecars import single_sidecar
+from controlplane.reconcilers.updated import has_data, keeps_new_version
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import (
     PROVEN_FIRST_RULES,
-    data_of,
     earlier_spec,
     good_revisions,
     left_by_rollback,
@@ -41,7 +41,8 @@ def returns_to(
     *status* is that of the current release.
     """
     is_forbidden = is_forbidden_copy(state, place.service, revision, place.number)
-    if is_forbidden or has_finished_with(state, place, revision, now):
+    is_updated = keeps_new_version(state, place.replica.key, revision)
+    if is_forbidden or is_updated or has_finished_with(state, place, revision, now):
         return False
     if _has_left_withdrawn(state, place) and not has_data(state, place.service, revision):
         return True
@@ -72,12 +73,6 @@ def is_withdrawn(state: State, service: Service, task: Task) -> bool:
     if task.revision not in service.rollout.withdrawn or not is_in_steps(service):
         return False
     return not runs_once(service.spec) and task.revision not in good_revisions(state, service)
-
-
-def has_data(state: State, service: Service, revision: int) -> bool:
-    """Whether the service has data that may no longer suit its older *revision*."""
-    specs = (service.spec.task, state.specs[service.key, revision])
-    return service.is_stateful or any(map(data_of, specs))
 
 
 def _has_left_withdrawn(state: State, place: Place) -> bool:

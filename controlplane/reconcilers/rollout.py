@@ -33,6 +33,7 @@ from controlplane.reconcilers.stuck_sidecars import without_held
 from controlplane.reconcilers.surplus_tasks import is_joined, may_replace, overtaken_by_update
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import directed, waits_for_renamed, waits_for_retry
+from controlplane.reconcilers.updated import keeps_new_version
 from controlplane.reconcilers.withdrawn import to_replace
 from controlplane.state.colocation import leaders_of
 from controlplane.state.commands import CreateTasks, StopTasks
@@ -214,14 +215,24 @@ def _never_ready(survey: Survey) -> Iterator[Task]:
         is_held = survey.is_held(service)
         if service.spec.update.failure_action is FailureAction.CONTINUE and not is_held:
             continue
-        returns = survey.retained_revision(service) or survey.after_exchange(service)
+        returns = survey.returnable_revision(service) or survey.after_exchange(service)
         has_crashed = returns == left_by_rollback(survey.state, service)
         if returns is not None and (service.stops_first or has_crashed):
-            due = (place for place in places if is_held or not place.has_left(returns))
+            due = (place for place in places if _may_return(survey, place, returns))
             for task in chain.from_iterable(place.wanted for place in due):
                 is_new = task.revision == service.revision and task.served_since is None
                 if is_new and survey.now - task.created_at > allowed_ms(service):
                     yield task
+
+
+def _may_return(survey: Survey, place: Place, old: int) -> bool:
+    """Whether a pause may give the replica the *old* revision. Where the new one serves and has not
+    failed, a replica that was added has nothing to return to."""
+    service = place.service
+    if survey.is_held(service):
+        return not keeps_new_version(survey.state, place.replica.key, old)
+    had_old = any(task.revision != service.revision for task in place.ended)
+    return not place.has_left(old) and (had_old or survey.retained_revision(service) is not None)
 
 
 def _may_try(survey: Survey, place: Place) -> bool:

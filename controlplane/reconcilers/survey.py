@@ -234,7 +234,8 @@ class Survey(TaskSurvey):
             self._exchanges[app] = exchanges(self.state, app) if app in self.state.apps else {}
         return self._exchanges[app].get(service.key)
 
-    def _stays(self, service: Service) -> int | None:
+    def returnable_revision(self, service: Service) -> int | None:
+        """The older revision that could run again, even if the newest one serves already."""
         found = retained_revision(self.state, service)
         if found is None or not service.opened:
             return None
@@ -249,11 +250,15 @@ class Survey(TaskSurvey):
             return (
                 None if is_known or service.opened in good_revisions(self.state, service) else found
             )
-        if self.data_moves.is_elsewhere(service, left):
-            return None
-        rolls = self.status_for(service) is ReleaseStatus.ROLLING
-        if not rolls or is_in_steps(service):
+        return None if self.data_moves.is_elsewhere(service, left) else found
+
+    def _stays(self, service: Service) -> int | None:
+        found = self.returnable_revision(service)
+        if found is None or service.opened != service.revision:
             return found
+        if self.status_for(service) is not ReleaseStatus.ROLLING or is_in_steps(service):
+            return found
+        left = self.left_data(service, found)
         if not left and not needs_no_more(service.spec.task, self.state.specs[service.key, found]):
             return found  # only `rollout` checks whether the newest one fits
         return None if self.serves_newest(service) else found

@@ -16,8 +16,9 @@ from controlplane.reconcilers.replica_tasks import (
     next_try_at,
     stops_first,
 )
-from controlplane.reconcilers.returning import has_data, has_finished_with, is_withdrawn
+from controlplane.reconcilers.returning import has_finished_with, is_withdrawn
 from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.updated import has_data
 from controlplane.state.tables import Service
 from orb.lifecycle import ReleaseStatus
 

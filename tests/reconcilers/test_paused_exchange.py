@@ -85,6 +85,17 @@ def test_a_service_whose_old_data_another_one_has_keeps_trying_its_new_version()
     assert ready(toy) == NEW
 
 
+def test_an_updated_service_does_not_return_when_both_have_crashed() -> None:
+    toy = exchanging(depends=False)
+    toy.behaviour = fails("b")
+    run_apart(toy, 120)
+    toy.behaviour = lambda task: failed(task) if task.revision == 2 else None
+    run_apart(toy, 60)
+    toy.behaviour = fails("b")
+    run_apart(toy, 90)
+    assert ready(toy) == [("a/1", 2)]
+
+
 def test_a_person_undoes_it_and_pauses_at_once() -> None:
     toy = exchanging(depends=False)
     toy.behaviour = fails("a")

@@ -1,0 +1,48 @@
+"""An updated replica with data keeps the new version, until a release restores the old one.
+
+The new version may have migrated the data. A replica is updated once a new task has been ready,
+unless that task failed while it was monitored: then the update has failed.
+"""
+
+from collections.abc import Iterable
+
+from controlplane.reconcilers.replica_tasks import ended_by_itself
+from controlplane.reconcilers.sweep import PROVE_MS
+from controlplane.state.former_revisions import data_of, left_by_rollback
+from controlplane.state.shares import steps_of
+from controlplane.state.tables import Service, State, Task
+from orb.ids import ReplicaKey
+
+
+def keeps_new_version(state: State, key: ReplicaKey, old: int) -> bool:
+    """Whether the replica must not get the *old* revision again. One that a failed rollback has
+    left may return: it is the later version."""
+    service = state.services[key.owner]
+    if not service.stops_first or updated_by(service, state.tasks_in(key)) is None:
+        return False
+    return has_data(state, service, old) and old != left_by_rollback(state, service)
+
+
+def updated_by(service: Service, tasks: Iterable[Task]) -> Task | None:
+    """The task which shows that its replica is updated; None if it is not."""
+    served = (task for task in tasks if task.served_since and not _failed_early(service, task))
+    last = max(served, key=lambda task: task.id, default=None)
+    return last if last is not None and last.revision == service.revision else None
+
+
+def _failed_early(service: Service, task: Task) -> bool:
+    is_short = task.since - (task.served_since or 0) <= max(PROVE_MS, watch_ms(service))
+    return task.revision == service.revision and ended_by_itself(task) and is_short
+
+
+def watch_ms(service: Service) -> int:
+    """How long a new task is monitored: for a step's bake time or `update`'s monitoring period."""
+    rollout = service.spec.rollout
+    baked = rollout.bake_ms if rollout is not None and steps_of(service) else 0
+    return max(service.spec.update.monitor_ms, baked)
+
+
+def has_data(state: State, service: Service, revision: int) -> bool:
+    """Whether the service has data that may no longer suit its older *revision*."""
+    specs = (service.spec.task, state.specs[service.key, revision])
+    return service.is_stateful or any(map(data_of, specs))
