@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import partial
 
+from controlplane.reconcilers.cluster_members import awaited_members
 from controlplane.reconcilers.data_in_use import (
     data_in_use,
     has_lost_data,
@@ -223,6 +224,8 @@ def unmet(survey: Survey, service: Service) -> Iterator[tuple[ServiceKey, str]]:
             survey.updates_ahead[app] = updates_ahead(services, partial(_is_updating, survey))
         if (ahead := survey.updates_ahead[app].get(name, name)) != name:
             yield ServiceKey(*app, ahead), f"waits for {ahead} to be healthy"
+    for place in awaited_members(survey, service):
+        yield place.service.key, f"waits for {place.replica.key.name}, which is down for its update"
 
 
 def _is_updating(survey: Survey, other: Service) -> bool:

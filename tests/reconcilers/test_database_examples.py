@@ -36,15 +36,16 @@ def members(example: str, *images: str) -> list[ServiceSpec]:
 
 
 def a_database(example: str) -> Real:
-    """Its members start slowly, and not at all with the image `bad`."""
+    """Its members start slowly, and not at all with the image `bad`; with `slow` they hang."""
     cluster = Real()
 
     def behaviour(task: Task) -> Report | None:
-        if cluster.state.spec_of(task).container.image == "bad":
+        image = cluster.state.spec_of(task).container.image
+        if image == "bad":
             return failed(task)
         if task.ready:
             return None
-        is_ready = cluster.now - task.created_at >= START_MS
+        is_ready = image != "slow" and cluster.now - task.created_at >= START_MS
         return Report(task=task.id, state=TaskState.RUNNING, ready=is_ready)
 
     cluster.behaviour = behaviour
@@ -80,3 +81,30 @@ def test_a_member_that_cannot_start_stops_no_other_and_its_release_can_be_undone
     assert (fewest_ready(cluster), cluster.release()[:2]) == (2, (2, ReleaseStatus.PAUSED))
     cluster.do(UndoRelease(app=AppKey("default", "shop")))
     assert (fewest_ready(cluster), cluster.release()[:2]) == (2, (3, ReleaseStatus.DONE))
+
+
+@pytest.mark.parametrize("is_undo", [False, True])
+@pytest.mark.parametrize("seconds", [7, 14])
+def test_a_release_that_replaces_an_unfinished_one_waits_for_the_member_that_is_down(
+    seconds: int, *, is_undo: bool
+) -> None:
+    cluster = a_database("galera")
+    cluster.apply_app(*members("galera", "v2", "v2", "v2"))
+    cluster.run(seconds)
+    if is_undo:
+        cluster.do(UndoRelease(app=AppKey("default", "shop")))
+    else:
+        cluster.apply_app(*members("galera", "v3", "v3", "v3"))
+    assert fewest_ready(cluster) == 2
+    cluster.run(10)
+    assert cluster.release()[:2] == (3, ReleaseStatus.DONE)
+
+
+@pytest.mark.parametrize(("image", "seconds"), [("bad", 60), ("slow", 360)])
+def test_an_undo_does_not_wait_for_good_for_a_member(image: str, seconds: int) -> None:
+    cluster = a_database("galera")
+    cluster.apply_app(*members("galera", "v2", image, "v2"))
+    cluster.run(10)
+    cluster.do(UndoRelease(app=AppKey("default", "shop")))
+    cluster.run(seconds, step_ms=3_000)
+    assert cluster.release()[:2] == (3, ReleaseStatus.DONE)

@@ -1,0 +1,84 @@
+"""Keeps the majority of a database cluster when a release replaces an unfinished one.
+
+The new release begins with the first member again. That one waits while a later member is still
+down for its update. Members are services with volumes at the same paths, where the later ones need
+the earlier ones healthy. The wait has a limit, because the new release may be their only repair.
+"""
+
+from typing import Final
+
+from controlplane.reconcilers.indirect_dependencies import needed_healthy
+from controlplane.reconcilers.replica_tasks import Place, ended_by_itself
+from controlplane.reconcilers.survey import Survey
+from controlplane.state.former_revisions import last_done
+from controlplane.state.tables import Service
+from orb.ids import Millis, ServiceKey
+from orb.spec import MountKind
+
+WAITS_MS_MAX: Final = Millis(5 * 60_000)
+"""How long a member waits at most; never more than half of its deadline."""
+
+
+def awaited_members(survey: Survey, service: Service) -> list[Place]:
+    """The replicas of later members that must be ready before this one, which serves, stops."""
+    state, release, paths = survey.state, survey.release_of(service), _data_paths(service)
+    if release is None or not paths or service.opened in {0, service.revision}:
+        return []
+    good = last_done(state, release.app, release.number)
+    if good is None or good.number == release.number - 1 or not _serves(survey, service):
+        return []
+    half = 0 if service.spec.rollout is None else service.spec.rollout.deadline_ms // 2
+    began = survey.now - min(half or WAITS_MS_MAX, WAITS_MS_MAX)
+    if not began < service.since <= survey.now:
+        return []
+    return [
+        place
+        for member in _later_members(survey, service)
+        for place in survey.kept.get(member.key, ())
+        if _is_down_for_update(place, since=good.number) and _is_expected(place, began)
+    ]
+
+
+def _serves(survey: Survey, service: Service) -> bool:
+    state = survey.state
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    return any(task.wanted and task.ready for task in tasks)
+
+
+def _is_down_for_update(place: Place, since: int) -> bool:
+    """Whether it is not ready, and a release after the good one *since* has changed its tasks."""
+    if any(task.ready for task in place.wanted):
+        return False
+    tasks = (*place.wanted, *place.stopping, *place.ended)
+    return any(max(task.revision, task.successor) > since for task in tasks)
+
+
+def _is_expected(place: Place, began: int) -> bool:
+    """Whether it may return by itself: its start *began* no earlier, and is no retry of a version
+    that has just failed."""
+    if any(task.created_at <= began for task in place.wanted):
+        return False
+    last = place.ended[-1] if place.ended else None
+    if last is None or not ended_by_itself(last):
+        return True
+    return any(task.revision != last.revision for task in place.wanted)
+
+
+def _later_members(survey: Survey, first: Service) -> list[Service]:
+    """The members that need the *first* one healthy, perhaps through other members."""
+    state, app, paths = survey.state, first.key.owner, _data_paths(first)
+    services = (state.services[ServiceKey(*app, name)] for name in state.services_of_app[app])
+    others = [one for one in services if one.spec.depends_on and _data_paths(one) == paths]
+    found = {first.key.service: first}
+    while more := {
+        one.key.service: one
+        for one in others
+        if one.key.service not in found and any(name in found for name in needed_healthy(one))
+    }:
+        found |= more
+    return list(found.values())[1:]
+
+
+def _data_paths(service: Service) -> frozenset[str]:
+    mounts = service.spec.task.container.mounts
+    return frozenset(mount.target for mount in mounts if mount.kind is MountKind.VOLUME)
