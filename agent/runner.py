@@ -11,10 +11,11 @@ from agent.files import Files
 from agent.images import Images
 from agent.lifecycle import ENDED_IN_START, Phase, Step, ending, next_step, phase_of
 from agent.probing import Prober, ingress_of
-from agent.reporter import Reporter, log_change
+from agent.reporter import Reporter
 from agent.runtime.base import Running, Runtime, RuntimeFailure
 from agent.store import Kept, Store
-from agent.task_reports import Lacks, explained, fitting, run_of, unexpected, with_facts, with_hint
+from agent.task_record import TaskRecord
+from agent.task_reports import Lacks, explained, run_of, unexpected, with_facts, with_hint
 from orb import telemetry
 from orb.clock import Clock
 from orb.concurrency import run_until_first_ends, run_until_set
@@ -60,9 +61,9 @@ class Runner:
     def __init__(self, tools: Tools, assignment: Assignment, last: Report | None = None) -> None:
         self.task, self.replica, self.spec = assignment.task, assignment.replica, assignment.spec
         self._tools = tools
-        self._assignment = assignment
         self._wanted: Desired | None = assignment.desired
-        self._report = last or Report(task=assignment.task, state=TaskState.ASSIGNED)
+        kept = Kept(assignment, last or Report(task=assignment.task, state=TaskState.ASSIGNED))
+        self._record = TaskRecord(kept, tools.store, tools.reporter, tools.clock)
         self._prober = Prober(tools.runtime, tools.clock, self.task, ready=self._report.ready)
         stopping = self._report.state is TaskState.STOPPING
         self._condemned = self._report.message if stopping else ""
@@ -75,8 +76,6 @@ class Runner:
         self._outlasted = False
         """The task still ran when the grace period of its stop was over."""
         self._remark_logged = False
-        self._ended_s: float | None = None
-        self._note_end_time()
         self._failures = 0
         self._changed, self._listed = asyncio.Event(), asyncio.Event()
         self.is_watching = False
@@ -91,8 +90,7 @@ class Runner:
         if assignment is not None and assignment != self._assignment:
             if assignment.keep_unhealthy is not self._assignment.keep_unhealthy:
                 self._changed.set()
-            self._assignment = assignment
-            self._save()
+            self._record.assign(assignment)
 
     def take_over(self, seen: Running) -> None:
         """Take over an existing container after a restart of the agent, and maybe of the
@@ -112,12 +110,11 @@ class Runner:
         if run_of(seen) != run_of(before):
             self._changed.set()
         elif self._report.state is TaskState.RUNNING:
-            self._publish(with_facts(self._report, seen))
+            self._record.publish(with_facts(self._report, seen))
 
     async def run(self) -> None:
         """Do one step after another until the task is removed."""
-        self._save()
-        self._tools.reporter.put(self._report)
+        self._record.announce()
         step = None
         while step is not Step.REMOVE:
             self._changed.clear()
@@ -133,8 +130,7 @@ class Runner:
                 step = None
             else:
                 self._failures = 0
-        self._tools.store.forget(self.task)
-        self._tools.reporter.forget(self.task)
+        self._record.forget()
 
     def _next_step(self) -> Step:
         phase = phase_of(self._report.state, self._container, prepared=self._prepared)
@@ -171,15 +167,13 @@ class Runner:
 
     async def _prepare(self) -> None:
         message = f"makes the image {self._assignment.spec.container.image} ready"
-        self._publish(replace(self._report, state=TaskState.PREPARING, message=message))
+        self._record.publish(replace(self._report, state=TaskState.PREPARING, message=message))
         with self._span("agent.prepare"):
             self._prepared = await run_until_set(self._changed, self._get_image())
 
     async def _get_image(self) -> None:
         """Get the image from any source; the runtime decides whether it is usable."""
-        await self._tools.images.have(
-            self._assignment, lambda message: self._publish(replace(self._report, message=message))
-        )
+        await self._tools.images.have(self._assignment, self._record.say)
         await self._tools.runtime.prepare(self._assignment)
 
     def blocks(self, other: Assignment, shared: Sequence[str], seen: Running | None) -> bool:
@@ -210,17 +204,16 @@ class Runner:
     async def _start(self) -> None:
         if not await self._tools.are_volumes_free(self._assignment):
             message = "waiting for another task on this node to stop, which may still have its data"
-            self._publish(replace(self._report, message=message))
+            self._record.say(message)
             await run_until_set(self._changed, self._tools.clock.sleep(CHECK_AGAIN_MS / 1000))
             return
         if other := self._tools.missing_joined_service(self._assignment):
-            message = f"waiting for {other}, whose network it joins"
-            self._publish(replace(self._report, message=message))
+            self._record.say(f"waiting for {other}, whose network it joins")
             await run_until_set(self._changed, self._tools.clock.sleep(CHECK_AGAIN_MS / 1000))
             return
         if not await self._write_files():
             return
-        self._publish(replace(self._report, state=TaskState.STARTING, message=""))
+        self._record.publish(replace(self._report, state=TaskState.STARTING, message=""))
         self._is_half_started = True
         with self._span("agent.start"):
             await run_until_first_ends(self._start_container(), self._end_unwanted_start())
@@ -230,7 +223,7 @@ class Runner:
         missing = await self._tools.lacks.folders_to_make(self._assignment)
         self._container = await self._tools.runtime.start(self._assignment)
         if missing and await self._tools.lacks.are_there(missing):
-            self._publish(replace(self._report, made_paths=True))
+            self._record.publish(replace(self._report, made_paths=True))
 
     async def _end_unwanted_start(self) -> None:
         """End a start that is no longer wanted: a command after the start may hang, and ends with
@@ -246,8 +239,7 @@ class Runner:
         """Write its configs and secrets; False if the desired state changes before that is done."""
         if not self._tools.files.missing(self._assignment):
             return True
-        message = "waiting for its configs and secrets from a server"
-        self._publish(replace(self._report, message=message))
+        self._record.say("waiting for its configs and secrets from a server")
         return await run_until_set(self._changed, self._tools.files.fetch(self._assignment))
 
     async def _watch(self) -> None:
@@ -292,7 +284,7 @@ class Runner:
         ready = (health.ready or not is_asked) and not is_gone
         report, message = with_facts(self._report, seen), "; ".join(filter(None, parts))
         report = replace(report, state=TaskState.RUNNING, ready=ready, message=message)
-        self._publish(replace(report, unhealthy=is_asked and self._prober.is_given_up))
+        self._record.publish(replace(report, unhealthy=is_asked and self._prober.is_given_up))
 
     def _log_remark(self, remark: str) -> None:
         """Log a remark once, even if the task is watched anew."""
@@ -311,7 +303,9 @@ class Runner:
 
     async def _stop(self) -> None:
         message = self._condemned
-        self._publish(replace(self._report, state=TaskState.STOPPING, ready=False, message=message))
+        self._record.publish(
+            replace(self._report, state=TaskState.STOPPING, ready=False, message=message)
+        )
         await self._end_container()
         self._is_half_started = False
         self._listed.clear()
@@ -339,9 +333,9 @@ class Runner:
     def needs_files(self) -> bool:
         """Whether its configs and secrets must stay. They outlive the task for a while, because
         someone may restart its container by hand."""
-        if self._ended_s is None or (self._container is not None and self._container.running):
+        if self._record.ended_s is None or self.is_up:
             return True
-        return self._tools.clock.monotonic() - self._ended_s < FILES_AFTER_END_MS / 1000
+        return self._tools.clock.monotonic() - self._record.ended_s < FILES_AFTER_END_MS / 1000
 
     async def _conclude(self) -> None:
         seen = self._container  # the container may be removed meanwhile
@@ -356,7 +350,9 @@ class Runner:
         if seen is not None and seen.stopped is not None and self._wanted is Desired.RUN:
             unseen = seen.stopped
         unseen = unseen and not self._condemned
-        self._publish(replace(report, state=end[0], ready=False, message=message, unseen=unseen))
+        self._record.publish(
+            replace(report, state=end[0], ready=False, message=message, unseen=unseen)
+        )
 
     async def _handle_failure(self, step: Step, failure: RuntimeFailure) -> None:
         """Retry if the task is not at fault or must be ended; else it has failed."""
@@ -365,9 +361,9 @@ class Runner:
         is_wanted = self._wanted is Desired.RUN
         if is_wanted and not failure.temporary and step in {Step.PREPARE, Step.START}:
             failed = replace(self._report, state=TaskState.FAILED, message=message)
-            self._publish(await self._tools.lacks.told(failed, failure, self._assignment))
+            self._record.publish(await self._tools.lacks.told(failed, failure, self._assignment))
             return
-        self._publish(replace(self._report, message=message))
+        self._record.say(message)
         wait = min(RETRY_MAX_MS, RETRY_FIRST_MS * 2 ** min(self._failures, 10))
         self._failures += 1
         await run_until_set(self._changed, self._tools.clock.sleep(wait / 1000))
@@ -377,23 +373,10 @@ class Runner:
         replica = self._assignment.replica
         return telemetry.span(name, self._assignment.trace, task=self.task, replica=replica.name)
 
-    def _publish(self, report: Report) -> None:
-        """Publish a report. The state never goes back, and a final state never changes."""
-        if self._report.state in TERMINAL:
-            return
-        report = fitting(report, self._assignment.spec.ports)
-        if report.state < self._report.state:
-            report = replace(report, state=self._report.state)
-        if report != self._report:
-            log_change(self._assignment.replica, self._report, report)
-            self._report = report
-            self._note_end_time()
-            self._save()
-            self._tools.reporter.put(report)
+    @property
+    def _assignment(self) -> Assignment:
+        return self._record.assignment
 
-    def _note_end_time(self) -> None:
-        if self._report.state in TERMINAL:
-            self._ended_s = self._tools.clock.monotonic()
-
-    def _save(self) -> None:
-        self._tools.store.keep(Kept(self._assignment, self._report))
+    @property
+    def _report(self) -> Report:
+        return self._record.report

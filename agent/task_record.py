@@ -1,0 +1,60 @@
+"""What the agent knows of one task: it is stored on disk, and each change is reported."""
+
+from dataclasses import replace
+
+from agent.reporter import Reporter, log_change
+from agent.store import Kept, Store
+from agent.task_reports import fitting
+from orb.clock import Clock
+from orb.lifecycle import TERMINAL
+from orb.work import Assignment, Report
+
+
+class TaskRecord:
+    """The assignment of a task and its last report."""
+
+    def __init__(self, kept: Kept, store: Store, reporter: Reporter, clock: Clock) -> None:
+        self.assignment, self.report = kept.assignment, kept.report
+        self._store, self._reporter, self._clock = store, reporter, clock
+        self.ended_s: float | None = None
+        """When this agent learned of its end, by the monotonic clock."""
+        self._note_end_time()
+
+    def announce(self) -> None:
+        """Store and report the task as it is."""
+        self._save()
+        self._reporter.put(self.report)
+
+    def assign(self, assignment: Assignment) -> None:
+        """Accept a changed assignment."""
+        self.assignment = assignment
+        self._save()
+
+    def publish(self, report: Report) -> None:
+        """Publish a report. The state never goes back, and a final state never changes."""
+        if self.report.state in TERMINAL:
+            return
+        report = fitting(report, self.assignment.spec.ports)
+        if report.state < self.report.state:
+            report = replace(report, state=self.report.state)
+        if report != self.report:
+            log_change(self.assignment.replica, self.report, report)
+            self.report = report
+            self._note_end_time()
+            self.announce()
+
+    def say(self, message: str) -> None:
+        """Publish what the task waits for."""
+        self.publish(replace(self.report, message=message))
+
+    def forget(self) -> None:
+        """Drop the task from the disk and from the reports."""
+        self._store.forget(self.assignment.task)
+        self._reporter.forget(self.assignment.task)
+
+    def _note_end_time(self) -> None:
+        if self.report.state in TERMINAL:
+            self.ended_s = self._clock.monotonic()
+
+    def _save(self) -> None:
+        self._store.keep(Kept(self.assignment, self.report))
