@@ -222,8 +222,8 @@ class Runner:
     async def _start_container(self) -> None:
         missing = await self._tools.lacks.folders_to_make(self._assignment)
         self._container = await self._tools.runtime.start(self._assignment)
-        if missing and await self._tools.lacks.are_there(missing):
-            self._record.publish(replace(self._report, made_paths=True))
+        if made := await self._tools.lacks.existing(missing):
+            self._record.publish(replace(self._report, made_paths=made))
 
     async def _end_unwanted_start(self) -> None:
         """End a start that is no longer wanted: a command after the start may hang, and ends with

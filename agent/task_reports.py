@@ -18,7 +18,7 @@ from agent.runtime.base import Running, Runtime, RuntimeFailure
 from agent.runtime.lookups import Lookups
 from agent.runtime.placeholders import with_placeholders
 from agent.runtime.task_files import is_needless
-from orb.host_paths import is_a_file, is_everywhere
+from orb.host_paths import is_a_file
 from orb.lifecycle import Desired, TaskState
 from orb.spec import MountKind, Port
 from orb.work import (
@@ -152,12 +152,30 @@ def _has_content(path: str) -> bool:
 
 
 def _is_missing(path: str) -> bool:
-    """Raises OSError if that is unknown."""
     try:
         os.lstat(path)
-    except FileNotFoundError:
-        return True
+    except (OSError, ValueError) as error:
+        return isinstance(error, FileNotFoundError)
     return False
+
+
+def _is_filled(path: str) -> bool:
+    return os.path.lexists(path) and has_files((path,))
+
+
+def _bound(made: Assignment) -> tuple[str, ...]:
+    """The paths that a task binds; not those with placeholders."""
+    binds = (one for one in made.spec.container.mounts if one.kind is MountKind.BIND)
+    paths = {one.source for one in binds if "{{" not in one.source and not is_needless(one)}
+    return tuple(sorted(paths))[:REPORT_FOLDERS_MAX]
+
+
+def _creatable(made: Assignment) -> tuple[str, ...]:
+    """Those that this node may create."""
+    paths = {one.source for one in made.spec.container.mounts if one.create_host_path}
+    return tuple(
+        one for one in _bound(made) if one in paths and made.may_make(one) and not is_a_file(one)
+    )
 
 
 class Lacks:
@@ -166,35 +184,39 @@ class Lacks:
     def __init__(self, look: Callable[[Sequence[str]], bool] = has_files) -> None:
         self._look = look
         self._lookups: Lookups[bool] = Lookups()
+        self._choices: Lookups[tuple[str, ...]] = Lookups()
 
     async def told(self, report: Report, failure: RuntimeFailure, made: Assignment) -> Report:
         """The report with the cause of the failure. The exit code of a container that was stopped
         for it is left out: it is not the cause."""
+        paths, creatable = _bound(made) if failure.path_missing else (), _creatable(made)
+        needed = () if failure.no_room else tuple(one for one in paths if one not in creatable)
         return replace(
             with_facts(report, failure.ended),
             exit_code=None,
             image_missing=failure.image_missing,
             path_missing=failure.path_missing,
             has_paths=failure.no_room and await self._has_paths(made),
+            missing_paths=await self._those(_is_missing, needed),
+            found_paths=await self._those(_is_filled, paths),
         )
 
     async def folders_to_make(self, made: Assignment) -> tuple[str, ...]:
-        """The folders that the start of a task may create, if none of them exists; else empty."""
-        mounts = made.spec.container.mounts if made.make_paths else ()
-        paths = (one.source for one in mounts if one.create_host_path)
-        folders = tuple(path for path in paths if not (is_a_file(path) or is_everywhere(path)))
-        return folders if folders and await self._are_all(_is_missing, folders) else ()
+        """The missing folders that the start of a task may create."""
+        return await self._those(_is_missing, _creatable(made))
 
-    async def are_there(self, folders: tuple[str, ...]) -> bool:
-        """Whether the folders exist. An agent that does not see the files of its engine finds none,
-        also after the start."""
-        return await self._are_all(os.path.isdir, folders)
+    async def existing(self, folders: tuple[str, ...]) -> tuple[str, ...]:
+        """Those of the folders that exist. An agent that does not see the files of its engine finds
+        none, also after the start."""
+        return await self._those(os.path.isdir, folders)
 
-    async def _are_all(self, test: Callable[[str], bool], paths: tuple[str, ...]) -> bool:
+    async def _those(self, test: Callable[[str], bool], paths: tuple[str, ...]) -> tuple[str, ...]:
+        if not paths:
+            return ()
         try:
-            return await self._lookups.result((test, paths), lambda: all(map(test, paths)))
-        except (OSError, ValueError):  # also if it hangs
-            return False
+            return await self._choices.result((test, paths), lambda: tuple(filter(test, paths)))
+        except TimeoutError:
+            return ()
 
     async def _has_paths(self, made: Assignment) -> bool:
         mounts = with_placeholders(made, OF_EACH_NODE).spec.container.mounts

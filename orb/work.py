@@ -38,6 +38,8 @@ class Assignment:
     """For each service whose container it joins, the task of that service on this node."""
     make_paths: bool = False
     """Create missing bound paths, if the mount permits it, because no other node has them."""
+    paths_to_make: tuple[str, ...] | None = None
+    """The same for each path; it overrides *make_paths*. None: the server does not send them."""
     allowed: tuple[str, ...] | None = None
     """The permissions of its environment, see `orb.trust`, for a task with mounts. None: the server
     does not send them."""
@@ -55,6 +57,10 @@ class Assignment:
     """The task replaces one that answers for that ingress, so the delay has no time limit."""
     starting: bool = False
     """The servers know that its start has begun, but not that it has finished."""
+
+    def may_make(self, path: str) -> bool:
+        """Whether the servers let this node create the bound path."""
+        return self.make_paths if self.paths_to_make is None else path in self.paths_to_make
 
 
 def must_end_before(
@@ -142,8 +148,12 @@ class Report:
     has_paths: bool = False
     """The node has no room, but all bound paths, with content: none may be created empty
     elsewhere."""
-    made_paths: bool = False
-    """Its start has created all folders that it may create: the node had none of them."""
+    made_paths: tuple[str, ...] = ()
+    """The bound folders that its start has created."""
+    missing_paths: tuple[str, ...] = ()
+    """With *path_missing*: the bound paths that the node lacks and must not create."""
+    found_paths: tuple[str, ...] = ()
+    """With *path_missing*: the bound paths that it has, with content."""
     unseen: bool = False
     """It did not end by itself, as far as known: its machine probably failed, or someone stopped or
     removed its container. It is not at fault. Also true if it was told to stop: servers that were

@@ -25,4 +25,8 @@ def with_placeholders(assignment: Assignment, node: str) -> Assignment:
     made = placeholders.with_values(container, values)
     if made is container:
         return assignment
-    return replace(assignment, spec=replace(assignment.spec, container=made))
+    paths = assignment.paths_to_make
+    if paths:
+        pairs = zip(container.mounts, made.mounts, strict=True)
+        paths = tuple(filled.source for given, filled in pairs if given.source in paths)
+    return replace(assignment, spec=replace(assignment.spec, container=made), paths_to_make=paths)

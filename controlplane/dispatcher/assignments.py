@@ -8,13 +8,12 @@ used it before. Services of an app that bind the same path get it on one node.
 from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass, field
 
+from controlplane.dispatcher.paths_to_make import PathsToMake
 from controlplane.routing.awaited_ports import NO_PORT, Awaited, awaited_by
-from controlplane.state import borrowed_folders, bound_paths, colocation, environments, homes
-from controlplane.state.suitability import Suitability
+from controlplane.state import borrowed_folders, environments
 from controlplane.state.tables import State, Task
 from orb.ids import Millis, NodeName, ServiceKey, TaskId
 from orb.lifecycle import Desired, TaskState
-from orb.spec import MountKind
 from orb.work import Assignment, NodeFacts, Report
 
 Wanted = Mapping[TaskId, Desired]
@@ -111,6 +110,7 @@ def assignment(state: State, task_id: TaskId, desired: Desired) -> Assignment:
     spec = state.spec_of(task)
     allowed = environments.allowed(state, task.replica.environment)
     awaited = awaited_by(state, task)
+    paths = PathsToMake.of(state, task)
     return Assignment(
         task=task.id,
         replica=task.replica,
@@ -119,7 +119,8 @@ def assignment(state: State, task_id: TaskId, desired: Desired) -> Assignment:
         spec=spec,
         trace=task.trace,
         beside=_beside(state, task) if task.beside else {},
-        make_paths=may_make_paths(state, task),
+        make_paths=paths.are_all,
+        paths_to_make=paths.each,
         allowed=allowed if spec.container.mounts else None,
         reserved=_reserved(state, task),
         started=task.state >= TaskState.STARTING,
@@ -182,49 +183,3 @@ def is_news(state: State, node: NodeName, report: Report) -> bool:
 
 def _is_kept(task: Task, node: NodeName) -> bool:
     return task.node == node and task.ended and task.state is not TaskState.LOST
-
-
-def may_make_paths(state: State, task: Task) -> bool:
-    """Whether missing bind paths of the task may be created on its node."""
-    mounts = state.spec_of(task).container.mounts
-    if not any(mount.kind is MountKind.BIND and mount.create_host_path for mount in mounts):
-        return False
-    replica = state.replicas.get(task.replica)
-    if replica is None or task.node is None:
-        return False
-    if replica.bound is not None and replica.bound in state.nodes:
-        return replica.bound == task.node
-    if homes.home_of(state, task) is not None or colocation.leaders(state, task.replica):
-        return True  # no other node can have the path
-    spec, suitability = state.spec_of(task), Suitability(state.nodes)
-    if task.node in bound_paths.nodes_with_paths(state, task.replica, spec):
-        return True
-    nodes = bound_paths.nodes_with_paths(state, task.replica, spec, or_first=True)
-    suiting = frozenset(name for name in state.nodes if suitability.suits(spec.placement, name))
-    others = suiting - _with_new_path(state, task) - {task.node}
-    if not nodes.isdisjoint(others):
-        return False  # another service of the app has it there
-    enough = bound_paths.nodes_tried_max(state, len(suiting))
-    return len(replica.lacks) >= enough or others <= {*replica.lacks}
-
-
-def _with_new_path(state: State, task: Task) -> frozenset[NodeName | None]:
-    """The nodes where tasks that leave no place for this one had to create the path. If they found
-    it there, it may have content, and an empty one elsewhere would hide that."""
-    taken = [*_beside_which_none_fits(state, task)]
-    taken += bound_paths.without_place(state, task.replica, state.spec_of(task))
-    made = bound_paths.nodes_that_made(state, task.replica, state.spec_of(task))
-    filled = frozenset(one for one in made if bound_paths.is_filled_by_siblings(state, task, one))
-    lacking = {name for one in taken for name in state.replicas[one.replica].lacks}
-    lacking |= {*state.replicas[task.replica].lacks, *made}
-    return filled | frozenset(one.node for one in taken if one.node in lacking)
-
-
-def _beside_which_none_fits(state: State, task: Task) -> list[Task]:
-    """The tasks of other replicas of the service, if the task before this one found no place beside
-    them: a node may have room, or a free port, for one only."""
-    before = [one for one in state.tasks_in(task.replica) if one.id < task.id]
-    if not (before and before[-1].avoid and before[-1].node is None):
-        return []
-    tasks = (state.tasks_in(one.key) for one in state.replicas_in(task.replica.owner))
-    return [one for each in tasks for one in each if one.wanted and one.node]

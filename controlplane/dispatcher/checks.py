@@ -88,12 +88,16 @@ def checked_report(report: Report) -> Report:
     )
     if len(report.ports) > PORTS_MAX or max(map(len, texts)) > ID_CHARACTERS_MAX:
         raise InvalidInput(f"the report of task {report.task} is too large")
-    folders = report.keeps or ()
-    if len(folders) > FOLDERS_MAX or max(map(len, folders), default=0) > PATH_CHARACTERS_MAX:
-        raise InvalidInput(f"the report of task {report.task} is too large")
+    for folders in _folders(report):
+        if len(folders) > FOLDERS_MAX or max(map(len, folders), default=0) > PATH_CHARACTERS_MAX:
+            raise InvalidInput(f"the report of task {report.task} is too large")
     if len(report.message) <= MESSAGE_CHARACTERS_MAX:
         return report
     return replace(report, message=report.message[:MESSAGE_CHARACTERS_MAX])
+
+
+def _folders(report: Report) -> tuple[tuple[str, ...], ...]:
+    return report.keeps or (), report.made_paths, report.missing_paths, report.found_paths
 
 
 def of_own_blocks(report: Report, blocks: Sequence[str]) -> Report:
@@ -181,7 +185,7 @@ def size_of_report(report: Report) -> int:
     """An upper limit of the report's size in a log entry, in bytes."""
     texts = len(report.message) + len(report.container_id) + len(report.image_id)
     ports = sum(len(port.address) + len(port.direct) + RECORD_BYTES for port in report.ports)
-    folders = sum(8 + BYTES_PER_CHARACTER * len(folder) for folder in report.keeps or ())
+    folders = sum(8 + BYTES_PER_CHARACTER * len(one) for some in _folders(report) for one in some)
     return RECORD_BYTES + BYTES_PER_CHARACTER * texts + ports + folders
 
 

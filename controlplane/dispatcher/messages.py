@@ -116,14 +116,19 @@ def encoded(record: Assignment, spec: types_pb2.TaskSpec) -> types_pb2.Assignmen
         trace=record.trace,
         beside=record.beside,
         make_paths=record.make_paths,
+        paths_to_make=_words(record.paths_to_make),
         keep_unhealthy=record.keep_unhealthy,
         reserved=record.reserved,
         started=record.started,
         starting=record.starting,
         ingress_port=record.ingress_port,
         ingress_answers=record.ingress_answers,
-        allowed=None if record.allowed is None else types_pb2.Words(items=record.allowed),
+        allowed=_words(record.allowed),
     )
+
+
+def _words(items: tuple[str, ...] | None) -> types_pb2.Words | None:
+    return None if items is None else types_pb2.Words(items=items)
 
 
 def used_on(state: State, node: NodeName) -> frozenset[str]:

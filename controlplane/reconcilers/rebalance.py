@@ -12,6 +12,7 @@ from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.replica_tasks import Place, place_of, repeats_work, replacements
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.gains import is_moving
+from controlplane.state import bound_paths
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.records import Cause
 from controlplane.state.tables import Service, Task
@@ -59,6 +60,8 @@ def _chosen(survey: Survey) -> Iterator[tuple[Place, str]]:
         if repeats_work(service) or starts_no_tasks(survey, service):
             continue
         if place is None or not _is_at_rest(survey, service):
+            continue
+        if bound_paths.own_node(state, task.replica, service.spec.task):
             continue
         if _is_reliable(survey, service, gain):
             yield place, f"rebalance: {gain.why}"

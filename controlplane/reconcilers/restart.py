@@ -96,12 +96,15 @@ def nodes_to_avoid(survey: Survey, place: Place) -> tuple[NodeName, ...]:
     last = place.last
     if is_led(survey, place) or (last is not None and last.avoid and last.node is None):
         return ()
+    if bound_paths.own_node(survey.state, place.replica.key, place.service.spec.task):
+        return ()
     if names := _away_from_its_paths(survey, place):
         return names
     bad = {*_where_it_fails(place, survey.now), *_where_it_was_not_taken(survey, place)}
     lacks = place.replica.lacks
     # If no node is left, those that lacked a path take turns: one of them may have it again.
-    for most in ({*bad, *lacks}, {*lacks}, *({*lacks} - {each} for each in lacks)):
+    turns = ({*lacks} - {each} for each in bound_paths.in_turn(place.replica))
+    for most in ({*bad, *lacks}, {*lacks}, *turns):
         names = tuple(sorted(most))
         if names and survey.has_other_node(place.service, names):
             return names

@@ -91,12 +91,15 @@ def refusal(room: Room, request: PlacementRequest) -> Refusal:
         reasons += rule.reasons(room, request, rows.tolist()) if len(rows) else []
         open_still = open_still & admitted
     change = _smallest_change(room, request, at, objecting, broken)
+    because = request.home_reason
+    if request.awaited_path and request.home is None:
+        because, change = request.awaited_path
     if _has_it_itself(room, request, at):
         change += f", or {STOP_FIRST}"
     ordered = tuple(sorted(reasons, key=lambda reason: -reason[1]))
     has_data = bool(request.demand.volumes) and not request.home_reason
     others = len(request.companions)
-    return Refusal(size, ordered, change, request.home or "", request.home_reason, others, has_data)
+    return Refusal(size, ordered, change, request.home or "", because, others, has_data)
 
 
 def _smallest_change(

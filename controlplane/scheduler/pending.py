@@ -1,11 +1,13 @@
 """Groups the pending tasks by their requirements."""
 
 from collections.abc import Iterable, Mapping
+from functools import cache, partial
 from typing import Final
 
 from controlplane.scheduler import affinity
 from controlplane.scheduler.absent_globals import AbsentGlobals
 from controlplane.scheduler.anonymous_data import AnonymousData, preferring
+from controlplane.scheduler.awaited_paths import AwaitedPath, Users, awaited_path
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.preempt import room_being_made
 from controlplane.scheduler.split_volumes import why_it_waits
@@ -29,6 +31,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
     made = room_being_made(state) if state.unplaced else {}
     copies: dict[ReplicaKey, int] = {}
     absent, anonymous = AbsentGlobals(state), AnonymousData(state)
+    users = cache(partial(bound_paths.nodes_using, state))
     for name in sorted(state.unplaced):
         task = state.tasks[name]
         if task.wanted:
@@ -47,15 +50,25 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             is_out = returns and not left and affinity.was_preempted(state, task.replica)
             claims = (returns, left, is_out, smaller, reserved_node and name, stays)
             volume = "" if home else anonymous.volume_of(task)
-            key = (spec, task.priority, home, task.avoid, siblings, claims, volume)
+            own, awaited = _paths(state, task, home, users)
+            key = (spec, task.priority, home, task.avoid, siblings, claims, volume, own, awaited)
             is_tied = affinity.is_tied(state, task)
             request = None if is_tied else found.get(key)
             if request is None:
                 demand = preferring(demands.of(spec, state.specs[spec]), volume)
-                request = PlacementRequest(spec[0], task.priority, demand)
-                request.home, request.avoid, request.reserved_node = home, task.avoid, reserved_node
+                request = PlacementRequest(
+                    spec[0],
+                    task.priority,
+                    demand,
+                    home=home or own,
+                    avoid=task.avoid,
+                    awaited_path=awaited,
+                    cordoned_node=stays,
+                    returns=returns,
+                    reserved_node=reserved_node,
+                    home_reason=f"its bound folder is on {own}" if own else "",
+                )
                 request.current_nodes, request.blocked = siblings
-                request.cordoned_node, request.returns = stays, returns
                 request.gives_way, request.was_preempted = bool(gives_way), is_out
                 request.has_left_room, request.may_return_smaller = left, smaller
                 if is_tied:
@@ -74,6 +87,17 @@ def _home(state: State, task: Task) -> NodeName | None:
     if home is None and task.avoid:
         return bound_paths.node_to_return_to(state, task)
     return home
+
+
+def _paths(
+    state: State, task: Task, home: NodeName | None, users: Users
+) -> tuple[NodeName | None, AwaitedPath | None]:
+    """The node with the own folder of a task without a home, or the path for which it waits."""
+    if home is not None:
+        return None, None
+    if task.avoid:
+        return None, awaited_path(state, task, users)
+    return bound_paths.own_node(state, task.replica, state.spec_of(task)), None
 
 
 def _units(

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
+from controlplane.scheduler.awaited_paths import AwaitedPath
 from controlplane.scheduler.process_volumes import remote_volumes
 from controlplane.scheduler.spread import spread_over
 from controlplane.state.homes import tracked_volumes
@@ -60,6 +61,8 @@ class PlacementRequest:
     home: NodeName | None = None
     """The only allowed node."""
     avoid: tuple[NodeName, ...] = ()
+    awaited_path: AwaitedPath | None = None
+    """The bound path for which it avoids nodes."""
     current_nodes: tuple[NodeName, ...] = ()
     """The nodes of other tasks of the replica, which this one will replace. They do not count as
     neighbours, so that an update leaves replicas on their nodes."""

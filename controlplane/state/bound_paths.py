@@ -4,13 +4,18 @@ A node may create a missing path for a service. Services that bind the same path
 so a second node that created it too would separate them.
 """
 
+from collections import Counter
 from collections.abc import Iterator
+from itertools import compress
 from typing import Final
 
-from controlplane.state.tables import State, Task
+from controlplane.state import colocation
+from controlplane.state.suitability import Suitability
+from controlplane.state.tables import Replica, State, Task
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import TaskState
 from orb.spec import PublishMode, TaskSpec
+from orb.work import written_paths
 
 NODES_TRIED_MAX: Final = 5
 """After this many nodes without the path, it is created, if there are too many to ask them all."""
@@ -19,6 +24,7 @@ NODES_MAX: Final = 20
 path, and several nodes may create it."""
 ASKS_ALL_RULES: Final = 3
 """Since these rules, all suitable nodes are asked for a path, if a task can avoid them."""
+FIRST_AGENT: Final = "0.1.0"
 
 
 def nodes_tried_max(state: State, suiting: int) -> int:
@@ -67,22 +73,76 @@ def without_place(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[Tas
     return (one for one in staying if one.node and _excludes(state, one, spec))
 
 
-def nodes_that_made(state: State, key: ReplicaKey, spec: TaskSpec) -> frozenset[NodeName]:
-    """The nodes that have reported creating, for this app, all paths that nodes may create for
-    *spec*."""
-    app, paths = AppKey(key.environment, key.app), created(spec)
-    made = {
-        each
+def nodes_that_made(state: State, key: ReplicaKey, path: str) -> frozenset[NodeName]:
+    """The nodes that have reported creating the path for this app."""
+    app = AppKey(key.environment, key.app)
+    return frozenset(
+        node
         for name in state.services_of_app.get(app, ())
         for replica in state.replicas_in(ServiceKey(*app, name))
-        for each in replica.made_paths
-    }
-    return frozenset(node for node, _ in made if all((node, path) in made for path in paths))
+        for node, made in replica.made_paths
+        if made == path
+    )
 
 
-def is_filled_by_siblings(state: State, task: Task, node: NodeName) -> bool:
-    """Whether other replicas of its service leave no place for the task on the node."""
-    spec, own = state.spec_of(task), task.replica
+def nodes_with_content(replica: Replica, path: str) -> frozenset[NodeName]:
+    """The nodes that the replica has asked, and that have reported content at the path."""
+    return frozenset(node for node, found in replica.found_paths if found == path)
+
+
+def nodes_without(replica: Replica, path: str) -> frozenset[NodeName]:
+    """The nodes that the replica has asked, and that have not reported content at the path."""
+    return frozenset(replica.lacks) - nodes_with_content(replica, path)
+
+
+def nodes_using(state: State, app: AppKey, path: str) -> frozenset[NodeName]:
+    """The nodes where replicas of the app use the path."""
+    return frozenset(
+        task.node
+        for name in state.services_of_app.get(app, ())
+        for other in state.replicas_in(ServiceKey(*app, name))
+        for task in state.tasks_in(other.key)
+        if task.node and task.served_since and (task.wanted or task.node == other.bound)
+        if any(mount.source == path for mount in state.spec_of(task).container.mounts)
+    )
+
+
+def has_first_agent(state: State, name: NodeName | None) -> bool:
+    """Whether the node runs Orb 0.1, which does not report what it lacks or has created."""
+    node = state.nodes.get(name) if name else None
+    return node is not None and node.facts.agent_version == FIRST_AGENT
+
+
+def in_turn(replica: Replica) -> tuple[NodeName, ...]:
+    """The order in which to ask nodes again: the longest wait first. But one that has more of the
+    paths than the last one comes before all, because it may create the rest."""
+    found = Counter(name for name, _ in replica.found_paths)
+    is_better = (found[name] > found[replica.lacks[-1]] for name in replica.lacks)
+    better = sorted(compress(replica.lacks, is_better), key=lambda name: -found[name])
+    return (*better[:1], *replica.lacks)
+
+
+def own_node(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
+    """The node with the replica's own copy of a folder to which it writes, if it can run there.
+    Other nodes may have that folder too, with the content of other replicas."""
+    replica = state.replicas[key]
+    node = state.nodes.get(replica.bound) if replica.local_paths and replica.bound else None
+    if node is None or {*replica.local_paths}.isdisjoint(written_paths(spec)):
+        return None
+    tied = (state.replicas.get(other) for other in colocation.group(state, key))
+    if colocation.leaders(state, key) or any(other and other.home for other in tied):
+        return None
+    suits = node.schedulable and Suitability(state.nodes).suits(spec.placement, node.name)
+    fits = spec.reservations.fits(node.facts.capacity)
+    has_served = any(one.served_since and one.node == node.name for one in state.tasks_in(key))
+    if node.name in replica.lacks and not has_served:
+        return None  # it refuses the replica, as with a full disk
+    is_free = suits and fits and not is_filled_by_siblings(state, key, spec, node.name)
+    return node.name if is_free else None
+
+
+def is_filled_by_siblings(state: State, own: ReplicaKey, spec: TaskSpec, node: NodeName) -> bool:
+    """Whether other replicas of its service leave no place for a task of *spec* on the node."""
     there = (one for one in state.tasks_at(node) if one.wanted and one.replica != own)
     siblings = [one for one in there if one.replica.owner == own.owner]
     is_at_limit = 0 < spec.placement.max_replicas_per_node <= len({one.replica for one in siblings})

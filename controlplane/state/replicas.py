@@ -4,7 +4,6 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.state import (
-    bound_paths,
     colocation,
     finishing,
     homes,
@@ -34,7 +33,7 @@ from controlplane.state.tables import (
 )
 from orb.ids import NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired, ReleaseStatus, TaskState
-from orb.spec import MountKind, RestartCondition
+from orb.spec import RestartCondition
 from orb.work import Report
 
 HEALTHY_AFTER_MS: Final = 10 * 60 * 1_000
@@ -44,8 +43,6 @@ LACKING_NODES_MAX: Final = 20
 
 LOOKS_FREELY_RULES: Final = 3
 """Since these rules, looking for a path on a node uses up no attempt of the restart policy."""
-NOTES_MADE_PATHS_RULES: Final = 3
-"""Since these rules, a replica records the folders that a node has created for it."""
 
 NO_TASK: Final = TaskId(0)
 NEEDS_A_START_RULES: Final = 3
@@ -207,7 +204,8 @@ def forgive_for_retry(state: State, before: Release | None, now: Release) -> Non
 
 def _forgive(state: State, replica: Replica) -> None:
     if replica.failures or replica.lacks:
-        indexes.put_replica(state, replace(replica, failures=(), failed_on=(), lacks=()))
+        cleared = replace(replica, failures=(), failed_on=(), lacks=())
+        indexes.put_replica(state, replace(cleared, found_paths=(), missing_paths=()))
 
 
 def begin_anew(state: State, old: Service, now: Service) -> None:
@@ -275,25 +273,6 @@ def has_only_looked(state: State, task: Task, report: Report) -> bool:
     return report.path_missing and task.ended and is_news and not has_run
 
 
-def note_paths(state: State, task: Task, report: Report) -> None:
-    """Record the nodes that have, and that lack, the paths that the task's container binds. One
-    without room lacks them too, so that the replica starts elsewhere."""
-    replica = state.replicas.get(task.replica)
-    if replica is None or task.node is None:
-        return
-    if report.made_paths and state.rules >= NOTES_MADE_PATHS_RULES:
-        made = tuple((task.node, path) for path in sorted(bound_paths.created(state.spec_of(task))))
-        replica = replace(replica, made_paths=made)
-        indexes.put_replica(state, replica)
-    if report.path_missing and task.ended:
-        others = tuple(name for name in replica.lacks if name != task.node)
-        lacks = (*others, task.node)[-LACKING_NODES_MAX:]
-        bound = replica.bound or (task.node if report.has_paths else None)
-        indexes.put_replica(state, replace(replica, lacks=lacks, bound=bound))
-    elif task.state is TaskState.RUNNING and replica.bound != task.node and _binds(state, task):
-        indexes.put_replica(state, replace(replica, bound=task.node))
-
-
 def reap(state: State, command: ReapReplicas) -> Answer:
     """Delete unwanted replicas without running tasks, and their ended tasks."""
     if len(command.replicas) > TASKS_PER_COMMAND_MAX:
@@ -317,11 +296,6 @@ def _has_data(state: State, task: Task) -> bool:
         return False
     made = task.state in _MADE or bool(task.container_id)
     return made and homes.ties_to_node(state, task)
-
-
-def _binds(state: State, task: Task) -> bool:
-    mounts = state.spec_of(task).container.mounts
-    return any(mount.kind is MountKind.BIND for mount in mounts)
 
 
 def _counts_as_failure(state: State, task: Task) -> bool:

@@ -2,7 +2,15 @@
 
 from typing import Final
 
-from controlplane.state import borrowed_folders, events, finishing, indexes, last_uses, replicas
+from controlplane.state import (
+    borrowed_folders,
+    events,
+    finishing,
+    indexes,
+    last_uses,
+    path_reports,
+    replicas,
+)
 from controlplane.state.commands import (
     TASKS_PER_COMMAND_MAX,
     Answer,
@@ -60,7 +68,7 @@ def _store(state: State, stamp: Stamp, before: Task, after: Task, seen: Report) 
     indexes.put_task(state, after)
     is_to_blame = not seen.unseen
     replicas.note(state, stamp, before, after, is_to_blame=is_to_blame, is_attempt=not has_looked)
-    replicas.note_paths(state, after, seen)
+    path_reports.note(state, after, seen)
 
 
 def _is_news(task: Task, seen: Report) -> bool:

@@ -151,6 +151,13 @@ class Replica:
     if there is data. Since rules 3."""
     made_paths: tuple[tuple[NodeName, str], ...] = ()
     """The bound folders that were last created for it, each with its node. Since rules 3."""
+    found_paths: tuple[tuple[NodeName, str], ...] = ()
+    """The paths that nodes in *lacks* do have, with content. Since rules 3."""
+    missing_paths: tuple[str, ...] = ()
+    """The paths that the last node in *lacks* has reported as missing. Since rules 3."""
+    local_paths: tuple[str, ...] = ()
+    """Bound folders that were missing on the node of one replica while another replica had them: so
+    nodes do not share their content. Since rules 3."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -960,7 +960,7 @@ class AppSpec(_message.Message):
     def __init__(self, name: _Optional[str] = ..., services: _Optional[_Iterable[_Union[ServiceSpec, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[VolumeSpec, _Mapping]]] = ..., configs: _Optional[_Iterable[_Union[ConfigSpec, _Mapping]]] = ..., secrets: _Optional[_Iterable[_Union[SecretSpec, _Mapping]]] = ...) -> None: ...
 
 class Assignment(_message.Message):
-    __slots__ = ("task", "replica", "release", "desired", "spec", "trace", "beside", "make_paths", "allowed", "keep_unhealthy", "reserved", "started", "ingress_port", "ingress_answers", "starting")
+    __slots__ = ("task", "replica", "release", "desired", "spec", "trace", "beside", "make_paths", "allowed", "keep_unhealthy", "reserved", "started", "ingress_port", "ingress_answers", "starting", "paths_to_make")
     class BesideEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -983,6 +983,7 @@ class Assignment(_message.Message):
     INGRESS_PORT_FIELD_NUMBER: _ClassVar[int]
     INGRESS_ANSWERS_FIELD_NUMBER: _ClassVar[int]
     STARTING_FIELD_NUMBER: _ClassVar[int]
+    PATHS_TO_MAKE_FIELD_NUMBER: _ClassVar[int]
     task: int
     replica: ReplicaKey
     release: int
@@ -998,7 +999,8 @@ class Assignment(_message.Message):
     ingress_port: int
     ingress_answers: bool
     starting: bool
-    def __init__(self, task: _Optional[int] = ..., replica: _Optional[_Union[ReplicaKey, _Mapping]] = ..., release: _Optional[int] = ..., desired: _Optional[_Union[Desired, str]] = ..., spec: _Optional[_Union[TaskSpec, _Mapping]] = ..., trace: _Optional[str] = ..., beside: _Optional[_Mapping[str, int]] = ..., make_paths: _Optional[bool] = ..., allowed: _Optional[_Union[Words, _Mapping]] = ..., keep_unhealthy: _Optional[bool] = ..., reserved: _Optional[_Iterable[str]] = ..., started: _Optional[bool] = ..., ingress_port: _Optional[int] = ..., ingress_answers: _Optional[bool] = ..., starting: _Optional[bool] = ...) -> None: ...
+    paths_to_make: Words
+    def __init__(self, task: _Optional[int] = ..., replica: _Optional[_Union[ReplicaKey, _Mapping]] = ..., release: _Optional[int] = ..., desired: _Optional[_Union[Desired, str]] = ..., spec: _Optional[_Union[TaskSpec, _Mapping]] = ..., trace: _Optional[str] = ..., beside: _Optional[_Mapping[str, int]] = ..., make_paths: _Optional[bool] = ..., allowed: _Optional[_Union[Words, _Mapping]] = ..., keep_unhealthy: _Optional[bool] = ..., reserved: _Optional[_Iterable[str]] = ..., started: _Optional[bool] = ..., ingress_port: _Optional[int] = ..., ingress_answers: _Optional[bool] = ..., starting: _Optional[bool] = ..., paths_to_make: _Optional[_Union[Words, _Mapping]] = ...) -> None: ...
 
 class BoundPort(_message.Message):
     __slots__ = ("container", "host", "address", "protocol", "direct")
@@ -1015,7 +1017,7 @@ class BoundPort(_message.Message):
     def __init__(self, container: _Optional[int] = ..., host: _Optional[int] = ..., address: _Optional[str] = ..., protocol: _Optional[str] = ..., direct: _Optional[str] = ...) -> None: ...
 
 class Report(_message.Message):
-    __slots__ = ("task", "state", "ready", "message", "exit_code", "oom_killed", "image_missing", "container_id", "image_id", "ports", "started_at", "finished_at", "path_missing", "unseen", "keeps", "unhealthy", "has_paths", "gone", "told_to_stop", "made_paths")
+    __slots__ = ("task", "state", "ready", "message", "exit_code", "oom_killed", "image_missing", "container_id", "image_id", "ports", "started_at", "finished_at", "path_missing", "unseen", "keeps", "unhealthy", "has_paths", "gone", "told_to_stop", "made_paths", "missing_paths", "found_paths")
     TASK_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
@@ -1036,6 +1038,8 @@ class Report(_message.Message):
     GONE_FIELD_NUMBER: _ClassVar[int]
     TOLD_TO_STOP_FIELD_NUMBER: _ClassVar[int]
     MADE_PATHS_FIELD_NUMBER: _ClassVar[int]
+    MISSING_PATHS_FIELD_NUMBER: _ClassVar[int]
+    FOUND_PATHS_FIELD_NUMBER: _ClassVar[int]
     task: int
     state: TaskState
     ready: bool
@@ -1055,8 +1059,10 @@ class Report(_message.Message):
     has_paths: bool
     gone: bool
     told_to_stop: bool
-    made_paths: bool
-    def __init__(self, task: _Optional[int] = ..., state: _Optional[_Union[TaskState, str]] = ..., ready: _Optional[bool] = ..., message: _Optional[str] = ..., exit_code: _Optional[int] = ..., oom_killed: _Optional[bool] = ..., image_missing: _Optional[bool] = ..., container_id: _Optional[str] = ..., image_id: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[BoundPort, _Mapping]]] = ..., started_at: _Optional[int] = ..., finished_at: _Optional[int] = ..., path_missing: _Optional[bool] = ..., unseen: _Optional[bool] = ..., keeps: _Optional[_Union[Words, _Mapping]] = ..., unhealthy: _Optional[bool] = ..., has_paths: _Optional[bool] = ..., gone: _Optional[bool] = ..., told_to_stop: _Optional[bool] = ..., made_paths: _Optional[bool] = ...) -> None: ...
+    made_paths: _containers.RepeatedScalarFieldContainer[str]
+    missing_paths: _containers.RepeatedScalarFieldContainer[str]
+    found_paths: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, task: _Optional[int] = ..., state: _Optional[_Union[TaskState, str]] = ..., ready: _Optional[bool] = ..., message: _Optional[str] = ..., exit_code: _Optional[int] = ..., oom_killed: _Optional[bool] = ..., image_missing: _Optional[bool] = ..., container_id: _Optional[str] = ..., image_id: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[BoundPort, _Mapping]]] = ..., started_at: _Optional[int] = ..., finished_at: _Optional[int] = ..., path_missing: _Optional[bool] = ..., unseen: _Optional[bool] = ..., keeps: _Optional[_Union[Words, _Mapping]] = ..., unhealthy: _Optional[bool] = ..., has_paths: _Optional[bool] = ..., gone: _Optional[bool] = ..., told_to_stop: _Optional[bool] = ..., made_paths: _Optional[_Iterable[str]] = ..., missing_paths: _Optional[_Iterable[str]] = ..., found_paths: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class NodeFacts(_message.Message):
     __slots__ = ("name", "address", "os", "arch", "capacity", "disk_bytes", "labels", "runtime", "runtime_version", "agent_version", "kernel", "volumes", "trouble", "proxy", "machine", "can_hold", "blocks", "routed", "disk_full")

@@ -6,11 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from agent.runtime.base import Running
+from agent.runtime.base import Running, missing_path
+from agent.runtime.containers.mounts import only_found
 from agent.runtime.fake import FakeRuntime
+from agent.runtime.placeholders import with_placeholders
+from agent.task_reports import Lacks
 from orb.lifecycle import TaskState
 from orb.spec import Mount, MountKind
-from orb.work import Assignment
+from orb.work import Assignment, Report
 from tests.agent.builders import an_assignment
 from tests.agent.test_worker import Bench
 from tests.factories import a_task_spec
@@ -18,20 +21,20 @@ from tests.virtual_time import LoopClock
 
 
 @pytest.mark.parametrize(
-    ("bound", "created", "is_made"),
+    ("bound", "created"),
     [
-        (("logs",), ("logs",), True),
-        (("logs", "app.conf"), ("logs",), True),
-        (("logs", "/proc"), ("logs",), True),
-        (("site",), (), False),
-        (("logs", "site"), ("logs",), False),
-        (("app.conf",), (), False),
-        (("logs",), (), False),  # the engine has other files than the agent
-        (("x" * 300,), (), False),
+        (("logs",), ("logs",)),
+        (("logs", "app.conf"), ("logs",)),
+        (("logs", "/proc"), ("logs",)),
+        (("site",), ()),
+        (("logs", "site"), ("logs",)),
+        (("app.conf",), ()),
+        (("logs",), ()),  # the engine has other files than the agent
+        (("x" * 300,), ()),
     ],
 )
-def test_a_task_reports_whether_all_its_folders_are_new(
-    tmp_path: Path, bound: tuple[str, ...], created: tuple[str, ...], *, is_made: bool
+def test_a_task_reports_which_of_its_folders_are_new(
+    tmp_path: Path, bound: tuple[str, ...], created: tuple[str, ...]
 ) -> None:
     (tmp_path / "site").mkdir()
     (tmp_path / "app.conf").touch()
@@ -46,7 +49,7 @@ def test_a_task_reports_whether_all_its_folders_are_new(
                 (tmp_path / name).mkdir()
             return await super().start(assignment)
 
-    async def reported() -> bool:
+    async def reported() -> tuple[str, ...]:
         bench = Bench(Creating(LoopClock()))
         async with bench.working() as worker:
             worker.take([replace(an_assignment(spec=spec), make_paths=True)])
@@ -55,4 +58,34 @@ def test_a_task_reports_whether_all_its_folders_are_new(
                 bench.reporter.take()
             return bench.reporter.last(1).made_paths
 
-    assert asyncio.run(reported()) is is_made
+    assert asyncio.run(reported()) == tuple(str(tmp_path / name) for name in created)
+
+
+def binding(*paths: str, allowed: str) -> Assignment:
+    mounts = tuple(
+        Mount(kind=MountKind.BIND, source=path, target=path, create_host_path=True)
+        for path in paths
+    )
+    return replace(an_assignment(spec=a_task_spec(mounts=mounts)), paths_to_make=(allowed,))
+
+
+def test_a_failed_start_reports_what_the_node_has_and_lacks(tmp_path: Path) -> None:
+    data, empty, logs, site = (str(tmp_path / name) for name in ("data", "empty", "logs", "site"))
+    Path(data, "rows").mkdir(parents=True)
+    Path(empty).mkdir()
+    made = binding(data, empty, logs, site, allowed=logs)
+    failed = Report(task=made.task, state=TaskState.FAILED)
+    assert asyncio.run(Lacks().told(failed, missing_path(site), made)) == replace(
+        failed, path_missing=True, missing_paths=(site,), found_paths=(data,)
+    )
+
+
+@pytest.mark.parametrize("make_paths", [True, False])
+def test_only_the_named_paths_are_created(*, make_paths: bool) -> None:
+    logs = "/srv/logs-{{.Task.Slot}}"
+    made = replace(binding("/srv/data", logs, allowed=logs), make_paths=make_paths)
+    mounts = only_found(with_placeholders(made, "n1")).spec.container.mounts
+    assert [(one.source, one.create_host_path) for one in mounts] == [
+        ("/srv/data", False),
+        ("/srv/logs-1", True),
+    ]

@@ -160,6 +160,7 @@ def test_a_node_is_told_all_of_an_assignment() -> None:
         trace="00-1",
         beside={"db": TaskId(1)},
         make_paths=True,
+        paths_to_make=("/srv",),
         allowed=("devices",),
         keep_unhealthy=True,
         reserved=("10.7.1.2",),

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.dispatcher.assignments import may_make_paths
+from controlplane.dispatcher.assignments import assignment
 from controlplane.state.commands import RegisterNode
 from controlplane.state.tables import Task
 from orb.ids import TaskId
-from orb.lifecycle import Availability, ReleaseStatus, TaskState
+from orb.lifecycle import Availability, Desired, ReleaseStatus, TaskState
 from orb.spec import (
     Mount,
     MountKind,
@@ -35,17 +35,23 @@ NEVER = RestartPolicy(condition=RestartCondition.NONE)
 
 def without_paths(toy: Toy) -> set[tuple[str | None, str]]:
     """Let no node have a path that a task binds; return the nodes and paths that are created."""
-    having, makers = set[tuple[str | None, str]](), set[TaskId]()
+    having, made = set[tuple[str | None, str]](), dict[TaskId, tuple[str, ...]]()
 
     def behaviour(task: Task) -> Report | None:
-        paths = {(task.node, mount.source) for mount in toy.state.spec_of(task).container.mounts}
-        if not (paths <= having or may_make_paths(toy.state, task)):
-            return Report(task=task.id, state=TaskState.FAILED, path_missing=True)
-        if paths and having.isdisjoint(paths):
-            makers.add(task.id)
-        having.update(paths)
-        if task.id in makers and task.wanted and task.state < TaskState.RUNNING:
-            return Report(task=task.id, state=TaskState.RUNNING, ready=True, made_paths=True)
+        told = assignment(toy.state, task.id, Desired.RUN)
+        paths = sorted({mount.source for mount in told.spec.container.mounts})
+        missing = tuple(path for path in paths if (task.node, path) not in having)
+        is_old = bool(task.node) and toy.state.nodes[task.node].facts.agent_version == "0.1.0"
+        if not all(told.make_paths if is_old else told.may_make(path) for path in missing):
+            failed = Report(task=task.id, state=TaskState.FAILED, path_missing=True)
+            found = tuple(path for path in paths if path not in missing)
+            return failed if is_old else replace(failed, missing_paths=missing, found_paths=found)
+        if missing and not is_old:
+            made[task.id] = missing
+        having.update((task.node, path) for path in missing)
+        if task.id in made and task.wanted and task.state < TaskState.RUNNING:
+            running = Report(task=task.id, state=TaskState.RUNNING, ready=True)
+            return replace(running, made_paths=made[task.id])
         return None
 
     toy.behaviour = behaviour

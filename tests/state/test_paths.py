@@ -1,5 +1,7 @@
 """What a replica remembers of the paths that its tasks bind."""
 
+from dataclasses import replace
+
 import pytest
 
 from controlplane.state import replicas
@@ -61,6 +63,23 @@ def test_where_it_has_run_with_its_paths_is_remembered() -> None:
 def test_a_created_folder_is_remembered_beyond_the_next_revision(rules: int, made: object) -> None:
     state = a_state()
     state.rules = rules
-    report(state, Report(task=TaskId(1), state=TaskState.RUNNING, made_paths=True))
+    report(state, Report(task=TaskId(1), state=TaskState.RUNNING, made_paths=("/srv", "/other")))
     replicas.forgive(state, a_service_key())
     assert state.replicas[a_replica_key()].made_paths == made
+
+
+@pytest.mark.parametrize(
+    ("rules", "known"), [(2, ((), ())), (3, ((("n1", "/srv"),), ("/etc/app.conf",)))]
+)
+def test_what_a_node_has_and_lacks_is_known_until_the_next_revision(
+    rules: int, known: object
+) -> None:
+    state = a_state()
+    state.rules = rules
+    failed = Report(task=TaskId(1), state=TaskState.FAILED, path_missing=True)
+    report(state, replace(failed, found_paths=("/srv",), missing_paths=("/etc/app.conf",)))
+    replica = state.replicas[a_replica_key()]
+    assert (replica.found_paths, replica.missing_paths) == known
+    replicas.forgive(state, a_service_key())
+    replica = state.replicas[a_replica_key()]
+    assert (replica.found_paths, replica.missing_paths) == ((), ())

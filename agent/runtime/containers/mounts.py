@@ -55,8 +55,8 @@ def only_found(assignment: Assignment) -> Assignment:
     if not any(mount.create_host_path for mount in container.mounts):
         return assignment
     mounts = tuple(
-        replace(mount, create_host_path=assignment.make_paths and not is_a_file(mount.source))
-        if mount.create_host_path
+        replace(mount, create_host_path=False)
+        if is_a_file(mount.source) or not assignment.may_make(mount.source)
         else mount
         for mount in container.mounts
         if not is_needless(mount)

@@ -153,7 +153,8 @@ def _is_provided(mount: Mount) -> bool:
 
 def _has_path(mount: Mount, assignment: Assignment) -> bool:
     """Whether a bound path exists or should be created."""
-    may_make = mount.create_host_path and assignment.make_paths and not is_a_file(mount.source)
+    is_allowed = mount.create_host_path and assignment.may_make(mount.source)
+    may_make = is_allowed and not is_a_file(mount.source)
     return may_make or is_needless(mount) or Path(mount.source).exists()
 
 

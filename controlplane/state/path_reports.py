@@ -1,0 +1,81 @@
+"""Records in replicas what agents report about the paths that their tasks bind."""
+
+from dataclasses import replace
+from typing import Final
+
+from controlplane.state import bound_paths, indexes
+from controlplane.state.replicas import LACKING_NODES_MAX
+from controlplane.state.tables import Replica, State, Task
+from orb.ids import NodeName
+from orb.lifecycle import TaskState
+from orb.spec import MountKind
+from orb.work import Report
+
+NOTES_EACH_PATH_RULES: Final = 3
+"""Since these rules, a replica records which of its paths a node has created, has or lacks."""
+
+
+def note(state: State, task: Task, report: Report) -> None:
+    """Record the nodes that have, and that lack, the paths that the task's container binds. One
+    without room lacks them too, so that the replica starts elsewhere."""
+    old = state.replicas.get(task.replica)
+    if old is None or task.node is None:
+        return
+    replica, is_detailed = old, state.rules >= NOTES_EACH_PATH_RULES
+    if report.path_missing and task.ended:
+        others = tuple(name for name in replica.lacks if name != task.node)
+        lacks = (*others, task.node)[-LACKING_NODES_MAX:]
+        bound = replica.bound or (task.node if report.has_paths else None)
+        replica = replace(replica, lacks=lacks, bound=bound)
+        if is_detailed:
+            earlier = (one for one in replica.found_paths if one[0] in lacks[:-1])
+            found = (*earlier, *_pairs(state, task, task.node, {*report.found_paths}))
+            replica = replace(replica, found_paths=found, missing_paths=report.missing_paths)
+    elif task.state is TaskState.RUNNING and replica.bound != task.node and _binds(state, task):
+        replica = replace(replica, bound=task.node)
+    if report.made_paths and is_detailed:
+        before = (path for node, path in replica.made_paths if node == task.node)
+        made = _pairs(state, task, task.node, {*before, *report.made_paths})
+        replica = replace(replica, made_paths=made)
+    if replica != old:
+        indexes.put_replica(state, replica)
+    if is_detailed and (missing := {*report.made_paths, *report.missing_paths}):
+        _note_local(state, task, missing)
+
+
+def _pairs(
+    state: State, task: Task, node: NodeName, paths: set[str]
+) -> tuple[tuple[NodeName, str], ...]:
+    return tuple((node, path) for path in sorted(paths & bound_paths.created(state.spec_of(task))))
+
+
+def _note_local(state: State, task: Task, missing: set[str]) -> None:
+    """Mark the paths that were *missing* on the node of the task although another replica has
+    them."""
+    if state.services[task.replica.owner].spec.is_global:
+        return
+    local: set[str] = set()
+    for other in state.replicas_in(task.replica.owner):
+        if other.key != task.replica and (its := missing & _elsewhere(state, other, task.node)):
+            _add_local(state, other, its)
+            local |= its
+    _add_local(state, state.replicas[task.replica], local)
+
+
+def _elsewhere(state: State, replica: Replica, node: NodeName | None) -> set[str]:
+    """The paths that the replica has had on another node."""
+    ran = (one for one in state.tasks_in(replica.key) if one.served_since and one.node != node)
+    used = {path for one in ran for path in bound_paths.created(state.spec_of(one))}
+    return used | {path for name, path in replica.made_paths if name != node}
+
+
+def _add_local(state: State, replica: Replica, paths: set[str]) -> None:
+    if not paths <= {*replica.local_paths}:
+        newest = bound_paths.created(state.services[replica.key.owner].spec.task)
+        local = tuple(sorted(paths | newest.intersection(replica.local_paths)))
+        indexes.put_replica(state, replace(replica, local_paths=local))
+
+
+def _binds(state: State, task: Task) -> bool:
+    mounts = state.spec_of(task).container.mounts
+    return any(mount.kind is MountKind.BIND for mount in mounts)

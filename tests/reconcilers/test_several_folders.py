@@ -1,0 +1,128 @@
+"""Each bound path counts by itself, and each replica keeps its own copy of a folder."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.scheduler import schedule
+from controlplane.state.commands import RegisterNode
+from orb.ids import NodeName
+from orb.lifecycle import Availability, ReleaseStatus
+from orb.spec import Mount, Placement, Port, PublishMode, ServiceSpec, UpdateConfig
+from tests.factories import a_service_spec, a_task_spec
+from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_shared_folders import DATA, MORE, NEVER, STOP_FIRST, without_paths
+
+
+def web(replicas: int, *mounts: Mount, image: str = "web:1") -> ServiceSpec:
+    """A service of which one task fits on a node."""
+    ports = (Port(target=80, published=80, mode=PublishMode.HOST),)
+    task = a_task_spec(image=image, mounts=mounts, ports=ports)
+    return a_service_spec(replicas=replicas, task=task, update=STOP_FIRST)
+
+
+def release(toy: Real, *services: ServiceSpec) -> ReleaseStatus:
+    toy.apply_app(*services)
+    toy.run(20, step_ms=1_000)
+    toy.run(180, step_ms=6_000)
+    return toy.release()[1]
+
+
+@pytest.mark.parametrize(("nodes", "replicas"), [(3, 2), (5, 3)])
+def test_each_replica_gets_a_new_folder_beside_an_existing_one(nodes: int, replicas: int) -> None:
+    toy = Real(nodes=nodes)
+    without_paths(toy).update((name, DATA.source) for name in toy.state.nodes)
+    assert release(toy, web(replicas, DATA, MORE)) is ReleaseStatus.DONE
+
+
+@pytest.mark.parametrize("there", ["n1", "n2", "n4"])
+def test_a_new_folder_is_created_where_the_existing_one_is(there: str) -> None:
+    toy = Real(nodes=4)
+    having = without_paths(toy)
+    having.add((there, DATA.source))
+    assert release(toy, replace(web(1, DATA, MORE), restart=NEVER)) is ReleaseStatus.DONE
+    assert having == {(there, DATA.source), (there, MORE.source)}
+
+
+def test_folders_with_content_on_two_nodes_are_not_created_empty() -> None:
+    toy, before = Real(nodes=3), {("n1", DATA.source), ("n2", MORE.source)}
+    having = without_paths(toy)
+    having.update(before)
+    assert (release(toy, web(1, DATA, MORE)), having) == (ReleaseStatus.FAILED, before)
+
+
+def test_agents_of_the_first_release_create_a_folder_once_five_nodes_lack_it() -> None:
+    toy = Real(nodes=8)
+    for node in list(toy.state.nodes.values()):
+        toy.do(RegisterNode(facts=replace(node.facts, agent_version="0.1.0")))
+    without_paths(toy)
+    release(toy, web(1, DATA))
+    release(toy, web(1, DATA, image="web:2"))
+    assert release(toy, web(2, DATA, image="web:2")) is ReleaseStatus.DONE
+    assert len(toy.where("web/2")) == 1
+
+
+def test_a_replica_that_waits_names_the_folder_and_starts_once_it_is_there() -> None:
+    toy, alone = Real(nodes=3), Placement(max_replicas_per_node=1)
+    having = without_paths(toy)
+    having.update([("n1", DATA.source), *((name, MORE.source) for name in toy.state.nodes)])
+    release(toy, a_service_spec(replicas=2, mounts=(DATA, MORE), placement=alone))
+    while not toy.state.unplaced:
+        toy.run(1)
+    (message,) = schedule(toy.state, toy.now).pending.values()
+    assert message == (
+        "n2 lacks /srv/data, which n1 has: 2 of 3 nodes: avoided, because the replica failed there"
+        " or was not taken; 1: already 1 of web, the most allowed on a node."
+        " To place it: copy /srv/data to n2, or create it there."
+    )
+    having.add(("n2", DATA.source))
+    toy.run(120, step_ms=4_000)
+    assert toy.living() == ["web/1@n1 r1 RUNNING", "web/2@n2 r1 RUNNING"]
+
+
+@pytest.mark.parametrize("is_by_hand", [True, False])
+def test_a_replica_keeps_its_copy_of_a_folder_when_another_becomes_free(
+    *, is_by_hand: bool
+) -> None:
+    toy = Real(nodes=3)
+    having = without_paths(toy)
+    having.update([("n3", DATA.source)] if is_by_hand else [])
+    release(toy, web(1, DATA))
+    release(toy, web(2, DATA, image="web:2"))
+    if is_by_hand:
+        having.add(("n1", DATA.source))
+        release(toy, web(2, DATA, image="web:3"))
+    second = toy.where("web/2")
+    assert (toy.where("web/1"), len(second)) == (["n3"], 1)
+    assert release(toy, web(1, DATA, image="web:4")) is ReleaseStatus.DONE
+    assert toy.where("web/1") == ["n3"]
+    toy.set_availability(NodeName("n3"), Availability.DRAINING)
+    toy.run(60, step_ms=2_000)
+    assert toy.where("web/1") == second
+
+
+def test_a_replica_may_move_if_all_nodes_share_its_folder() -> None:
+    """As with a file server: the old task serves while the new one starts on another node."""
+    toy = Real(nodes=3)
+    without_paths(toy).update((name, DATA.source) for name in toy.state.nodes)
+    release(toy, web(2, DATA))
+    before = toy.where("web/1")
+    newer = replace(web(2, DATA, image="web:2"), update=UpdateConfig())
+    assert release(toy, newer) is ReleaseStatus.DONE
+    assert toy.where("web/1") != before
+
+
+def test_a_release_that_could_only_start_first_with_another_copy_says_what_helps() -> None:
+    toy = Real(nodes=3)
+    without_paths(toy)
+    release(toy, web(1, DATA))
+    release(toy, web(2, DATA))
+    toy.apply_app(replace(web(1, DATA, image="web:2"), update=UpdateConfig()))
+    toy.run(30, step_ms=3_000)
+    assert toy.where("web/1") == ["-", "n3"]
+    (message,) = schedule(toy.state, toy.now).pending.values()
+    assert message == (
+        "its bound folder is on n3: n3, its only possible node: host port 80 in use. To place it:"
+        " publish no host port, which only one replica on n3 can have, or let the old task stop"
+        " first (`order: stop-first` in `update_config`)."
+    )
