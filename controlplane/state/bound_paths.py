@@ -15,7 +15,6 @@ from controlplane.state.tables import Replica, State, Task
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import TaskState
 from orb.spec import PublishMode, TaskSpec
-from orb.work import written_paths
 
 NODES_TRIED_MAX: Final = 5
 """After this many nodes without the path, it is created, if there are too many to ask them all."""
@@ -127,7 +126,8 @@ def own_node(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
     Other nodes may have that folder too, with the content of other replicas."""
     replica = state.replicas[key]
     node = state.nodes.get(replica.bound) if replica.local_paths and replica.bound else None
-    if node is None or {*replica.local_paths}.isdisjoint(written_paths(spec)):
+    written = (one.source for one in spec.container.mounts if not one.read_only)
+    if node is None or {*replica.local_paths}.isdisjoint(written):
         return None
     tied = (state.replicas.get(other) for other in colocation.group(state, key))
     if colocation.leaders(state, key) or any(other and other.home for other in tied):
