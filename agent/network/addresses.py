@@ -30,6 +30,8 @@ HOLDERS_MAX: Final = 5
 _LISTENS: Final = {"tcp": "0A", "udp": "07"}
 """The states of sockets that listen, in the kernel's tables."""
 _ALL: Final = ("0.0.0.0", "::")  # noqa: S104 - compared, nothing is bound
+_LAST: Final = {"lo": 1, "docker0": 2}
+"""Interfaces whose addresses other nodes reach only through the mesh, or not at all."""
 _SIOCGIFCONF: Final = 0x8912
 _CARD_BYTES: Final = 40 if struct.calcsize("P") == 8 else 32
 """The size of `struct ifreq`: 16 bytes of name, 4, 4 of address, the rest."""
@@ -88,9 +90,11 @@ def _cards() -> Iterator[tuple[str, str]]:
 
 def free_at(port: Port, *, may_take_all: bool = False) -> tuple[str, ...]:
     """The IPv4 addresses of this machine at which no program has a port. If it *may_take_all* and
-    is free at all of them, this is `0.0.0.0`, which includes those that the machine gets later."""
+    is free at all of them, this is `0.0.0.0`, which includes those that the machine gets later.
+    Other nodes use the first one if the port is not at the node's own address."""
     everywhere = tuple(_free(port, _ALL[:1])) if may_take_all else ()
-    return everywhere or tuple(_free(port, own_ipv4()))
+    rank = {address: _LAST.get(name, 0) for name, address in _cards()}
+    return everywhere or tuple(_free(port, sorted(own_ipv4(), key=lambda one: rank.get(one, 0))))
 
 
 def _free(port: Port, addresses: Sequence[str]) -> Iterator[str]:

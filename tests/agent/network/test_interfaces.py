@@ -64,3 +64,22 @@ def test_a_port_in_host_mode_includes_later_addresses_unless_others_need_it() ->
         "192.0.2.1",
         *["127.0.0.1 192.0.2.1"] * 4,
     ]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="a network of its own needs root")
+def test_addresses_that_other_nodes_may_not_reach_come_last() -> None:
+    """Proxies use the first one of an IPv6 node whose engine forwards no IPv6. Each machine has its
+    own `docker0`, and `lo` has the node's address in the mesh."""
+    ip = required("ip")
+    steps = [f"{ip} address add 10.216.0.65 dev lo"] + [
+        f"{ip} link add {name} type bridge && {ip} address add {address} dev {name}"
+        for name, address in (("docker0", "172.17.0.1"), ("eth0", "192.0.2.1"))
+    ]
+    imports = "from agent.network.addresses import free_at; from orb.spec import Port"
+    show = f"{imports}; print(*free_at(Port(target=80, published=80)))"
+    script = " && ".join([*steps, f'"$0" -c "{show}"'])
+    command = [required("unshare"), "--net", "sh", "-c", script, sys.executable]
+
+    done = subprocess.run(command, capture_output=True, text=True, check=True)
+
+    assert done.stdout.split() == ["192.0.2.1", "10.216.0.65", "172.17.0.1"]
