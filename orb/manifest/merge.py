@@ -7,6 +7,7 @@ replaces it.
 """
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -219,9 +220,11 @@ def _unique(identify: Callable[[Node], str]) -> Rule:
 
 def _port(item: Node) -> str:
     if isinstance(item, MapNode):
-        names = ("host_ip", "published", "target", "protocol")
-        usual = {"host_ip": "", "published": "0", "target": "", "protocol": "tcp"}
-        return ":".join(_field(item, name) or usual[name] for name in names)
+        address = _field(item, "host_ip")
+        with suppress(InvalidInput):
+            address = ports.parse_ip(address, address)
+        usual = {"published": "0", "target": "", "protocol": "tcp"}
+        return ":".join((address, *(_field(item, name) or usual[name] for name in usual)))
     text = item.text if isinstance(item, Scalar) else str(item.place)
     try:
         found = ports.parse_short(text)

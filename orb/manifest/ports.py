@@ -168,6 +168,13 @@ def _long(item: MapNode, context: Context) -> list[Port]:
         http2=application.lower() in HTTP2,
         application=_application(application.lower()),
     )
+    if port.mode is PublishMode.HOST and ":" in host_ip and not port.host_ip:
+        context.problems.warn(
+            entries["host_ip"].node.place,
+            f"with `mode: host`, `{host_ip}` means all IPv4 addresses of the node: "
+            "clients that use IPv6 may not reach the port",
+            "Name the node's IPv6 address as `host_ip`, or remove `mode: host`.",
+        )
     return [port]
 
 

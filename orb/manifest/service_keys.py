@@ -187,7 +187,8 @@ PORT: Final[Table] = table(
     honoured(
         "host_ip",
         "the only address of the node that answers"
-        "; services with `mode: host` need different ports even then",
+        "; services with `mode: host` need different ports even then. `0.0.0.0` and `::` both mean "
+        "all addresses, with `mode: host` all IPv4 addresses",
     ),
     honoured("mode", "`ingress`: on every node; `host`: on the node of the replica"),
     honoured("name", "a name for the port"),
