@@ -20,7 +20,7 @@ from controlplane.raft.segments import Entry, HardState, Record
 from controlplane.raft.settings import RaftSettings
 from controlplane.raft.snapshots import Configuration, MemberRecord, decode_config, encode_config
 from controlplane.raft.storage import FIRST_INDEX, Recovered, Storage
-from orb.errors import Conflict, NotFound
+from orb.errors import Conflict, NotFound, StorageDamaged
 from orb.logs import Logger
 from orb.tls import Credentials, common_name, peer_contexts
 
@@ -122,7 +122,8 @@ def recover(
     The server must be stopped, and starts as usual afterwards. Entries that only other servers had
     are lost. *member* has its addresses in case its log lacks them; *runs* tells whether the server
     of a name runs at an address. Raises NotFound if *directory* is empty, StorageDamaged, OSError,
-    or Conflict while this or another server of the cluster runs.
+    or Conflict while this or another server of the cluster runs. A log that lacks its end is
+    recovered before StorageDamaged is raised.
     """
     if not directory.is_dir():
         raise NotFound(f"there is no folder {directory}", remedy="check the option `data`")
@@ -151,21 +152,9 @@ def go_on_alone(
             remedy="run this on the server with the newest data; add an empty server with `join`",
         )
     newest = found.entries[-1].term if found.entries else found.anchor[1]
-    if (found.cut and is_shortened) or found.hard.term < newest:  # the log files have the term
-        # Loading has repaired the log, so the server will not notice it.
-        logger.error(
-            "the end of the log is missing: later changes are lost, and their apps would end",
-            last_entry=last,
-            remedy=(
-                "if this is a copy that was interrupted or filled its disk, do not start the "
-                "server: delete the folder, and recover from a complete copy"
-            ),
-        )
-    elif found.cut:
-        logger.warning(
-            "an unfinished write was removed, as is normal after a crash or a copy during a write",
-            last_entry=last,
-        )
+    # The log files have the term.
+    lacks_end = bool(found.cut and is_shortened) or found.hard.term < newest
+    _report_end(found, last, lacks_end=lacks_end)
     members = _configuration(found)
     for other, known in members.items():
         if other != name and runs(other, known.address):
@@ -189,7 +178,31 @@ def go_on_alone(
     # Former servers that return ignore the answers of another folder, and so do not learn its term.
     # Last, because after a failure above the folder must still count as their member.
     storage.write_identity(salt().hex())
+    if lacks_end:  # only now, because this may be the best data that is left
+        raise StorageDamaged(
+            f"server {name} is now the only server of its cluster, but the log in its data folder "
+            f"breaks off after entry {last:,}",
+            remedy="start it only if you have no complete copy to recover from",
+        )
     return last
+
+
+def _report_end(found: Recovered, last: int, *, lacks_end: bool) -> None:
+    """Log what the end of the log lacks. Loading has repaired it, so the server will not notice."""
+    if lacks_end:
+        logger.error(
+            "the end of the log is missing: later changes are lost, and their apps would end",
+            last_entry=last,
+            remedy=(
+                "if this is a copy that was interrupted or filled its disk, do not start the "
+                "server: delete the folder, and recover from a complete copy"
+            ),
+        )
+    elif found.cut:
+        logger.warning(
+            "an unfinished write was removed, as is normal after a crash or a copy during a write",
+            last_entry=last,
+        )
 
 
 def runs_at(credentials: Credentials, name: str, address: str) -> bool:

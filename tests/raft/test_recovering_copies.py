@@ -12,6 +12,7 @@ from controlplane.raft.segments import Entry, HardState
 from controlplane.raft.settings import RaftSettings
 from controlplane.raft.snapshots import MemberRecord
 from controlplane.raft.storage import Storage
+from orb.errors import StorageDamaged
 from tests.raft.world import World
 
 MEMBER = MemberRecord("s1:1", votes=True)
@@ -34,16 +35,31 @@ def recovered(folder: Path) -> int:
     return recover(folder, "s1", MEMBER, lambda: b"saltsalt", lambda _name, _address: False)
 
 
-@pytest.mark.parametrize(
-    ("more_bytes", "last", "told"), [(-3, 3, [LOST]), (0, 4, [LOST]), (4096, 4, [])]
-)
-def test_a_log_file_that_was_copied_in_part_is_reported_if_it_may_lack_entries(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture, more_bytes: int, last: int, told: list[str]
+@pytest.mark.parametrize(("more_bytes", "last"), [(-3, 3), (0, 4)])
+def test_a_log_file_that_was_copied_in_part_fails_if_it_may_lack_entries_but_is_recovered(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, more_bytes: int, last: int
 ) -> None:
     length = a_copy(tmp_path)
     os.truncate(tmp_path / LOG, length + more_bytes)
 
-    assert (recovered(tmp_path), caplog.messages) == (last, told)
+    with pytest.raises(StorageDamaged) as failure:
+        recovered(tmp_path)
+
+    assert failure.value.message == (
+        "server s1 is now the only server of its cluster, but the log in its data folder breaks "
+        f"off after entry {last}"
+    )
+    assert caplog.messages == [LOST]
+    assert recovered(tmp_path) == last + 1
+
+
+def test_a_log_file_that_was_copied_beyond_its_entries_is_complete(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    length = a_copy(tmp_path)
+    os.truncate(tmp_path / LOG, length + 4096)
+
+    assert (recovered(tmp_path), caplog.messages) == (4, [])
 
 
 def test_a_complete_copy_is_recovered_without_a_warning_also_twice(
@@ -69,7 +85,8 @@ def test_a_copy_with_a_snapshot_but_without_log_files_is_reported(
             (tmp_path / name).write_bytes(disk.read(name))
     caplog.clear()
 
-    recovered(tmp_path)
+    with pytest.raises(StorageDamaged, match="breaks off after entry"):
+        recovered(tmp_path)
 
     assert caplog.messages == [LOST]
 
