@@ -27,9 +27,9 @@ class Claims:
         if peer in self._until:
             self._until[peer] = now + CLAIM_LASTS_S
 
-    def forget(self, members: Iterable[str]) -> None:
-        """Drop the claims of *members*: this server has joined their cluster since."""
-        for name in members:
+    def forget(self, peers: Iterable[str]) -> None:
+        """Drop the claims of *peers*: they have stopped, or this server has joined them since."""
+        for name in peers:
             self._until.pop(name, None)
 
     def claimants(self, now: float) -> list[str]:

@@ -317,7 +317,10 @@ class PeerTransport:
         peer = self._inbound.pop(connection, None)
         if connection.hello is not None and connection.hello.identity in self._impostor_links:
             self._impostor_links.pop(connection.hello.identity)[1].cancel()
-        if peer in self._guests and peer not in self._inbound.values():
+        if peer is None or peer in self._inbound.values():
+            return
+        self.claims.forget([peer])  # if it still runs, it greets again within a second
+        if peer in self._guests:
             del self._guests[peer]
             self._make_links()
 

@@ -58,6 +58,19 @@ async def test_the_claim_of_a_former_member_outlasts_a_change_of_the_members(
         assert recovered.transport.claims.claimants(0.0) == ["s2"]
 
 
+async def test_the_claim_of_a_former_member_ends_when_it_stops(contexts: Contexts) -> None:
+    port1, port2 = free_ports(2)
+    known = {"s1": MemberRecord(at(port1), votes=True), "s2": MemberRecord(at(port2), votes=True)}
+    recovered = Place("s1", S1, at(port1), contexts["s1"], known)
+    recovered.transport.has_left = lambda name: name == "s2"
+    former = Place("s2", NEW, at(port2), contexts["s2"], known)
+    former.transport.folder_of = lambda _name: OLD
+    async with running(recovered):
+        async with running(former):
+            await until(lambda: recovered.transport.claims.claimants(0.0) == ["s2"])
+        await until(lambda: recovered.transport.claims.claimants(0.0) == [])
+
+
 def test_a_claim_ends_when_it_is_withdrawn_or_not_repeated() -> None:
     claims = Claims()
     for peer in ("s2", "s3", "s4"):
