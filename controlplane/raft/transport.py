@@ -159,6 +159,7 @@ class PeerTransport:
             for name, link in self._links.items()
             if name in self._known
             and link.reached
+            and not self._has_other_folder(name)
             and (
                 link.reached != self._known[name]
                 or self._has_new_client(name, self.greetings.address(name), link.reached)
@@ -174,6 +175,12 @@ class PeerTransport:
         has_moved = said in dialled and mine.address not in dialled
         if has_moved or (said in dialled and self._has_new_client(self._me, said, mine.address)):
             self.moved[self._me] = (said, self.hello.client)
+
+    def _has_other_folder(self, name: str) -> bool:
+        """Whether the last greeting with a member's name was not its own. It may be that of the
+        machine that it has replaced."""
+        known, said = self._members[name].identity, self.greetings.identity(name)
+        return bool(known and said) and known != said
 
     def _has_new_client(self, name: str, said: str, reached: str) -> bool:
         """Whether a member reports another address for clients than the agreed one. That counts

@@ -151,6 +151,22 @@ async def test_the_machine_that_a_member_replaced_gets_its_own_answers(contexts:
     assert set(map(repr, member.heard)) == {repr((S1, entry))}
 
 
+@pytest.mark.parametrize(("folder", "moved"), [(NEW, ["s2"]), (OLD, [])], ids=["it", "another"])
+async def test_a_member_moves_only_to_a_machine_with_its_folder(
+    contexts: Contexts, folder: str, moved: list[str]
+) -> None:
+    """The machine that it has replaced may start again while it is down."""
+    port1, down, other = free_ports(3)
+    agreed = {
+        "s1": MemberRecord(at(port1), votes=True, identity=S1),
+        "s2": MemberRecord(at(down), votes=True, identity=NEW),
+    }
+    leader = Place("s1", S1, at(port1), contexts["s1"], agreed)
+    async with running(leader, Place("s2", folder, at(other), contexts["s2"], agreed)):
+        await until(lambda: leader.transport.connected("s2"))
+        assert list(leader.transport.moved) == moved
+
+
 def replace_address(member: MemberRecord, address: str) -> MemberRecord:
     return member._replace(address=address)
 
