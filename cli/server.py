@@ -229,13 +229,18 @@ async def _take_next_step(client: "Client", new: New, leaves: str) -> tuple[str,
         return f"has a vote; {_may_fail(view, 0)}", True
     _check_version(found)
     if not found.healthy or found.behind is None:
-        return (
-            f"waiting for it at {new.place.peer}: start it with an empty folder and `join`",
-            False,
-        )
+        return _why_silent(view, new), False
     if found.behind > BEHIND_MAX:
         return f"catching up: {found.behind:,} entries behind", False
     return await _give_vote(client, view, new, leaves)
+
+
+def _why_silent(view: StatusView, new: New) -> str:
+    """What to do about a new server that does not answer. An empty folder does not help one that
+    has already answered with another."""
+    lost = (one for one in view.problems if one.startswith(f"server {new.name} has lost its data"))
+    waiting = f"waiting for it at {new.place.peer}: start it with an empty folder and `join`"
+    return next(lost, waiting)
 
 
 async def _give_vote(client: "Client", view: StatusView, new: New, leaves: str) -> tuple[str, bool]:
