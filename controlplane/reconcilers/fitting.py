@@ -18,7 +18,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import has_served, tasks_joining
 from controlplane.scheduler.own_data import is_spared
 from controlplane.scheduler.process_volumes import missing_on, remote_volumes
-from controlplane.state import colocation
+from controlplane.state import bound_paths, colocation
 from controlplane.state.cordons import takes
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import data_home, home_of
@@ -241,7 +241,8 @@ class _Successor:
         node = next(iter(joined)) if len(joined) == 1 else None
         if node is not None and own in {None, node}:  # the data of others may be elsewhere
             return node
-        return former or self.survey.data_home(self.key)
+        home = former or self.survey.data_home(self.key)
+        return home or bound_paths.own_node(state, self.key, self.spec)
 
     @property
     def key(self) -> ReplicaKey:

@@ -9,7 +9,7 @@ from controlplane.state.commands import RegisterNode
 from orb.ids import NodeName
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import Mount, Placement, Port, PublishMode, ServiceSpec, UpdateConfig
-from tests.factories import a_service_spec, a_task_spec
+from tests.factories import a_service_spec, a_task_spec, some_resources
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_shared_folders import DATA, MORE, NEVER, STOP_FIRST, without_paths
 
@@ -126,3 +126,19 @@ def test_a_release_that_could_only_start_first_with_another_copy_says_what_helps
         " publish no host port, which only one replica on n3 can have, or let the old task stop"
         " first (`order: stop-first` in `update_config`)."
     )
+
+
+def test_a_replica_keeps_running_if_its_next_version_has_no_room_beside_its_copy() -> None:
+    toy = Real(nodes=3)
+    without_paths(toy)
+    release(toy, web(1, DATA))
+    only_there = Placement(constraints=("node.name == n3",))
+    other = a_service_spec("other", replicas=1, needs=some_resources(cpus=50), placement=only_there)
+    old = web(2, DATA)
+    release(toy, old, other)
+    before = toy.living()
+    larger = replace(old.task, reservations=some_resources(cpus=20))
+    toy.apply_app(replace(old, task=larger), other)
+    toy.run(30, step_ms=3_000)
+    assert toy.where("web/1") == ["n3"]
+    assert toy.living()[:2] == before[:2]
