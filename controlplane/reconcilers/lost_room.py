@@ -24,7 +24,7 @@ from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.records import Cause
-from controlplane.state.tables import State
+from controlplane.state.tables import State, Task
 from orb.ids import Millis, NodeName, ReplicaKey
 from orb.spec import TaskSpec
 
@@ -59,7 +59,7 @@ def _as_before(survey: Survey, place: Place) -> Place | None:
         if task.node or task.revision != service.revision or now - task.since < WAITS_MS:
             return None
     revision = survey.retained_revision(service)
-    placed = [task for task in place.ended if task.node]
+    placed = [task for task in place.ended if task.node and not _has_only_looked(place, task)]
     last = max(placed, key=lambda task: task.id, default=None)
     if revision is None or last is None or last.revision != revision:
         return None
@@ -73,6 +73,12 @@ def _as_before(survey: Survey, place: Place) -> Place | None:
         return None
     may_start = survey.may_start(service, place.replica) and not starts_no_tasks(survey, service)
     return old if may_start else None
+
+
+def _has_only_looked(place: Place, task: Task) -> bool:
+    """Whether the task has never run, on a node that lacks a bound path."""
+    facts = (task.started_at, task.exit_code, task.served_since)
+    return task.node in place.replica.lacks and all(one is None for one in facts)
 
 
 def _waits_for_leader(state: State, key: ReplicaKey) -> bool:

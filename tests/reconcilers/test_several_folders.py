@@ -142,3 +142,19 @@ def test_a_replica_keeps_running_if_its_next_version_has_no_room_beside_its_copy
     toy.run(30, step_ms=3_000)
     assert toy.where("web/1") == ["n3"]
     assert toy.living()[:2] == before[:2]
+
+
+def test_the_old_version_returns_if_the_new_one_has_only_looked_for_the_folder() -> None:
+    """Only the look at n1 shows that each replica has a copy, beside which there is no room."""
+    toy = Real(nodes=4)
+    without_paths(toy).update((name, DATA.source) for name in ("n2", "n3", "n4"))
+    old = web(2, DATA)
+    release(toy, old)
+    own = toy.where("web/1")
+    only_there = Placement(constraints=(f"node.name == {own[0]}",))
+    other = a_service_spec("other", replicas=1, needs=some_resources(cpus=50), placement=only_there)
+    release(toy, old, other)
+    larger = replace(old.task, reservations=some_resources(cpus=20))
+    toy.apply_app(replace(old, task=larger), other)
+    toy.run(30, step_ms=3_000)
+    assert [one for one in toy.living() if "web/1" in one] == [f"web/1@{own[0]} r1 RUNNING"]
