@@ -126,7 +126,8 @@ def own_node(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
     Other nodes may have that folder too, with the content of other replicas."""
     replica = state.replicas[key]
     node = state.nodes.get(replica.bound) if replica.local_paths and replica.bound else None
-    written = (one.source for one in spec.container.mounts if not one.read_only)
+    writable = (one.source for one in spec.container.mounts if not one.read_only)
+    written = (path for path in writable if not path.endswith(".sock"))  # a socket has no content
     if node is None or {*replica.local_paths}.isdisjoint(written):
         return None
     tied = (state.replicas.get(other) for other in colocation.group(state, key))

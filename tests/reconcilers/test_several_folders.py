@@ -158,3 +158,14 @@ def test_the_old_version_returns_if_the_new_one_has_only_looked_for_the_folder()
     toy.apply_app(replace(old, task=larger), other)
     toy.run(30, step_ms=3_000)
     assert [one for one in toy.living() if "web/1" in one] == [f"web/1@{own[0]} r1 RUNNING"]
+
+
+def test_a_socket_that_one_node_lacks_ties_no_replica_to_its_node() -> None:
+    toy, socket = Real(nodes=4), replace(DATA, source="/var/run/docker.sock")
+    without_paths(toy).update((name, socket.source) for name in ("n1", "n3", "n4"))
+    release(toy, web(2, socket))
+    assert toy.where("web/1") == ["n1"]
+    newer = replace(web(2, socket, image="web:2"), update=UpdateConfig())
+    toy.apply_app(newer)
+    toy.run(30, step_ms=3_000)
+    assert toy.where("web/1") == ["n4"]
