@@ -1,8 +1,9 @@
 """Keeps the majority of a database cluster when a release replaces an unfinished one.
 
 The new release begins with the first member again. That one waits while a later member is still
-down for its update. Members are services with volumes at the same paths, where the later ones need
-the earlier ones healthy. The wait has a limit, because the new release may be their only repair.
+down for its update. Members ran the same image, each with its own volumes at the same paths, and
+the later ones need the earlier ones healthy. The wait has a limit, because the new release may be
+their only repair.
 """
 
 from typing import Final
@@ -10,10 +11,12 @@ from typing import Final
 from controlplane.reconcilers.indirect_dependencies import needed_healthy
 from controlplane.reconcilers.replica_tasks import Place, ended_by_itself
 from controlplane.reconcilers.survey import Survey
+from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import last_done
-from controlplane.state.tables import Service
+from controlplane.state.tables import Release, Service
 from orb.ids import Millis, ServiceKey
-from orb.spec import MountKind
+from orb.images import repository_of
+from orb.spec import MountKind, ServiceSpec
 
 WAITS_MS_MAX: Final = Millis(5 * 60_000)
 """How long a member waits at most; never more than half of its deadline."""
@@ -21,7 +24,7 @@ WAITS_MS_MAX: Final = Millis(5 * 60_000)
 
 def awaited_members(survey: Survey, service: Service) -> list[Place]:
     """The replicas of later members that must be ready before this one, which serves, stops."""
-    state, release, paths = survey.state, survey.release_of(service), _data_paths(service)
+    state, release, paths = survey.state, survey.release_of(service), _data_paths(service.spec)
     if release is None or not paths or service.opened in {0, service.revision}:
         return []
     good = last_done(state, release.app, release.number)
@@ -33,7 +36,7 @@ def awaited_members(survey: Survey, service: Service) -> list[Place]:
         return []
     return [
         place
-        for member in _later_members(survey, service)
+        for member in _later_members(survey, service, good)
         for place in survey.kept.get(member.key, ())
         if _is_down_for_update(place, since=good.number) and _is_expected(place, began)
     ]
@@ -64,11 +67,13 @@ def _is_expected(place: Place, began: int) -> bool:
     return any(task.revision != last.revision for task in place.wanted)
 
 
-def _later_members(survey: Survey, first: Service) -> list[Service]:
+def _later_members(survey: Survey, first: Service, good: Release) -> list[Service]:
     """The members that need the *first* one healthy, perhaps through other members."""
-    state, app, paths = survey.state, first.key.owner, _data_paths(first)
+    state, app, specs = survey.state, first.key.owner, by_name(good.spec)
+    own = specs.get(first.key.service)
+    alike = {name for name, spec in specs.items() if own and _are_members(own, spec)}
     services = (state.services[ServiceKey(*app, name)] for name in state.services_of_app[app])
-    others = [one for one in services if one.spec.depends_on and _data_paths(one) == paths]
+    others = [one for one in services if one.key.service in alike]
     found = {first.key.service: first}
     while more := {
         one.key.service: one
@@ -79,6 +84,15 @@ def _later_members(survey: Survey, first: Service) -> list[Service]:
     return list(found.values())[1:]
 
 
-def _data_paths(service: Service) -> frozenset[str]:
-    mounts = service.spec.task.container.mounts
+def _are_members(one: ServiceSpec, other: ServiceSpec) -> bool:
+    """Paths alone do not tell: many programs use `/data`, and workers share their app's volume."""
+    return (
+        _data_paths(one) == _data_paths(other)
+        and {*one.task.named_volumes} != {*other.task.named_volumes}
+        and repository_of(one.task.container.image) == repository_of(other.task.container.image)
+    )
+
+
+def _data_paths(spec: ServiceSpec) -> frozenset[str]:
+    mounts = spec.task.container.mounts
     return frozenset(mount.target for mount in mounts if mount.kind is MountKind.VOLUME)

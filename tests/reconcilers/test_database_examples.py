@@ -9,10 +9,10 @@ from controlplane.state.tables import Task
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.manifest import load
-from orb.spec import ServiceSpec
+from orb.spec import Condition, Dependency, ServiceSpec
 from orb.work import Report
 from tests.cluster.harness import ROOT
-from tests.factories import a_task_spec
+from tests.factories import a_service_spec, a_task_spec, a_volume
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
 
@@ -107,4 +107,31 @@ def test_an_undo_does_not_wait_for_good_for_a_member(image: str, seconds: int) -
     cluster.run(10)
     cluster.do(UndoRelease(app=AppKey("default", "shop")))
     cluster.run(seconds, step_ms=3_000)
+    assert cluster.release()[:2] == (3, ReleaseStatus.DONE)
+
+
+@pytest.mark.parametrize(("image", "volume"), [("app", "uploads"), ("store", "data")])
+def test_an_undo_does_not_wait_for_a_client_that_has_a_volume_at_the_same_path(
+    image: str, volume: str
+) -> None:
+    def services(version: str) -> tuple[ServiceSpec, ServiceSpec]:
+        store = a_service_spec("store", replicas=1, image=f"store:{version}", mounts=(a_volume(),))
+        app = a_service_spec(
+            "app", replicas=1, image=f"{image}:{version}", mounts=(a_volume(volume),)
+        )
+        needs = Dependency(service="store", condition=Condition.HEALTHY)
+        return store, replace(app, depends_on=(needs,))
+
+    cluster = Real()
+    cluster.apply_app(*services("v1"))
+    cluster.run(10)
+    cluster.behaviour = lambda task: Report(
+        task=task.id,
+        state=TaskState.RUNNING,
+        ready=(task.replica.service, task.revision) != ("app", 2),
+    )
+    cluster.apply_app(*services("v2"))
+    cluster.run(20)
+    cluster.do(UndoRelease(app=AppKey("default", "shop")))
+    cluster.run(20)
     assert cluster.release()[:2] == (3, ReleaseStatus.DONE)
