@@ -255,7 +255,7 @@ class Mesh:
 
     def messages(self, node: NodeName, told: Told, way: str) -> Iterator[pb.ServerMessage]:
         """The messages for the agent of *node*; they count as sent."""
-        if way and self.part_of(node) is None:
+        if self.part_of(node) is None:
             return self._greeting(told, way)
         if way != told.way:
             told.version = -1
@@ -287,7 +287,7 @@ class Mesh:
     def _greeting(self, told: Told, way: str) -> Iterator[pb.ServerMessage]:
         """Ask a node for its report. Before, it is unknown which networks it shares with others: a
         list without them would interrupt connections after each change of the leader."""
-        if way == told.way:
+        if way in {"", told.way}:  # a node that has the network on reports without being asked
             return
         told.version, told.way = -1, way
         ranges = self._whole(way)[0].mesh.ranges
@@ -295,7 +295,7 @@ class Mesh:
 
     def _whole(self, way: str) -> Sequence[pb.ServerMessage]:
         """All nodes without their networks, at most CHANGES_MAX versions old."""
-        if way != self._made_for or self.version - self._made_at > CHANGES_MAX:
+        if not self._made or way != self._made_for or self.version - self._made_at > CHANGES_MAX:
             self.catch_up()  # receivers drop nodes that the list lacks
             nobody = frozenset[str]()
             found = [_node_of(name, known, nobody) for name, known in self._known.items()]

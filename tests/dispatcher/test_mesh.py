@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from agent.network.mesh_plan import MeshTable
 from controlplane.dispatcher.mesh import NETWORKS_MAX, Mesh, Told
 from controlplane.state import indexes
@@ -97,10 +99,54 @@ def test_a_node_keeps_what_it_knows_until_a_new_leader_has_its_report() -> None:
     assert (table.nodes["n2"], table.version) == (before, leader.version)
 
 
-def take_all(table: MeshTable, mesh: Mesh, told: Told) -> None:
+def take_all(table: MeshTable, mesh: Mesh, told: Told, way: str = "wireguard") -> None:
     """The agent of n1 receives everything."""
-    for message in mesh.messages(N1, told, "wireguard"):
+    for message in mesh.messages(N1, told, way):
         table.take(message.mesh)
+
+
+REPORTS = {N1: part(network("a", "10.9.0.32/27")), N2: part(network("a", "10.9.0.96/27"))}
+
+
+def connected(mesh: Mesh) -> MeshTable:
+    """What n1 knows while it shares a network with n2."""
+    table = MeshTable()
+    for node, report in REPORTS.items():
+        mesh.heard(node, report)
+    take_all(table, mesh, Told())
+    return table
+
+
+@pytest.mark.parametrize("has_led_before", [False, True])
+def test_the_first_node_to_hear_that_the_network_is_off_keeps_the_others(
+    *, has_led_before: bool
+) -> None:
+    """It would remove its tunnel, which running replicas still use."""
+    former = Mesh(three_nodes())
+    table = connected(former)
+    before = table.nodes["n2"]
+    former.clear()
+    leader = former if has_led_before else Mesh(three_nodes())
+
+    leader.heard(N1, REPORTS[N1])
+    take_all(table, leader, Told(), "")
+
+    assert (table.way, table.nodes.get("n2")) == ("", before)
+
+
+def test_a_node_hears_that_the_network_is_off_only_after_its_report() -> None:
+    """The list is the last one: without the subnets of others, its firewall would stop them."""
+    table, leader, told = connected(Mesh(three_nodes())), Mesh(three_nodes()), Told()
+    before = table.nodes["n2"]
+    leader.heard(N2, REPORTS[N2])
+    take_all(table, leader, told)  # the leader has not stored its option yet
+
+    take_all(table, leader, told, "")
+    assert (table.way, table.nodes.get("n2")) == ("wireguard", before)
+
+    leader.heard(N1, REPORTS[N1])
+    take_all(table, leader, told, "")
+    assert (table.way, table.nodes.get("n2")) == ("", before)
 
 
 def test_nodes_on_one_machine_learn_of_each_others_networks() -> None:
