@@ -132,8 +132,10 @@ class NodeMeshing:
         self._heard.set()
 
     def _take(self, message: pb.Mesh) -> bool:
+        was_off = not self._table.way
         is_complete = self._table.take(message)
         if is_complete:
+            self._is_starting |= was_off and bool(self._table.way)
             self._is_unsaved = True  # the version does not tell: servers can repeat one
             self.change()
         return is_complete

@@ -299,6 +299,22 @@ def test_what_is_connected_stays_so_when_the_servers_want_no_more_of_it() -> Non
     play(story)
 
 
+def test_a_node_does_not_say_that_it_takes_no_part_when_the_network_is_turned_on_again() -> None:
+    """Others would remove their tunnels, which replicas from before still use."""
+
+    async def story(meshing: NodeMeshing, blocks: Blocks, _: OnPaper) -> None:
+        for way in ("vxlan", ""):
+            meshing.take(said(way))
+            await blocks.zones.guard()
+        meshing.take(said("vxlan"))
+        early = meshing.news()
+        await blocks.zones.guard()
+        part = meshing.news()
+        assert (early, part and part.endpoint) == (None, "192.0.2.1")
+
+    play(story)
+
+
 async def zones_after_a_new_network(blocks: Blocks, mesh: OnPaper) -> list[str]:
     blocks.zones.take_network("a0", {}, ["198.18.0.32/27"])
     await asyncio.sleep(1)
