@@ -66,6 +66,8 @@ BINDS: Final = (
     "Replicas that write to separate copies of a folder keep their nodes in releases. One goes to",
     "another copy only if its node is drained, cordoned, off, too small, unsuitable or refuses it.",
     "If two of its tasks do not fit there, it needs `order: stop-first` in `update_config`.",
+    "Copies count as separate once one node has lacked the folder, even if the others share it.",
+    "So cordon the node of such a replica if it fails or is preempted only there.",
     "",
     "Of more than 20 suitable nodes only six are asked, and a replica that has run with a bind or",
     "volume creates a new folder on its own node: set `placement`. `apply` warns of both, and if",
