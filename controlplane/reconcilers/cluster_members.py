@@ -1,7 +1,7 @@
 """Keeps the majority of a database cluster when a release replaces an unfinished one.
 
 The new release begins with the first member again. That one waits while a later member is still
-down for its update. Members ran the same image, each with its own volumes at the same paths, and
+down for its update. Members ran the same program, each with its own volumes at the same paths, and
 the later ones need the earlier ones healthy. The wait has a limit, because the new release may be
 their only repair.
 """
@@ -16,7 +16,7 @@ from controlplane.state.former_revisions import last_done
 from controlplane.state.tables import Release, Service
 from orb.ids import Millis, ServiceKey
 from orb.images import repository_of
-from orb.spec import MountKind, ServiceSpec
+from orb.spec import MountKind, ServiceSpec, TaskSpec
 
 WAITS_MS_MAX: Final = Millis(5 * 60_000)
 """How long a member waits at most; never more than half of its deadline."""
@@ -89,8 +89,16 @@ def _are_members(one: ServiceSpec, other: ServiceSpec) -> bool:
     return (
         _data_paths(one) == _data_paths(other)
         and {*one.task.named_volumes} != {*other.task.named_volumes}
-        and repository_of(one.task.container.image) == repository_of(other.task.container.image)
+        and _run_the_same(one.task, other.task)
     )
+
+
+def _run_the_same(one: TaskSpec, other: TaskSpec) -> bool:
+    """The health check tells too: `build` without `image` names each image after its service."""
+    check, other_check = (each.healthcheck and each.healthcheck.test for each in (one, other))
+    if check and check == other_check:
+        return True
+    return repository_of(one.container.image) == repository_of(other.container.image)
 
 
 def _data_paths(spec: ServiceSpec) -> frozenset[str]:

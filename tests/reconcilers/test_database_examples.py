@@ -135,3 +135,18 @@ def test_an_undo_does_not_wait_for_a_client_that_has_a_volume_at_the_same_path(
     cluster.do(UndoRelease(app=AppKey("default", "shop")))
     cluster.run(20)
     assert cluster.release()[:2] == (3, ReleaseStatus.DONE)
+
+
+def test_members_whose_images_are_built_under_their_own_names_wait_for_each_other() -> None:
+    """As with `build` without `image`."""
+
+    def built(version: str) -> list[ServiceSpec]:
+        return members("galera", *(f"shop-db{number}:{version}" for number in (1, 2, 3)))
+
+    cluster = a_database("galera")
+    cluster.apply_app(*built("v1"))
+    cluster.run(120)
+    cluster.apply_app(*built("v2"))
+    cluster.run(7)
+    cluster.do(UndoRelease(app=AppKey("default", "shop")))
+    assert (fewest_ready(cluster), cluster.release()[:2]) == (2, (4, ReleaseStatus.DONE))
