@@ -20,7 +20,7 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.returning import cannot_start, has_finished_with, was_scaled_away
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
-from controlplane.state import colocation
+from controlplane.state import bound_paths, colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.records import Cause
@@ -41,7 +41,8 @@ def lost_room(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
             old = _as_before(survey, place)
             if old is None or _waits_for_leader(state, place.replica.key):
                 continue
-            home = place.replica.home
+            spec = place.service.spec.task
+            home = place.replica.home or bound_paths.own_node(state, place.replica.key, spec)
             if home not in known or key.owner in state.ties:
                 known[home] = not _fits(survey, place) and _fits(survey, old)
             if known[home]:

@@ -9,9 +9,10 @@ from controlplane.state.commands import RegisterNode
 from orb.ids import NodeName
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import Mount, Placement, Port, PublishMode, ServiceSpec, UpdateConfig
-from tests.factories import a_service_spec, a_task_spec, some_resources
+from tests.factories import a_service_spec, a_task_spec, some_facts, some_resources
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_shared_folders import DATA, MORE, NEVER, STOP_FIRST, without_paths
+from tests.reconcilers.test_taken_room import sized
 
 
 def web(replicas: int, *mounts: Mount, image: str = "web:1") -> ServiceSpec:
@@ -169,3 +170,25 @@ def test_a_socket_that_one_node_lacks_ties_no_replica_to_its_node() -> None:
     toy.apply_app(newer)
     toy.run(30, step_ms=3_000)
     assert toy.where("web/1") == ["n4"]
+
+
+@pytest.mark.parametrize(("full", "small"), [("web/1", "web/2"), ("web/2", "web/1")])
+def test_the_old_version_returns_beside_its_copy_if_another_replica_has_no_room_at_all(
+    full: str, small: str
+) -> None:
+    toy = Real(nodes=2, stops_slowly=True)
+    without_paths(toy)
+    others = [sized(f"at-{name}", 30, on=name) for name in toy.state.nodes]
+    old = replace(web(2, DATA), update=replace(STOP_FIRST, parallelism=2))
+    release(toy, replace(old, replicas=1), *others)
+    release(toy, old, *others)
+    (own,) = toy.where(small)
+    left = {toy.where(full)[0]: 30, own: 40}
+    larger = replace(old.task, reservations=some_resources(cpus=20))
+    toy.apply_app(replace(old, task=larger), *others)
+    while toy.where(small):
+        toy.run(1)
+    for name, cpus in left.items():
+        toy.do(RegisterNode(facts=some_facts(name, cpus=cpus, memory_gib=64)))
+    toy.run(30, step_ms=3_000)
+    assert [one for one in toy.living() if small in one] == [f"{small}@{own} r1 RUNNING"]
