@@ -229,18 +229,19 @@ async def _take_next_step(client: "Client", new: New, leaves: str) -> tuple[str,
         return f"has a vote; {_may_fail(view, 0)}", True
     _check_version(found)
     if not found.healthy or found.behind is None:
-        return _why_silent(view, new), False
+        return _why_silent(found, new), False
     if found.behind > BEHIND_MAX:
         return f"catching up: {found.behind:,} entries behind", False
     return await _give_vote(client, view, new, leaves)
 
 
-def _why_silent(view: StatusView, new: New) -> str:
+def _why_silent(found: ServerView, new: New) -> str:
     """What to do about a new server that does not answer. An empty folder does not help one that
     has already answered with another."""
-    lost = (one for one in view.problems if one.startswith(f"server {new.name} has lost its data"))
-    waiting = f"waiting for it at {new.place.peer}: start it with an empty folder and `join`"
-    return next(lost, waiting)
+    if found.has_lost_folder:
+        command = f"orbctl server replace {new.name} {new.name}=HOST"
+        return f"has lost its data: start it with `join`, then `{command}`"
+    return f"waiting for it at {new.place.peer}: start it with an empty folder and `join`"
 
 
 async def _give_vote(client: "Client", view: StatusView, new: New, leaves: str) -> tuple[str, bool]:

@@ -9,9 +9,10 @@ from dataclasses import dataclass, field
 
 from orb.environment_views import CertificateView, EnvironmentView, FileView
 from orb.ids import Millis
+from orb.server_views import ServerView
 from orb.work import BoundPort
 
-__all__ = ["CertificateView", "EnvironmentView", "FileView"]  # views too
+__all__ = ["CertificateView", "EnvironmentView", "FileView", "ServerView"]  # views too
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -346,22 +347,6 @@ class EventView:
     replica: int = 0
     node: str = ""
     author: str = ""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ServerView:
-    """A server. *role* is leader, follower, candidate or learner."""
-
-    name: str
-    address: str
-    role: str
-    healthy: bool
-    behind: int | None = None
-    """The number of log entries that it has not applied yet; None: not known here."""
-    version: str = ""
-    """The version of Orb that it last reported; empty: none yet."""
-    too_old: bool = False
-    """It cannot read the replicated state, so the other servers ignore it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

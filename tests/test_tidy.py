@@ -148,7 +148,7 @@ def test_no_decision_depends_on_the_text_of_a_message() -> None:
         for path in modules()
         if short(path) not in READS_MESSAGES
         for node in ast.walk(parsed(path))
-        if isinstance(node, ast.Call | ast.Compare) and reads_message(node)
+        if isinstance(node, ast.expr) and reads_message(node)
     ]
 
     assert found == []
@@ -162,6 +162,7 @@ view.message in _PASSING
 why == "as asked for"
 _NAMED.match(release.message)
 error.details().partition(": ")
+(one for one in view.problems if one.startswith("server"))
 """
     by_field = """
 task.cause is Cause.REBALANCE
@@ -170,7 +171,7 @@ why in known
 name.startswith("n")
 message == ""
 """
-    assert [reads_message(line.value) for line in ast.parse(by_text).body] == [True] * 6
+    assert [reads_message(line.value) for line in ast.parse(by_text).body] == [True] * 7
     assert [reads_message(line.value) for line in ast.parse(by_field).body] == [False] * 5
 
 
@@ -183,6 +184,10 @@ def reads_message(node: ast.expr) -> bool:
             return is_message(whole) or (is_message(left) and is_fixed(whole))
         case ast.Compare(left=left, ops=[ast.Eq() | ast.NotEq()], comparators=[other]):
             return is_message(left) and is_fixed(other)
+        case ast.GeneratorExp(generators=[first, *_]) | ast.ListComp(generators=[first, *_]):
+            tests = (one for each in first.ifs for one in ast.walk(each))
+            reads = any(getattr(one, "attr", "") in TEXT_METHODS for one in tests)
+            return reads and getattr(first.iter, "attr", "") == "problems"
         case _:
             return False
 

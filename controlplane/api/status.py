@@ -69,6 +69,7 @@ def _servers(look: Look) -> tuple[ServerView, ...]:
             behind=member.behind,
             version=member.software.version if member.software else "",
             too_old=member.too_old,
+            has_lost_folder=member.has_lost_folder,
         )
         for member in sorted(look.agreement.members, key=lambda member: natural(member.name))
     )

@@ -1822,7 +1822,7 @@ class EventView(_message.Message):
     def __init__(self, sequence: _Optional[int] = ..., time: _Optional[int] = ..., kind: _Optional[str] = ..., message: _Optional[str] = ..., environment: _Optional[str] = ..., app: _Optional[str] = ..., service: _Optional[str] = ..., replica: _Optional[int] = ..., node: _Optional[str] = ..., author: _Optional[str] = ...) -> None: ...
 
 class ServerView(_message.Message):
-    __slots__ = ("name", "address", "role", "healthy", "behind", "version", "too_old")
+    __slots__ = ("name", "address", "role", "healthy", "behind", "version", "too_old", "has_lost_folder")
     NAME_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
@@ -1830,6 +1830,7 @@ class ServerView(_message.Message):
     BEHIND_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     TOO_OLD_FIELD_NUMBER: _ClassVar[int]
+    HAS_LOST_FOLDER_FIELD_NUMBER: _ClassVar[int]
     name: str
     address: str
     role: str
@@ -1837,7 +1838,8 @@ class ServerView(_message.Message):
     behind: int
     version: str
     too_old: bool
-    def __init__(self, name: _Optional[str] = ..., address: _Optional[str] = ..., role: _Optional[str] = ..., healthy: _Optional[bool] = ..., behind: _Optional[int] = ..., version: _Optional[str] = ..., too_old: _Optional[bool] = ...) -> None: ...
+    has_lost_folder: bool
+    def __init__(self, name: _Optional[str] = ..., address: _Optional[str] = ..., role: _Optional[str] = ..., healthy: _Optional[bool] = ..., behind: _Optional[int] = ..., version: _Optional[str] = ..., too_old: _Optional[bool] = ..., has_lost_folder: _Optional[bool] = ...) -> None: ...
 
 class StatusView(_message.Message):
     __slots__ = ("leader", "servers", "nodes", "services", "problems", "brake_since", "reserved", "resources", "index", "age_ms", "rollouts")

@@ -3,10 +3,13 @@
 from dataclasses import replace
 
 from controlplane.api.agreement import problems, why_not_here
+from controlplane.api.look import Filter
+from controlplane.api.status import status as cluster_status
 from controlplane.raft.log import Beginning, Cut, LogStatus, Member, Role, Software
+from controlplane.state.tables import State
 from orb.errors import NoQuorum, NotLeader, Unavailable
 from orb.ids import ServerName
-from tests.api.looks import a_member, an_agreement
+from tests.api.looks import a_look, a_member, an_agreement
 
 S1, S2, S3 = (a_member(name) for name in ("s1", "s2", "s3"))
 
@@ -78,6 +81,13 @@ def test_a_server_that_lost_its_data_is_replaced_while_there_is_a_majority() -> 
         "server s3 has lost its data and has no vote: start it with `join`, then `orbctl "
         "server replace s3 s3=HOST`"
     )
+
+
+def test_the_status_marks_the_server_that_has_lost_its_folder() -> None:
+    lost = replace(S3, healthy=False, has_lost_folder=True)
+    look = replace(a_look(State()), agreement=an_agreement([S1, S2, lost]))
+    servers = cluster_status(look, Filter()).servers
+    assert [one.has_lost_folder for one in servers] == [False, False, True]
 
 
 def test_an_empty_server_says_for_whom_it_waits() -> None:

@@ -9,13 +9,10 @@ from google.protobuf.message import Message
 
 from cli import channels
 from cli.server import New, read_new
-from controlplane.api.agreement import problems
-from controlplane.raft.log import Role
 from orb.cluster import ServerView
 from orb.config_kinds import Address, ServerAddress
 from orb.errors import InvalidInput
 from orb.v1 import control_pb2 as pb
-from tests.api.looks import a_member, an_agreement
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import FakeCluster, Loopback, Refusal, a_status
 
@@ -99,12 +96,13 @@ def test_a_server_that_is_not_there_is_asked_for(orbctl: Orbctl, cluster: FakeCl
 def test_a_new_server_whose_folder_was_emptied_after_its_first_answer_must_be_replaced(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
-    emptied = a_server("s4", "learner", healthy=False)
-    member = replace(a_member("s4", Role.LEARNER), healthy=False, has_lost_folder=True)
-    (lost,) = problems(an_agreement([a_member("s1", Role.LEADER), member]))
-    cluster.status = a_status(servers=(a_server("s1", "leader"), emptied), problems=(lost,))
+    emptied = replace(a_server("s4", "learner", healthy=False), has_lost_folder=True)
+    cluster.status = a_status(servers=(a_server("s1", "leader"), emptied))
     result = orbctl("server", "add", S4, "--timeout", "1s")
-    assert (result.exit_code, result.stdout) == (3, f"s4  {lost}\n")
+    assert (result.exit_code, result.stdout) == (
+        3,
+        "s4  has lost its data: start it with `join`, then `orbctl server replace s4 s4=HOST`\n",
+    )
 
 
 def test_a_replaced_server_goes_only_when_the_new_one_has_everything(
