@@ -410,7 +410,11 @@ def test_an_app_that_is_written_out_is_read_back_the_same(
     found = load([path], environment={"A": "unseen", "x": "unseen"})
     assert found.app == app
     said = ("sees every gpu", "is not active yet", "have the same address", "only to IPv4")
-    said += ("never fails a release", "a second one on a node", "on other nodes do not reach")
+    said += ("never fails a release",)
+    for one in app.services:
+        if ENDPOINT in one.task.container.networking.endpoints:
+            said += (f"replicas of {one.name} have the address 10.0.0.5",)
+            said += (f"do not reach {one.name} at 10.0.0.5",)
     told = [each.message for each in found.warnings]
     assert [message for message in told if not any(each in message for each in said)] == []
 
