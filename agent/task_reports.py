@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import compress
 from pathlib import Path
 from typing import Final
 
@@ -184,7 +185,6 @@ class Lacks:
     def __init__(self, look: Callable[[Sequence[str]], bool] = has_files) -> None:
         self._look = look
         self._lookups: Lookups[bool] = Lookups()
-        self._choices: Lookups[tuple[str, ...]] = Lookups()
 
     async def told(self, report: Report, failure: RuntimeFailure, made: Assignment) -> Report:
         """The report with the cause of the failure. The exit code of a container that was stopped
@@ -198,7 +198,7 @@ class Lacks:
             path_missing=failure.path_missing,
             has_paths=failure.no_room and await self._has_paths(made),
             missing_paths=await self._those(_is_missing, needed),
-            found_paths=await self._those(_is_filled, paths),
+            found_paths=await self._those(_is_filled, paths, if_silent=True),
         )
 
     async def folders_to_make(self, made: Assignment) -> tuple[str, ...]:
@@ -210,13 +210,18 @@ class Lacks:
         none, also after the start."""
         return await self._those(os.path.isdir, folders)
 
-    async def _those(self, test: Callable[[str], bool], paths: tuple[str, ...]) -> tuple[str, ...]:
-        if not paths:
-            return ()
-        try:
-            return await self._choices.result((test, paths), lambda: tuple(filter(test, paths)))
-        except TimeoutError:
-            return ()
+    async def _those(
+        self, test: Callable[[str], bool], paths: tuple[str, ...], *, if_silent: bool = False
+    ) -> tuple[str, ...]:
+        """The paths that pass the *test*. One that does not answer hides no other."""
+
+        async def passes(path: str) -> bool:
+            try:
+                return await self._lookups.result((test, path), partial(test, path))
+            except TimeoutError:
+                return if_silent
+
+        return tuple(compress(paths, await asyncio.gather(*map(passes, paths))))
 
     async def _has_paths(self, made: Assignment) -> bool:
         mounts = with_placeholders(made, OF_EACH_NODE).spec.container.mounts

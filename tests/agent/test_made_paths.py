@@ -9,6 +9,7 @@ import pytest
 from agent.runtime.base import Running, missing_path
 from agent.runtime.containers.mounts import only_found
 from agent.runtime.fake import FakeRuntime
+from agent.runtime.lookups import Lookups
 from agent.runtime.placeholders import with_placeholders
 from agent.task_reports import Lacks
 from orb.lifecycle import TaskState
@@ -77,6 +78,26 @@ def test_a_failed_start_reports_what_the_node_has_and_lacks(tmp_path: Path) -> N
     failed = Report(task=made.task, state=TaskState.FAILED)
     assert asyncio.run(Lacks().told(failed, missing_path(site), made)) == replace(
         failed, path_missing=True, missing_paths=(site,), found_paths=(data,)
+    )
+
+
+def test_a_path_that_does_not_answer_may_have_content_and_hides_no_other(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    data, logs, hangs = (str(tmp_path / name) for name in ("data", "logs", "nfs"))
+    Path(data, "rows").mkdir(parents=True)
+    answering = Lookups.result
+
+    async def result(self, key, look):
+        if hangs in repr(key):
+            raise TimeoutError
+        return await answering(self, key, look)
+
+    monkeypatch.setattr(Lookups, "result", result)
+    made = binding(data, logs, hangs, allowed="/none")
+    failed = Report(task=made.task, state=TaskState.FAILED)
+    assert asyncio.run(Lacks().told(failed, missing_path(logs), made)) == replace(
+        failed, path_missing=True, missing_paths=(logs,), found_paths=(data, hangs)
     )
 
 
