@@ -221,8 +221,9 @@ def _unique(identify: Callable[[Node], str]) -> Rule:
 def _port(item: Node) -> str:
     if isinstance(item, MapNode):
         address = _field(item, "host_ip")
-        with suppress(InvalidInput):
-            address = ports.parse_ip(address, address)
+        if _field(item, "published") not in {"", "0"}:  # else each entry gets a port of its own
+            with suppress(InvalidInput):
+                address = ports.parse_ip(address, address)
         usual = {"published": "0", "target": "", "protocol": "tcp"}
         return ":".join((address, *(_field(item, name) or usual[name] for name in usual)))
     text = item.text if isinstance(item, Scalar) else str(item.place)

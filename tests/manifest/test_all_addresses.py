@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from orb.spec import Port
+from orb.spec import Port, PublishMode
 from tests.manifest.loading import loaded
 
 BOTH = """\
@@ -44,3 +44,14 @@ def test_a_port_in_host_mode_that_misses_ipv6_addresses_is_warned_of(
         "clients that use IPv6 may not reach the port"
     )
     assert [each.message for each in found.warnings] == [warning] * is_warned
+
+
+def test_ports_without_a_published_number_stay_apart(tmp_path: Path) -> None:
+    ports = "[{target: 80, host_ip: 0.0.0.0, mode: host}, {target: 80}]"
+
+    found = loaded(tmp_path, f"services: {{web: {{image: i, ports: {ports}}}}}")
+
+    assert found.app.services[0].task.ports == (
+        Port(target=80, published=0, mode=PublishMode.HOST),
+        Port(target=80, published=0),
+    )
