@@ -15,6 +15,7 @@ from orb import (
     lifecycle,
     metrics,
     resources,
+    server_views,
     spec,
     task_spec,
     usage_views,
@@ -44,7 +45,17 @@ def classes_of(*modules: ModuleType) -> list[type]:
 RECORDS = [
     kind
     for kind in classes_of(
-        spec, task_spec, container, contents, work, cluster, ids, resources, metrics, usage_views
+        spec,
+        task_spec,
+        container,
+        contents,
+        work,
+        cluster,
+        ids,
+        resources,
+        metrics,
+        usage_views,
+        server_views,
     )
     if dataclasses.is_dataclass(kind) or hasattr(kind, "_fields")
 ]
