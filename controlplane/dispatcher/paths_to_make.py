@@ -1,6 +1,9 @@
 """Decides which missing bound paths a node may create: those whose content no other node has."""
 
+from collections.abc import Mapping
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
+from functools import cache, cached_property, partial
 from typing import Self
 
 from controlplane.state import bound_paths, colocation, homes
@@ -52,49 +55,85 @@ class _Search:
             *_beside_which_none_fits(state, task),
             *bound_paths.without_place(state, task.replica, spec),
         ]
+        self._occupied = frozenset(one.node for one in self._in_the_way)
+        self._is_filled = cache(
+            partial(bound_paths.is_filled_by_siblings, state, task.replica, spec)
+        )
 
     def has_asked_all(self, path: str) -> bool:
         """Whether no node is left to ask for the path."""
-        others, asked = self._others(path), self._replica.lacks
-        if not self._of_others.isdisjoint(others):
+        asked = self._replica.lacks
+        if self._of_others and not self._of_others.isdisjoint(self._others(path)):
             return False  # another service of the app has it there
-        left = others.difference(asked)
-        if len(asked) >= bound_paths.NODES_TRIED_MAX and all(map(self._cannot_tell, left)):
+        if len(asked) >= self._enough:
             return True
-        return len(asked) >= self._enough or not left
+        if self._can_ask_another:
+            return False
+        left = self._others(path).difference(asked)
+        is_enough = len(asked) >= bound_paths.NODES_TRIED_MAX
+        return not left or (is_enough and all(map(self._cannot_tell, left)))
 
     def has_found(self, path: str) -> bool:
         """Whether an empty folder would hide the content that another node has reported. In a
         cluster that is too large to ask all nodes, a task cannot be led back to that node."""
-        having = bound_paths.nodes_with_content(self._replica, path)
-        if self._task.node in having or self._enough < bound_paths.NODES_MAX:
+        having = self._found.get(path)
+        if not having or self._task.node in having or self._enough < bound_paths.NODES_MAX:
             return False
         return not having.isdisjoint(self._others(path))
 
     def _others(self, path: str) -> frozenset[NodeName]:
         """The other suitable nodes, except those where tasks that leave no place for this one had
         to create the path. If they found it there, it may have content."""
-        replicas = self._state.replicas
-        made = bound_paths.nodes_that_made(self._state, self._task.replica, path)
-        asking = (self._replica, *(replicas[one.replica] for one in self._in_the_way))
-        new = made.union(*(bound_paths.nodes_without(one, path) for one in asking))
-        taken = {*filter(self._is_filled, made), *(one.node for one in self._in_the_way)}
-        return self._suiting - new.intersection(taken) - {self._task.node}
+        lacked = (name for name, found in self._found_by_all.items() if path not in found)
+        new = (*filter(self._is_taken, self._made.get(path, ())), *lacked)
+        return self._suiting.difference(new, [self._task.node])
 
     def _cannot_tell(self, name: NodeName) -> bool:
         """Whether the node has no place for the task, and an agent of 0.1 keeps it from getting a
         new folder: such a one neither reports what it has created, nor creates single paths. So the
         rule of that release applies: a few nodes without the path are enough."""
-        state, paths = self._state, bound_paths.created(self._spec)
-        made = (bound_paths.nodes_that_made(state, self._task.replica, path) for path in paths)
+        state = self._state
         is_old = bound_paths.has_first_agent(state, self._task.node)
-        needs_one_answer = is_old and any(name in nodes for nodes in made)
+        needs_one_answer = is_old and name in self._makers
         if not (needs_one_answer or bound_paths.has_first_agent(state, name)):
             return False
-        return self._is_filled(name) or any(one.node == name for one in self._in_the_way)
+        return self._is_taken(name)
 
-    def _is_filled(self, name: NodeName) -> bool:
-        return bound_paths.is_filled_by_siblings(self._state, self._task.replica, self._spec, name)
+    def _is_taken(self, name: NodeName) -> bool:
+        """Whether other tasks leave no place for this one on the node."""
+        return name in self._occupied or self._is_filled(name)
+
+    @cached_property
+    def _can_ask_another(self) -> bool:
+        """Whether a node with a place is left. That holds for all paths, whoever created them."""
+        left = self._suiting.difference(self._replica.lacks, [self._task.node])
+        return not all(map(self._is_taken, sorted(left)))
+
+    @cached_property
+    def _made(self) -> Mapping[str, AbstractSet[NodeName]]:
+        return bound_paths.nodes_that_made(self._state, self._task.replica)
+
+    @cached_property
+    def _makers(self) -> frozenset[NodeName]:
+        """The nodes that have created a path of the task."""
+        paths = bound_paths.created(self._spec)
+        return frozenset(name for path in paths for name in self._made.get(path, ()))
+
+    @cached_property
+    def _found(self) -> Mapping[str, AbstractSet[NodeName]]:
+        return bound_paths.by_path(self._replica.found_paths)
+
+    @cached_property
+    def _found_by_all(self) -> Mapping[NodeName, AbstractSet[str]]:
+        """For each asked node with a task in the way: the paths that had content whenever this
+        replica, or one in the way, asked there."""
+        found: dict[NodeName, set[str]] = {}
+        for key in {self._task.replica, *(one.replica for one in self._in_the_way)}:
+            replica = self._state.replicas[key]
+            for name in filter(self._occupied.__contains__, replica.lacks):
+                its = {path for node, path in replica.found_paths if node == name}
+                found[name] = found.get(name, its) & its
+        return found
 
 
 def _beside_which_none_fits(state: State, task: Task) -> list[Task]:

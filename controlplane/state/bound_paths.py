@@ -5,7 +5,7 @@ so a second node that created it too would separate them.
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import compress
 from typing import Final
 
@@ -72,26 +72,28 @@ def without_place(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[Tas
     return (one for one in staying if one.node and _excludes(state, one, spec))
 
 
-def nodes_that_made(state: State, key: ReplicaKey, path: str) -> frozenset[NodeName]:
-    """The nodes that have reported creating the path for this app."""
+def nodes_that_made(state: State, key: ReplicaKey) -> dict[str, set[NodeName]]:
+    """For each path, the nodes that have reported creating it for this app."""
     app = AppKey(key.environment, key.app)
-    return frozenset(
-        node
+    return by_path(
+        pair
         for name in state.services_of_app.get(app, ())
         for replica in state.replicas_in(ServiceKey(*app, name))
-        for node, made in replica.made_paths
-        if made == path
+        for pair in replica.made_paths
     )
+
+
+def by_path(pairs: Iterable[tuple[NodeName, str]]) -> dict[str, set[NodeName]]:
+    """The nodes of each path."""
+    nodes: dict[str, set[NodeName]] = {}
+    for node, path in pairs:
+        nodes.setdefault(path, set()).add(node)
+    return nodes
 
 
 def nodes_with_content(replica: Replica, path: str) -> frozenset[NodeName]:
     """The nodes that the replica has asked, and that have reported content at the path."""
     return frozenset(node for node, found in replica.found_paths if found == path)
-
-
-def nodes_without(replica: Replica, path: str) -> frozenset[NodeName]:
-    """The nodes that the replica has asked, and that have not reported content at the path."""
-    return frozenset(replica.lacks) - nodes_with_content(replica, path)
 
 
 def nodes_using(state: State, app: AppKey, path: str) -> frozenset[NodeName]:

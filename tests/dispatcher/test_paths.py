@@ -1,6 +1,9 @@
 """Whether a node may make the paths that a task binds."""
 
+from cProfile import Profile
 from dataclasses import replace
+
+import pytest
 
 from controlplane.dispatcher.assignments import assignment
 from controlplane.state.tables import Node, Replica
@@ -64,3 +67,38 @@ def test_it_is_made_nowhere_else_once_it_was_used() -> None:
     assert may_make(N1, N2, lacks=("n1",), bound="n2") is False
     assert may_make(N1, N2, lacks=("n2",), bound="n1") is True
     assert may_make(N1, lacks=("n2",), bound="n2") is True  # n2 is gone for good
+
+
+def calls_for(replicas: int, paths: int, asked: int, most: int = 0) -> int:
+    """The calls that the assignments need when each replica has had its folders created."""
+    mounts = tuple(replace(BIND, source=f"/{n}", target=f"/{n}") for n in range(paths))
+    placement = Placement(max_replicas_per_node=most)
+    spec = a_service_spec("web", replicas=replicas, mounts=mounts, placement=placement)
+    names = [NodeName(f"n{number}") for number in range(30)]
+    state = a_state_with(
+        *map(a_node, names),
+        a_service("web", spec=spec),
+        *(
+            replace(
+                a_replica(f"web/{number}"),
+                lacks=tuple(names[:asked]),
+                made_paths=tuple((names[number % 30], one.source) for one in mounts),
+            )
+            for number in range(1, replicas + 1)
+        ),
+        *(a_task(n, f"web/{n}", node=names[n % 30]) for n in range(1, replicas + 1)),
+    )
+    with Profile() as profile:
+        for task in state.tasks:
+            assignment(state, task, Desired.RUN)
+    return sum(one.callcount for one in profile.getstats())
+
+
+@pytest.mark.parametrize("asked", [0, 5])
+def test_the_work_for_assignments_grows_about_like_the_replicas(asked: int) -> None:
+    """Four times as many; each also looks at the other tasks of one node."""
+    assert calls_for(120, 5, asked) < 7 * calls_for(30, 5, asked)
+
+
+def test_full_nodes_are_not_looked_at_again_for_each_path() -> None:
+    assert calls_for(30, 10, 2, most=1) < 6 * calls_for(30, 1, 2, most=1)
