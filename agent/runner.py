@@ -58,11 +58,18 @@ class Tools:
 class Runner:
     """Runs one task. `run` returns when nothing of the task is left on the machine."""
 
-    def __init__(self, tools: Tools, assignment: Assignment, last: Report | None = None) -> None:
+    def __init__(
+        self,
+        tools: Tools,
+        assignment: Assignment,
+        last: Report | None = None,
+        missing: tuple[str, ...] = (),
+    ) -> None:
         self.task, self.replica, self.spec = assignment.task, assignment.replica, assignment.spec
         self._tools = tools
         self._wanted: Desired | None = assignment.desired
-        kept = Kept(assignment, last or Report(task=assignment.task, state=TaskState.ASSIGNED))
+        last = last or Report(task=assignment.task, state=TaskState.ASSIGNED)
+        kept = Kept(assignment, last, missing)
         self._record = TaskRecord(kept, tools.store, tools.reporter, tools.clock)
         self._prober = Prober(tools.runtime, tools.clock, self.task, ready=self._report.ready)
         stopping = self._report.state is TaskState.STOPPING
@@ -115,6 +122,8 @@ class Runner:
     async def run(self) -> None:
         """Do one step after another until the task is removed."""
         self._record.announce()
+        if self._container is not None and self._record.missing:
+            await self._report_made_folders()
         step = None
         while step is not Step.REMOVE:
             self._changed.clear()
@@ -220,10 +229,16 @@ class Runner:
         self._is_half_started = False
 
     async def _start_container(self) -> None:
-        missing = await self._tools.lacks.folders_to_make(self._assignment)
-        self._container = await self._tools.runtime.start(self._assignment)
-        if made := await self._tools.lacks.existing(missing):
-            self._record.publish(replace(self._report, made_paths=made))
+        self._record.note_missing(await self._tools.lacks.folders_to_make(self._assignment))
+        try:
+            self._container = await self._tools.runtime.start(self._assignment)
+        except RuntimeFailure:
+            await self._report_made_folders()
+            raise
+        await self._report_made_folders()
+
+    async def _report_made_folders(self) -> None:
+        self._record.note_made(await self._tools.lacks.existing(self._record.missing))
 
     async def _end_unwanted_start(self) -> None:
         """End a start that is no longer wanted: a command after the start may hang, and ends with

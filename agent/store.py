@@ -29,6 +29,8 @@ class Kept:
 
     assignment: Assignment
     report: Report
+    missing: tuple[str, ...] = ()
+    """During a start: the bound folders that were missing before it."""
 
 
 class Store(Protocol):

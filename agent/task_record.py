@@ -15,6 +15,7 @@ class TaskRecord:
 
     def __init__(self, kept: Kept, store: Store, reporter: Reporter, clock: Clock) -> None:
         self.assignment, self.report = kept.assignment, kept.report
+        self.missing = kept.missing
         self._store, self._reporter, self._clock = store, reporter, clock
         self.ended_s: float | None = None
         """When this agent learned of its end, by the monotonic clock."""
@@ -43,6 +44,18 @@ class TaskRecord:
             self._note_end_time()
             self.announce()
 
+    def note_missing(self, folders: tuple[str, ...]) -> None:
+        """Store the folders that a start may create: the next agent cannot tell they are new."""
+        if folders != self.missing:
+            self.missing = folders
+            self._save()
+
+    def note_made(self, folders: tuple[str, ...]) -> None:
+        """Report those of the missing folders that the start has created."""
+        made = tuple(sorted({*self.report.made_paths, *folders}))
+        self.publish(replace(self.report, made_paths=made))
+        self.note_missing(())
+
     def say(self, message: str) -> None:
         """Publish what the task waits for."""
         self.publish(replace(self.report, message=message))
@@ -57,4 +70,4 @@ class TaskRecord:
             self.ended_s = self._clock.monotonic()
 
     def _save(self) -> None:
-        self._store.keep(Kept(self.assignment, self.report))
+        self._store.keep(Kept(self.assignment, self.report, self.missing))

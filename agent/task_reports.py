@@ -5,6 +5,7 @@ If a task that has ended shows only a symptom, the report names the cause and th
 
 import asyncio
 import contextlib
+import errno
 import os
 import re
 from collections.abc import Callable, Sequence
@@ -63,6 +64,8 @@ IGNORES: Final = (
     " `exec`, or set `init: true` or another `stop_signal`"
 )
 
+_BROKEN: Final = (errno.EIO, errno.ESTALE, errno.ENOTCONN, errno.EHOSTDOWN, errno.ETIMEDOUT)
+"""The errors of a file system whose disk or server is away."""
 _RETURN: Final = r"(?:\r|\\r)['\u2019]?"
 """A carriage return, as shells show it in the name of a command."""
 _SIGNS: Final = (
@@ -161,7 +164,12 @@ def _is_missing(path: str) -> bool:
 
 
 def _is_filled(path: str) -> bool:
-    return os.path.lexists(path) and has_files((path,))
+    """Whether the path has content. One on a broken file system may have some."""
+    try:
+        os.lstat(path)
+    except (OSError, ValueError) as error:
+        return isinstance(error, OSError) and error.errno in _BROKEN
+    return has_files((path,))
 
 
 def _bound(made: Assignment) -> tuple[str, ...]:

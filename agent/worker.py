@@ -214,7 +214,7 @@ class Worker:
         here = {running.task: running for running in await self._list()}
         self._listed = dict(here)
         for kept in self._kept:
-            runner = Runner(self._tools, kept.assignment, kept.report)
+            runner = Runner(self._tools, kept.assignment, kept.report, kept.missing)
             self._start_runner(runner, here.pop(kept.assignment.task, None))
         self._unassigned, self._kept = here, ()
         self._spared = {task for task, seen in here.items() if seen.started and not seen.running}

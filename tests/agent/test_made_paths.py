@@ -1,12 +1,14 @@
 """Agents tell a bound folder that they have created from one that they have found."""
 
 import asyncio
+import errno
+import os
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from agent.runtime.base import Running, missing_path
+from agent.runtime.base import Running, RuntimeFailure, missing_path
 from agent.runtime.containers.mounts import only_found
 from agent.runtime.fake import FakeRuntime
 from agent.runtime.lookups import Lookups
@@ -110,3 +112,83 @@ def test_only_the_named_paths_are_created(*, make_paths: bool) -> None:
         ("/srv/data", False),
         ("/srv/logs-1", True),
     ]
+
+
+@pytest.mark.parametrize(
+    ("number", "is_found"),
+    [(errno.ESTALE, True), (errno.EIO, True), (errno.ENOTCONN, True), (errno.ENOTDIR, False)],
+)
+def test_a_path_on_a_broken_file_system_may_have_content(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int, *, is_found: bool
+) -> None:
+    logs, data, lstat = str(tmp_path / "logs"), str(tmp_path / "nfs"), os.lstat
+
+    def broken(path, **more):
+        if path == data:
+            raise OSError(number, os.strerror(number))
+        return lstat(path, **more)
+
+    monkeypatch.setattr(os, "lstat", broken)
+    made = binding(logs, data, allowed="/none")
+    failed = Report(task=made.task, state=TaskState.FAILED)
+    assert asyncio.run(Lacks().told(failed, missing_path(logs), made)) == replace(
+        failed, path_missing=True, missing_paths=(logs,), found_paths=(data,) if is_found else ()
+    )
+
+
+async def after_the_start(bench: Bench, folder: Path) -> tuple[TaskState, tuple[str, ...]]:
+    async with bench.working() as worker:
+        worker.take([binding(str(folder), allowed=str(folder))])
+        while max(bench.reporter.states(1), default=TaskState.NEW) < TaskState.RUNNING:
+            await bench.reporter.wake.wait()
+            bench.reporter.take()
+        return bench.reporter.last(1).state, bench.reporter.last(1).made_paths
+
+
+@pytest.mark.parametrize(
+    ("temporary", "end"), [(True, TaskState.RUNNING), (False, TaskState.FAILED)]
+)
+def test_a_folder_that_a_failed_start_has_created_is_reported(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, end: TaskState, *, temporary: bool
+) -> None:
+    logs = tmp_path / "logs"
+    monkeypatch.setattr("agent.runner.RETRY_FIRST_MS", 0)
+
+    class FailsOnce(FakeRuntime):
+        async def start(self, assignment: Assignment) -> Running:
+            if not logs.exists():
+                logs.mkdir()
+                raise RuntimeFailure("the port is in use", temporary=temporary)
+            return await super().start(assignment)
+
+    async def reported() -> object:
+        return await after_the_start(Bench(FailsOnce(LoopClock())), logs)
+
+    assert asyncio.run(reported()) == (end, (str(logs),))
+
+
+@pytest.mark.parametrize("has_container", [True, False])
+def test_the_next_agent_reports_a_folder_that_an_interrupted_start_has_created(
+    tmp_path: Path, *, has_container: bool
+) -> None:
+    """Without a container, somebody else has created it."""
+    logs, is_there = tmp_path / "logs", asyncio.Event()
+
+    class HangsOnce(FakeRuntime):
+        async def start(self, assignment: Assignment) -> Running:
+            if not is_there.is_set():
+                if has_container:
+                    await super().start(assignment)
+                logs.mkdir()
+                is_there.set()
+                await asyncio.Event().wait()
+            return await super().start(assignment)
+
+    async def reported() -> object:
+        first = Bench(HangsOnce(LoopClock()))
+        async with first.working() as worker:
+            worker.take([binding(str(logs), allowed=str(logs))])
+            await is_there.wait()
+        return await after_the_start(Bench(first.runtime, first.store), logs)
+
+    assert asyncio.run(reported()) == (TaskState.RUNNING, (str(logs),) if has_container else ())
