@@ -124,13 +124,11 @@ def in_turn(replica: Replica) -> tuple[NodeName, ...]:
 
 
 def own_node(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
-    """The node with the replica's own copy of a folder to which it writes, if it can run there.
-    Other nodes may have that folder too, with the content of other replicas."""
+    """The node with the replica's own copy of a folder to which it writes or has written, if it can
+    run there. Other nodes may have that folder too, with the content of other replicas."""
     replica = state.replicas[key]
     node = state.nodes.get(replica.bound) if replica.local_paths and replica.bound else None
-    writable = (one.source for one in spec.container.mounts if not one.read_only)
-    written = (path for path in writable if not path.endswith(".sock"))  # a socket has no content
-    if node is None or {*replica.local_paths}.isdisjoint(written):
+    if node is None or not own_paths(state, replica, spec):
         return None
     tied = (state.replicas.get(other) for other in colocation.group(state, key))
     if colocation.leaders(state, key) or any(other and other.home for other in tied):
@@ -142,6 +140,17 @@ def own_node(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
         return None  # it refuses the replica, as with a full disk
     is_free = suits and fits and not is_filled_by_siblings(state, key, spec, node.name)
     return node.name if is_free else None
+
+
+def own_paths(state: State, replica: Replica, spec: TaskSpec) -> frozenset[str]:
+    """The folders of *spec* of which nodes have separate copies, and to which the replica writes,
+    or has written on the node where it last ran."""
+    served = (t for t in state.tasks_in(replica.key) if t.served_since and t.node == replica.bound)
+    mounts = (one for each in (spec, *map(state.spec_of, served)) for one in each.container.mounts)
+    written = {*replica.written_paths, *(one.source for one in mounts if not one.read_only)}
+    bound = (one.source for one in spec.container.mounts)
+    paths = written.intersection(replica.local_paths, bound)
+    return frozenset(path for path in paths if not path.endswith(".sock"))  # it has no content
 
 
 def is_filled_by_siblings(state: State, own: ReplicaKey, spec: TaskSpec, node: NodeName) -> bool:

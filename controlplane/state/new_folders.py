@@ -1,13 +1,17 @@
-"""Warns of newly bound folders that a node may create empty although another node has them."""
+"""Warns of newly bound folders that may be empty, or another copy than the one with the data."""
 
 from collections.abc import Iterator
+from typing import Final
 
 from controlplane.state import bound_paths, diffs
 from controlplane.state.suitability import Suitability
-from controlplane.state.tables import State
+from controlplane.state.tables import Replica, State
 from orb.host_paths import is_a_file, is_everywhere
 from orb.ids import AppKey, ServiceKey
 from orb.spec import AppSpec, ServiceSpec
+
+NAMED_MAX: Final = 3
+"""Replicas that one warning names."""
 
 
 def told(state: State, app: AppKey, spec: AppSpec, earlier: AppSpec | None) -> Iterator[str]:
@@ -41,3 +45,34 @@ def _who_creates(state: State, app: AppKey, service: ServiceSpec, nodes: Suitabi
         asked = f"only {bound_paths.NODES_TRIED_MAX + 1} of more than {most} nodes are asked"
         return f"{asked} before one creates a missing folder"
     return ""
+
+
+def of_renamed(state: State, app: AppKey, spec: AppSpec) -> Iterator[str]:
+    """A warning for each new service that binds a folder of which a removed one has its own copy.
+    The state must be that before the release, which drops the replicas that know their nodes."""
+    names, wanted = state.services_of_app.get(app, ()), diffs.by_name(spec)
+    added = [one for one in spec.services if one.name not in names and not one.is_global]
+    nodes = Suitability(state.nodes)
+    for name in (each for each in names if added and each not in wanted):
+        old = state.services[ServiceKey(*app, name)].spec
+        replicas = state.replicas_in(ServiceKey(*app, name))[: old.replicas]
+        tied = [one for one in replicas if one.local_paths and one.bound in state.nodes]
+        paths = {path for one in tied for path in bound_paths.own_paths(state, one, old.task)}
+        for new in added if paths else ():
+            shared = paths.intersection(one.source for one in new.task.container.mounts)
+            if shared and not _is_led(tied, old, new, nodes):
+                used = ", ".join(f"{one.key.name} on {one.bound}" for one in tied[:NAMED_MAX])
+                yield (
+                    f"warning: {new.name} may start with another copy of "
+                    f"{', '.join(sorted(shared))} than {name} had "
+                    f"({used}{', …' if tied[NAMED_MAX:] else ''}): name the node in `placement`"
+                )
+
+
+def _is_led(tied: list[Replica], old: ServiceSpec, new: ServiceSpec, nodes: Suitability) -> bool:
+    """Whether a volume or its placement takes the *new* service to the nodes of these replicas."""
+    if {*old.task.local_volumes}.intersection(new.task.local_volumes):
+        return all(one.home == one.bound for one in tied)
+    placement = new.task.placement
+    is_there = all(one.bound and nodes.suits(placement, one.bound) for one in tied)
+    return is_there and nodes.count(placement, 2) == 1

@@ -3,8 +3,9 @@
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import bound_paths, indexes
+from controlplane.state import bound_paths, events, indexes
 from controlplane.state.replicas import LACKING_NODES_MAX
+from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Replica, State, Task
 from orb.ids import NodeName
 from orb.lifecycle import TaskState
@@ -31,8 +32,8 @@ def note(state: State, task: Task, report: Report) -> None:
             earlier = (one for one in replica.found_paths if one[0] in lacks[:-1])
             found = (*earlier, *_pairs(state, task, task.node, {*report.found_paths}))
             replica = replace(replica, found_paths=found, missing_paths=report.missing_paths)
-    elif task.state is TaskState.RUNNING and replica.bound != task.node and _binds(state, task):
-        replica = replace(replica, bound=task.node)
+    elif task.state is TaskState.RUNNING and _binds(state, task):
+        replica = _running(state, replica, task)
     if report.made_paths and is_detailed:
         before = (path for node, path in replica.made_paths if node == task.node)
         made = _pairs(state, task, task.node, {*before, *report.made_paths})
@@ -41,6 +42,30 @@ def note(state: State, task: Task, report: Report) -> None:
         indexes.put_replica(state, replica)
     if is_detailed and (missing := {*report.made_paths, *report.missing_paths}):
         _note_local(state, task, missing)
+
+
+def tell(state: State, stamp: Stamp, before: Task, task: Task, report: Report) -> None:
+    """Store an event when a start has ended that created folders: another node may have the data
+    that was meant. A global service has its own on each node."""
+    has_started = before.state < TaskState.RUNNING <= task.state
+    if state.rules < NOTES_EACH_PATH_RULES or not (has_started and report.made_paths):
+        return
+    service = state.services.get(task.replica.owner)
+    paths = sorted(bound_paths.created(state.spec_of(task)).intersection(report.made_paths))
+    if paths and not (service and service.spec.is_global):
+        what = f"created empty on {task.node} for {task.replica.name}: {', '.join(paths)}"
+        events.record(state, stamp, "folder.created", what, events.of_task(task))
+
+
+def _running(state: State, replica: Replica, task: Task) -> Replica:
+    """The replica once the task runs with its paths. What it has written must outlast its tasks:
+    a later revision may only read."""
+    if replica.bound != task.node:
+        replica = replace(replica, bound=task.node, written_paths=())
+    if not replica.local_paths:
+        return replica
+    written = bound_paths.own_paths(state, replica, state.spec_of(task))
+    return replace(replica, written_paths=tuple(sorted(written)))
 
 
 def _pairs(

@@ -17,6 +17,7 @@ from controlplane.state import (
     indexes,
     last_uses,
     lent_data,
+    new_folders,
     own_copies,
     redeclared,
     release_tasks,
@@ -85,8 +86,7 @@ def release(
 ) -> Applied:
     """Create a release, which changes all services at once. The caller has made all checks."""
     old = state.apps.get(key)
-    number = _next_number(state, key, spec)
-    before = None if old is None else state.releases[key][old.release]
+    number, before = _next_number(state, key, spec), current(state, key)
     earlier = None if before is None else before.spec
     restarts = release_tasks.restarted(earlier, spec, origin.restarts, state.rules)
     if origin.is_side_effect:
@@ -127,14 +127,21 @@ def release(
     blobs.put_release(state, made)
     _forget_old(state, key)
     had, hosts = claims.chosen_in(state, key), certificates.hosts_in(state, key)
+    copies = tuple(new_folders.of_renamed(state, key, spec))
     _take_effect(state, stamp, made, origin, going)
     replicas.forgive_for_retry(state, before, made)
-    what = "; ".join(lines) or "nothing but the release has changed"
-    told = f"release {number} of {key.app} by {stamp.author}{reason and f' ({reason})'}: {what}"
-    events.record(state, stamp, "release.made", told, events.of_app(key))
+    _announce(state, stamp, made)
     signed = certificates.told(state, hosts, certificates.hosts_in(state, key))
     notes = (*_chosen(state, key, had), *signed, *scaling.about_replicas(state, made, earlier))
-    return Applied(number=number, details=(*lines, *notes, *redeclared.told(state, made, earlier)))
+    warnings = redeclared.told(state, made, earlier)
+    return Applied(number=number, details=(*lines, *notes, *warnings, *copies))
+
+
+def _announce(state: State, stamp: Stamp, made: Release) -> None:
+    what = "; ".join(made.changes) or "nothing but the release has changed"
+    by = f"{stamp.author}{made.reason and f' ({made.reason})'}"
+    told = f"release {made.number} of {made.app.app} by {by}: {what}"
+    events.record(state, stamp, "release.made", told, events.of_app(made.app))
 
 
 def _may_cure(state: State, origin: Origin, spec: AppSpec, before: Release | None) -> bool:

@@ -69,6 +69,7 @@ def _store(state: State, stamp: Stamp, before: Task, after: Task, seen: Report) 
     is_to_blame = not seen.unseen
     replicas.note(state, stamp, before, after, is_to_blame=is_to_blame, is_attempt=not has_looked)
     path_reports.note(state, after, seen)
+    path_reports.tell(state, stamp, before, after, seen)
 
 
 def _is_news(task: Task, seen: Report) -> bool:

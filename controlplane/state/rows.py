@@ -158,6 +158,8 @@ class Replica:
     local_paths: tuple[str, ...] = ()
     """Bound folders that were missing on the node of one replica while another replica had them: so
     nodes do not share their content. Since rules 3."""
+    written_paths: tuple[str, ...] = ()
+    """Those of *local_paths* to which it has written on the node *bound*. Since rules 3."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from controlplane.scheduler import schedule
-from controlplane.state.commands import RegisterNode
+from controlplane.state.commands import Applied, ApplyApp, RegisterNode
 from orb.ids import NodeName
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import Mount, Placement, Port, PublishMode, ServiceSpec, UpdateConfig
-from tests.factories import a_service_spec, a_task_spec, some_facts, some_resources
+from tests.factories import a_service_spec, a_task_spec, an_app_spec, some_facts, some_resources
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_shared_folders import DATA, MORE, NEVER, STOP_FIRST, without_paths
 from tests.reconcilers.test_taken_room import sized
@@ -192,3 +192,84 @@ def test_the_old_version_returns_beside_its_copy_if_another_replica_has_no_room_
         toy.do(RegisterNode(facts=some_facts(name, cpus=cpus, memory_gib=64)))
     toy.run(30, step_ms=3_000)
     assert [one for one in toy.living() if small in one] == [f"{small}@{own} r1 RUNNING"]
+
+
+READ_ONLY = replace(DATA, read_only=True)
+
+
+def with_a_former_copy(mount: Mount = DATA) -> Real:
+    """web/1 has its folder on n3, and a former replica has left one on n2."""
+    toy = Real(nodes=3)
+    without_paths(toy)
+    for replicas in (1, 2, 1):
+        release(toy, web(replicas, mount))
+    assert toy.where("web/1") == ["n3"]
+    return toy
+
+
+def test_a_replica_keeps_the_copy_that_it_wrote_when_the_bind_becomes_read_only() -> None:
+    toy = with_a_former_copy()
+    for number in range(2, 10):  # until no task that wrote is left
+        status = release(toy, web(1, READ_ONLY, image=f"web:{number}"))
+        assert (status, toy.where("web/1")) == (ReleaseStatus.DONE, ["n3"])
+    toy.set_availability(NodeName("n3"), Availability.DRAINING)
+    toy.run(60, step_ms=2_000)
+    assert toy.where("web/1") == ["n2"]
+    toy.set_availability(NodeName("n3"), Availability.ACTIVE)
+    newer = replace(web(1, READ_ONLY), update=UpdateConfig())
+    assert (release(toy, newer), toy.where("web/1")) == (ReleaseStatus.DONE, ["n3"])
+
+
+def test_a_replica_that_has_only_read_its_folder_may_move() -> None:
+    toy = with_a_former_copy(READ_ONLY)
+    newer = replace(web(1, READ_ONLY, image="web:2"), update=UpdateConfig())
+    assert (release(toy, newer), toy.where("web/1")) == (ReleaseStatus.DONE, ["n2"])
+
+
+ANOTHER_COPY = (
+    "warning: store may start with another copy of /srv/data than web had (web/1 on n3): name the"
+    " node in `placement`"
+)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "on", "expected"),
+    [
+        (DATA, DATA, "", [ANOTHER_COPY]),
+        (DATA, READ_ONLY, "", [ANOTHER_COPY]),
+        (DATA, DATA, "n2", [ANOTHER_COPY]),
+        (DATA, DATA, "n3", []),
+        (DATA, MORE, "", []),
+        (READ_ONLY, READ_ONLY, "", []),
+    ],
+)
+def test_a_rename_warns_if_nodes_have_separate_copies(
+    before: Mount, after: Mount, on: str, expected: list[str]
+) -> None:
+    placement = Placement(constraints=(f"node.name == {on}",) if on else ())
+    store = a_service_spec("store", replicas=1, mounts=(after,), placement=placement)
+    answer = with_a_former_copy(before).do(ApplyApp(environment="default", spec=an_app_spec(store)))
+    assert isinstance(answer, Applied)
+    assert [line for line in answer.details if line.startswith("warning")] == expected
+
+
+def created(toy: Real) -> list[str]:
+    return [one.message for one in toy.state.events if one.kind == "folder.created"]
+
+
+def test_an_event_names_each_folder_that_is_created_empty_and_its_node() -> None:
+    toy = Real(nodes=3)
+    having = without_paths(toy)
+    having.update([("n2", DATA.source), ("n1", MORE.source)])
+    release(toy, web(1, DATA))
+    assert created(toy) == []
+    release(toy, web(1, DATA, MORE))
+    release(toy, web(1, DATA, MORE, image="web:2"))
+    assert created(toy) == ["created empty on n2 for web/1: /srv/more"]
+
+
+def test_an_event_names_the_node_that_creates_a_folder_in_a_large_cluster() -> None:
+    toy = Real(nodes=22)
+    without_paths(toy).add(("n9", DATA.source))
+    release(toy, web(1, DATA))
+    assert created(toy) == [f"created empty on {toy.where('web/1')[0]} for web/1: /srv/data"]

@@ -83,3 +83,15 @@ def test_what_a_node_has_and_lacks_is_known_until_the_next_revision(
     replicas.forgive(state, a_service_key())
     replica = state.replicas[a_replica_key()]
     assert (replica.found_paths, replica.missing_paths) == ((), ())
+
+
+@pytest.mark.parametrize("end", [TaskState.RUNNING, TaskState.FAILED])
+@pytest.mark.parametrize(("rules", "count"), [(2, 0), (3, 1)])
+def test_a_created_folder_is_told_once(rules: int, count: int, end: TaskState) -> None:
+    state = a_state()
+    state.rules = rules
+    seen = Report(task=TaskId(1), state=TaskState.STARTING, made_paths=("/srv", "/other"))
+    for each in (seen, replace(seen, state=end), replace(seen, state=TaskState.FAILED)):
+        report(state, each)
+    told = [(one.node, one.message) for one in state.events if one.kind == "folder.created"]
+    assert told == [("n1", "created empty on n1 for web/1: /srv")] * count
