@@ -1,22 +1,18 @@
 """Keeps the majority of a database cluster when a release replaces an unfinished one.
 
 The new release begins with the first member again. That one waits while a later member is still
-down for its update. Members ran the same program, each with its own volumes at the same paths, and
-the later ones need the earlier ones healthy. The wait has a limit, because the new release may be
-their only repair.
+down for its update. The wait has a limit, because the new release may be its only repair.
 """
 
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-from controlplane.reconcilers.indirect_dependencies import needed_healthy
+from controlplane.reconcilers.member_likeness import data_by_path, later_members, member_links
 from controlplane.reconcilers.replica_tasks import Place, ended_by_itself
 from controlplane.reconcilers.survey import Survey
-from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import last_done
-from controlplane.state.tables import Release, Service
-from orb.ids import Millis, ServiceKey
-from orb.images import repository_of
-from orb.spec import MountKind, ServiceSpec, TaskSpec
+from controlplane.state.tables import Service, State
+from orb.ids import AppKey, Millis, ServiceKey
 
 WAITS_MS_MAX: Final = Millis(5 * 60_000)
 """How long a member waits at most; never more than half of its deadline."""
@@ -24,20 +20,20 @@ WAITS_MS_MAX: Final = Millis(5 * 60_000)
 
 def awaited_members(survey: Survey, service: Service) -> list[Place]:
     """The replicas of later members that must be ready before this one, which serves, stops."""
-    state, release, paths = survey.state, survey.release_of(service), _data_paths(service.spec)
-    if release is None or not paths or service.opened in {0, service.revision}:
+    state, release, data = survey.state, survey.release_of(service), data_by_path(service.spec.task)
+    if release is None or not data or service.opened in {0, service.revision}:
         return []
     good = last_done(state, release.app, release.number)
     if good is None or good.number == release.number - 1 or not _serves(survey, service):
         return []
     half = 0 if service.spec.rollout is None else service.spec.rollout.deadline_ms // 2
     began = survey.now - min(half or WAITS_MS_MAX, WAITS_MS_MAX)
-    if not began < service.since <= survey.now:
+    if service.since <= began:  # a time in the future stays only until `clock` has corrected it
         return []
     return [
         place
-        for member in _later_members(survey, service, good)
-        for place in survey.kept.get(member.key, ())
+        for member in _later_members(survey, service)
+        for place in survey.kept.get(member, ())
         if _is_down_for_update(place, since=good.number) and _is_expected(place, began)
     ]
 
@@ -67,40 +63,35 @@ def _is_expected(place: Place, began: int) -> bool:
     return any(task.revision != last.revision for task in place.wanted)
 
 
-def _later_members(survey: Survey, first: Service, good: Release) -> list[Service]:
-    """The members that need the *first* one healthy, perhaps through other members."""
-    state, app, specs = survey.state, first.key.owner, by_name(good.spec)
-    own = specs.get(first.key.service)
-    alike = {name for name, spec in specs.items() if own and _are_members(own, spec)}
-    services = (state.services[ServiceKey(*app, name)] for name in state.services_of_app[app])
-    others = [one for one in services if one.key.service in alike]
-    found = {first.key.service: first}
-    while more := {
-        one.key.service: one
-        for one in others
-        if one.key.service not in found and any(name in found for name in needed_healthy(one))
-    }:
-        found |= more
-    return list(found.values())[1:]
+def leaves_members_short(survey: Survey, service: Service) -> bool:
+    """Whether the service is a member that is down altogether, so that no later one may stop."""
+    return not _serves(survey, service) and bool(_later_members(survey, service))
 
 
-def _are_members(one: ServiceSpec, other: ServiceSpec) -> bool:
-    """Paths alone do not tell: many programs use `/data`, and workers share their app's volume."""
-    return (
-        _data_paths(one) == _data_paths(other)
-        and {*one.task.named_volumes} != {*other.task.named_volumes}
-        and _run_the_same(one.task, other.task)
-    )
+def links_of(state: State, app: AppKey) -> dict[str, list[str]]:
+    """The members of the app's clusters with those that they need; none before a good release."""
+    good = last_done(state, app, state.apps[app].release + 1) if app in state.apps else None
+    if good is None:
+        return {}
+    names = state.services_of_app.get(app, ())
+    return member_links(good.spec, (state.services[ServiceKey(*app, one)].spec for one in names))
 
 
-def _run_the_same(one: TaskSpec, other: TaskSpec) -> bool:
-    """The health check tells too: `build` without `image` names each image after its service."""
-    check, other_check = (each.healthcheck and each.healthcheck.test for each in (one, other))
-    if check and check == other_check:
-        return True
-    return repository_of(one.container.image) == repository_of(other.container.image)
+def is_member(survey: Survey, service: Service) -> bool:
+    """Whether the service is a member of a database cluster."""
+    if not data_by_path(service.spec.task):
+        return False
+    name, links = service.key.service, _links(survey, service.key.owner)
+    return name in links or any(name in needed for needed in links.values())
 
 
-def _data_paths(spec: ServiceSpec) -> frozenset[str]:
-    mounts = spec.task.container.mounts
-    return frozenset(mount.target for mount in mounts if mount.kind is MountKind.VOLUME)
+def _later_members(survey: Survey, first: Service) -> list[ServiceKey]:
+    app = first.key.owner
+    names = later_members(_links(survey, app), first.key.service)
+    return [ServiceKey(*app, name) for name in names]
+
+
+def _links(survey: Survey, app: AppKey) -> Mapping[str, Sequence[str]]:
+    if app not in survey.member_links:
+        survey.member_links[app] = links_of(survey.state, app)
+    return survey.member_links[app]

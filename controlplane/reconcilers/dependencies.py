@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import partial
 
-from controlplane.reconcilers.cluster_members import awaited_members
+from controlplane.reconcilers.cluster_members import awaited_members, leaves_members_short
 from controlplane.reconcilers.data_in_use import (
     data_in_use,
     has_lost_data,
@@ -19,7 +19,12 @@ from controlplane.reconcilers.data_in_use import (
 )
 from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.impossible_exchange import why_exchange_waits
-from controlplane.reconcilers.indirect_dependencies import first_links, is_given_up, updates_ahead
+from controlplane.reconcilers.indirect_dependencies import (
+    first_links,
+    is_given_up,
+    takes_turns,
+    updates_ahead,
+)
 from controlplane.reconcilers.replica_tasks import (
     Place,
     has_succeeded,
@@ -229,11 +234,15 @@ def unmet(survey: Survey, service: Service) -> Iterator[tuple[ServiceKey, str]]:
 
 
 def _is_updating(survey: Survey, other: Service) -> bool:
+    """Whether it has data and is being updated."""
+    if not takes_turns(survey, other):
+        return False
     if _was_complete(survey.state, other) or _is_met(survey, other, Condition.HEALTHY):
         return False
     places = list(_places(survey, other))
     left = [one for one in places if not (one and _meets(one, Condition.HEALTHY))]
-    return not is_given_up(survey, other, left, of=len(places))
+    goes_on = is_given_up(survey, other, left, of=len(places))
+    return not goes_on or leaves_members_short(survey, other)
 
 
 def _unmet(survey: Survey, service: Service, dependency: Dependency) -> str | None:

@@ -8,12 +8,14 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from graphlib import CycleError, TopologicalSorter
 from typing import Final
 
+from controlplane.reconcilers.cluster_members import is_member
 from controlplane.reconcilers.failing import has_failed_with_newest
+from controlplane.reconcilers.member_likeness import needed_healthy
 from controlplane.reconcilers.replica_tasks import Place, is_over, place_of
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.tables import Service
 from orb.ids import Millis
-from orb.spec import Condition, FailureAction
+from orb.spec import FailureAction
 
 SERVED_MS: Final = Millis(60_000)
 """A replica that crashes after it has served for so long is expected to return as it was."""
@@ -24,12 +26,17 @@ RETURNS_WITHIN_MS: Final = Millis(60_000)
 def first_links(survey: Survey, service: Service) -> list[str]:
     """The dependencies behind which it awaits updates, if it has data and has run. One that failed
     before its release and is down has nothing to lose, and that release may be its repair."""
-    if not service.opened or not service.is_stateful:
+    if not service.opened or not takes_turns(survey, service):
         return []
     state = survey.state
     places = (place_of(state, service, one.key) for one in state.replicas_in(service.key))
     is_down = service.was_failing and not any(one and _is_alive(survey, one) for one in places)
-    return [] if is_down else needed_healthy(service)
+    return [] if is_down else needed_healthy(service.spec)
+
+
+def takes_turns(survey: Survey, service: Service) -> bool:
+    """Whether it has data. Bound folders count only for members: most hold logs or settings."""
+    return service.is_stateful or is_member(survey, service)
 
 
 def _is_alive(survey: Survey, place: Place) -> bool:
@@ -54,26 +61,20 @@ def is_given_up(survey: Survey, service: Service, places: Sequence[Place | None]
     return all(place and has_failed_with_newest(survey, release, place) for place in places)
 
 
-def needed_healthy(service: Service) -> list[str]:
-    """The services that it requires with `service_healthy`."""
-    required = (one for one in service.spec.depends_on if one.required)
-    return [one.service for one in required if one.condition is Condition.HEALTHY]
-
-
 def updates_ahead(
     services: Iterable[Service], is_updating: Callable[[Service], bool]
 ) -> Mapping[str, str]:
-    """For the *services* of an app by name: one with data that is being updated, and that they are
-    or need healthy, perhaps through others. Empty if they depend on each other in a cycle."""
+    """For the *services* of an app by name: one that *is_updating*, and that they are or need
+    healthy, perhaps through others. Empty if they depend on each other in a cycle."""
     by_name = {service.key.service: service for service in services}
-    needs = {name: needed_healthy(service) for name, service in by_name.items()}
+    needs = {name: needed_healthy(service.spec) for name, service in by_name.items()}
     try:
         order = [name for name in TopologicalSorter(needs).static_order() if name in by_name]
     except CycleError:
         return {}
     found: dict[str, str] = {}
     for name in order:
-        if by_name[name].is_stateful and is_updating(by_name[name]):
+        if is_updating(by_name[name]):
             found[name] = name
         elif ahead := next((found[one] for one in needs[name] if one in found), None):
             found[name] = ahead

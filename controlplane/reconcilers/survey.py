@@ -44,6 +44,8 @@ class Survey(TaskSurvey):
     """Caches which services may start no tasks at all, because others take over their data."""
     updates_ahead: dict[AppKey, Mapping[str, str]] = field(default_factory=dict)
     """Caches for each service an update of one with data that it needs, perhaps indirectly."""
+    member_links: dict[AppKey, Mapping[str, Sequence[str]]] = field(default_factory=dict)
+    """Caches for the members of database clusters which other members they need."""
     exchange_waits: dict[ServiceKey, bool] = field(default_factory=dict)
     """Caches, by the first service of an exchange of data, whether one waits for other services."""
     exchange_in_use: dict[ServiceKey, str | None] = field(default_factory=dict)
