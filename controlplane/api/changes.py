@@ -13,6 +13,7 @@ from controlplane.api.checks import (
 from controlplane.api.former_secrets import still_restored
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.look import Look
+from controlplane.api.majorities import risks_of_change, warnings_of
 from controlplane.api.reading import only_at_the_leader
 from controlplane.api.requests import (
     app_named,
@@ -44,11 +45,12 @@ from controlplane.state.commands import (
 from controlplane.state.forgotten import FORGETTING_RULES, key_of
 from controlplane.state.nodes import JOBS_RULES
 from controlplane.state.secrets import ROLLED_MAX
+from controlplane.state.tables import State
 from orb import telemetry
 from orb.clock import Clock
 from orb.constraints import check_label
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
-from orb.ids import Millis, NodeName, ServiceKey
+from orb.ids import AppKey, Millis, NodeName, ServiceKey
 from orb.lifecycle import Availability
 from orb.logs import Logger
 from orb.spec import REPLICAS_MAX
@@ -135,7 +137,7 @@ class Changes:
         notes += notes_on_data_elsewhere(state, app_named(command), command.spec)
         if request.origin and state.rules >= ORIGINS_RULES:
             command = replace(command, origin=request.origin)
-        reply = _reply(command.spec.name, await self._measured(command, request, author, trace))
+        reply = await self._released(state, app_named(command), command, request, author, trace)
         reply.changes.extend(notes)
         return reply
 
@@ -158,8 +160,9 @@ class Changes:
     async def undo(self, request: pb.UndoRequest, author: str, trace: str) -> pb.ApplyReply:
         """Restore an app to a kept release."""
         command = undo_command(request)
-        await checks.check_undo((await self._reading.look(stale=False)).state, command)
-        return _reply(command.app.app, await self._measured(command, request, author, trace))
+        state = (await self._reading.look(stale=False)).state
+        await checks.check_undo(state, command)
+        return await self._released(state, command.app, command, request, author, trace)
 
     async def restart(self, request: pb.RestartRequest, author: str, trace: str) -> pb.ApplyReply:
         """Replace the tasks of services without a change of their specs."""
@@ -168,8 +171,9 @@ class Changes:
             services=tuple(request.services),
             reason=reason_of(request.reason),
         )
-        checks.check_restart((await self._reading.look(stale=False)).state, command)
-        return _reply(command.app.app, await self._measured(command, request, author, trace))
+        state = (await self._reading.look(stale=False)).state
+        checks.check_restart(state, command)
+        return await self._released(state, command.app, command, request, author, trace)
 
     async def steer(self, request: pb.SteerRequest, author: str) -> pb.SteerReply:
         """Pause, resume or promote a rollout."""
@@ -300,6 +304,16 @@ class Changes:
             await self._proposer.propose(ForgetUser(user=f"server:{name}"), author=author)
         except OrbError as error:  # the server is removed in any case
             log.warning("a new server of that name would renew the access", name=name, why=error)
+
+    async def _released(
+        self, state: State, app: AppKey, command: Command, request: _Numbered, *origin: str
+    ) -> pb.ApplyReply:
+        """Propose a release, and warn if it endangers the majority of a database cluster."""
+        risks = risks_of_change(state, app)
+        reply = _reply(app.app, await self._measured(command, request, *origin))
+        if risks:
+            reply.changes.extend(warnings_of(risks, (await self._reading.look(stale=True)).state))
+        return reply
 
     async def _proposed(
         self, command: Command, request: _Numbered, author: str, trace: str = ""

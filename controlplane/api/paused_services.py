@@ -1,13 +1,22 @@
-"""Explains why a service is down while a person has paused its release."""
+"""Explains why a service is down while its release is paused."""
 
+from collections.abc import Sequence
+
+from controlplane.api.former_secrets import before_new_secrets
 from controlplane.api.look import Look, option_for
+from controlplane.api.nodes import listed
 from controlplane.reconcilers.dependencies import unmet, why_work_waits
+from controlplane.reconcilers.replica_tasks import ended_by_itself
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
+from controlplane.reconcilers.updated import keeps_new_version
+from controlplane.state.finishing import is_meant_to_end
+from controlplane.state.former_revisions import HELD, last_done
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.predecessors import awaited_by
-from controlplane.state.tables import Service
+from controlplane.state.tables import Service, Task
 from controlplane.state.view import View
+from orb.lifecycle import TaskState
 
 
 def why_down_in_pause(look: Look, service: Service) -> str:
@@ -26,6 +35,50 @@ def why_down_in_pause(look: Look, service: Service) -> str:
         return ""
     resume = f"orbctl rollout resume {app.key.app}{option_for(state, app.key.environment)}"
     return f"it is down until `{resume}`: it waits for {held.key.service}, which the pause holds"
+
+
+def why_no_return(look: Look, service: Service) -> str:
+    """Why replicas that are down with the new version do not get the old one, although their
+    release is paused or has failed, and what a person can do; empty if there are none."""
+    state, app = look.state, look.state.apps.get(service.key.owner)
+    release = None if app is None else state.releases[app.key][app.release]
+    if app is None or release is None or release.status not in HELD or release.automatic:
+        return ""
+    survey, good = survey_of(View(state=state), look.now), last_done(state, app.key, app.release)
+    old = survey.returnable_revision(service)
+    if good is None or old is None:
+        return ""
+    names = [
+        one.key.name
+        for one in state.replicas_in(service.key)
+        if survey.keeps(service, one) and keeps_new_version(state, one.key, old)
+        if _is_down_by_itself(survey, state.tasks_in(one.key))
+    ]
+    if not names:
+        return ""
+    secrets = " --with-secrets" if before_new_secrets(state, release) else ""
+    option = option_for(state, app.key.environment)
+    undo = f"orbctl undo {app.key.app} {good.number}{secrets}{option}"
+    return (
+        f"{listed(names)} {'is' if len(names) == 1 else 'are'} down, and the old version does not "
+        "return by itself, because the new one may have upgraded the data: apply a corrected "
+        f"version, or use `{undo}` if the old one can still read the data"
+    )
+
+
+def _is_down_by_itself(survey: Survey, tasks: Sequence[Task]) -> bool:
+    """Whether the replica is not ready, and its program is the cause, not its node."""
+    wanted = (task for task in tasks if task.wanted)
+    if any(task.ready or task.node is None or task.node in survey.silent for task in wanted):
+        return False
+    for task in sorted(tasks, key=lambda task: -task.id):
+        if task.state is TaskState.LOST:
+            return False
+        if task.state is TaskState.FAILED or ended_by_itself(task):
+            return not is_meant_to_end(survey.state.services[task.replica.owner].spec, task)
+        if task.served_since:
+            return True
+    return False
 
 
 def _held_dependency(survey: Survey, service: Service) -> Service | None:

@@ -14,6 +14,7 @@ from controlplane.api.checks import (
     notes_on_same_project,
 )
 from controlplane.api.kept_settings import with_kept_settings
+from controlplane.api.majorities import risks_of_change, warnings_of
 from controlplane.api.requests import app_named, apply_command, undo_command
 from controlplane.proposer import refusal
 from controlplane.rehearse.outcome import plan_of
@@ -77,4 +78,6 @@ def _rehearse(state: State, command: ApplyApp | UndoRelease, app: AppKey, now: M
     course = play(state, command, app, now)
     if isinstance(course.answer, Refused):
         raise refusal(course.answer)
-    return plan_of(course)
+    view = plan_of(course)
+    warnings = warnings_of(risks_of_change(state, app), course.after)
+    return replace(view, changes=(*view.changes, *warnings))

@@ -2,15 +2,18 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import cache, partial
 from typing import Final
 
 from controlplane.api.former_secrets import before_new_secrets
 from controlplane.api.look import Filter, Look, option_for, reported
+from controlplane.api.majorities import majority_problems
 from controlplane.api.nodes import listed, natural
-from controlplane.api.paused_services import why_down_in_pause
+from controlplane.api.paused_services import why_down_in_pause, why_no_return
 from controlplane.api.replicas import NO_REASON, StateReason, state_reason
 from controlplane.api.services import Count, count_of, has_done_its_work
 from controlplane.api.shares import remarks, routed_share
+from controlplane.reconcilers.cluster_members import WAITS_MS_MAX, awaited_members
 from controlplane.reconcilers.deadlines import way_out, why_it_stays
 from controlplane.reconcilers.dependencies import unmet, why_it_cannot_complete
 from controlplane.reconcilers.failing import is_watched
@@ -43,9 +46,11 @@ PHASES_MAX: Final = 5
 def rollouts(look: Look, wanted: Filter) -> Iterator[RolloutView]:
     """The rollouts of the requested services, by app and service."""
     survey, index = _survey(look), look.state.index
+    majorities = cache(partial(majority_problems, look.state))
     for key in wanted.services(look.state):
         if index != look.state.index:  # it changes while a long list is made
             survey, index = _survey(look), look.state.index
+            majorities.cache_clear()
         service, app = look.state.services.get(key), look.state.apps.get(key.owner)
         if service is None or app is None or key.service in app.outgoing:
             continue
@@ -60,6 +65,9 @@ def rollouts(look: Look, wanted: Filter) -> Iterator[RolloutView]:
             if not held and (way := _way_out(survey, service, release)):
                 message = "; ".join(filter(None, (view.message, way)))
                 view = replace(view, message=message, cause=view.cause or way)
+            if risk := majorities(app.key).get(key.service):
+                message = "; ".join(filter(None, (view.message, risk)))
+                view = replace(view, message=message, cause=view.cause or risk)
             yield replace(view, health=health.value, failure=why)
 
 
@@ -115,6 +123,11 @@ def _indirect_wait(survey: Survey, service: Service) -> str:
     first = None if service.is_open else next(unmet(survey, service), None)
     if first is None or any(one.service == first[0].service for one in service.spec.depends_on):
         return ""
+    if down := [one for one in awaited_members(survey, service) if one.service.key == first[0]]:
+        return (
+            f"{service.key.service} waits for {down[0].replica.key.name}, which is down for its "
+            f"update; after {WAITS_MS_MAX // 60_000} minutes at most it stops without that"
+        )
     return f"{service.key.service} needs {first[0].service} through others, which is updated first"
 
 
@@ -210,6 +223,8 @@ def _view(look: Look, service: Service, release: Release, last_phase: str) -> Ro
     why = StateReason(release.message, release.message)
     why = why if release.message else _obstacle(look, service, release)
     down = "" if count.ready else why_down_in_pause(look, service)
+    if count.ready < count.desired:
+        down = down or why_no_return(look, service)
     return RolloutView(
         environment=service.key.environment,
         app=service.key.app,

@@ -8,8 +8,10 @@ from typing import Final
 
 from controlplane.api import agreement, capacity, certificates, mesh, registries
 from controlplane.api.look import Filter, Look, amounts, reported
+from controlplane.api.majorities import majority_problems
 from controlplane.api.misplaced_replicas import why_misplaced
 from controlplane.api.nodes import listed, natural, obstacles
+from controlplane.api.paused_services import why_no_return
 from controlplane.api.rollouts import under_way
 from controlplane.api.services import is_in_trouble, services, why_nowhere
 from controlplane.api.traffic import problems, refusal, unanswered
@@ -19,7 +21,7 @@ from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
 from controlplane.state.forgotten import how_to_return
 from controlplane.state.former_revisions import is_outgoing
 from orb.cluster import ServerView, ServiceView, StatusView
-from orb.ids import Millis, NodeName, ServiceKey
+from orb.ids import AppKey, Millis, NodeName, ServiceKey
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
 from orb.resources import Resources
 from orb.tls_renewal import REMEDY, RENEW, STOP_SERVERS_FIRST, day, ends_soon
@@ -113,6 +115,7 @@ def _problems(look: Look, views: tuple[ServiceView, ...]) -> Iterator[str]:
         lambda: registries.problems(look.state, look.refusals),
         lambda: capacity.problems(look),
         *(partial(_of_service, look, view) for view in views),
+        lambda: _of_majorities(look, views),
         lambda: _of_drains(look),
         lambda: certificates.problems(look),
         lambda: _of_identities(look),
@@ -221,12 +224,22 @@ def _of_service(look: Look, view: ServiceView) -> Iterator[str]:
         yield f"{_name(view)}: {unknown}"
     if is_in_trouble(view):
         yield f"{_name(view)}: {view.message}"
+        if key in look.state.services and (why := why_no_return(look, look.state.services[key])):
+            yield f"{_name(view)}: {why}"
     elif again := _fails_repeatedly(look, view):
         yield f"{_name(view)}: {again}"
     if misplaced := why_misplaced(look, key):
         yield f"{_name(view)}: {misplaced}"
     if nowhere := why_nowhere(look, key, view):
         yield f"{_name(view)}: {nowhere}"
+
+
+def _of_majorities(look: Look, views: tuple[ServiceView, ...]) -> Iterator[str]:
+    troubled = (AppKey(view.environment, view.app) for view in views if is_in_trouble(view))
+    for app in dict.fromkeys(troubled):
+        where = "" if app.environment == "default" else f" in {app.environment}"
+        for line in dict.fromkeys(majority_problems(look.state, app).values()):
+            yield f"{app.app}{where}: {line}"
 
 
 def _fails_repeatedly(look: Look, view: ServiceView) -> str:
