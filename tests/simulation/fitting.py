@@ -24,6 +24,8 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
         return True
     if home is not None and has_data_elsewhere(state, service, task, home):
         return True
+    if home is not None and _returns_to_copy_apart(state, service, task, home):
+        return True
     if most and len(state.replicas_in(service.key)) > most * _nodes_of_shared_data(state, service):
         return True
     shared = set() if home else _homes_of_sharers(state, task.replica)
@@ -62,6 +64,22 @@ def has_data_elsewhere(state: State, service: Service, task: Task, home: NodeNam
         if _stopped_service_has_it_elsewhere(state, service, volume, home):
             return True
     return False
+
+
+def _returns_to_copy_apart(state: State, service: Service, task: Task, home: NodeName) -> bool:
+    """Whether the successor gets a volume back that it has left at *home*, and must share it with a
+    replica of another service that runs with its own copy on another node."""
+    key = task.replica
+    back = {*service.spec.task.local_volumes}.difference(state.spec_of(task).local_volumes)
+    left = state.nodes[home].left if home in state.nodes else ()
+    back = {one for one in back if f"{key.environment}.{key.app}.{one}/{key.number}" in left}
+    return any(
+        other.wanted and other.node not in {None, home}
+        for sharer in colocation.sharing(state, key)
+        if sharer.owner != service.key
+        for other in state.tasks_in(sharer)
+        if back.intersection(state.spec_of(other).local_volumes)
+    )
 
 
 def _stopped_service_has_it_elsewhere(
