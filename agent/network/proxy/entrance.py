@@ -23,9 +23,8 @@ backend {TO_HTTPS}
     mode http
     stick-table type integer size 10k expire 10s store http_req_rate(10s)
     http-request track-sc1 var(txn.visit) if {{ var(txn.visit) -m found }}
-    http-request set-var(txn.had_tls) bool(true) if {{ sc1_http_req_rate ge {CIRCLES_MIN} }}
     http-request set-var(txn.status) var(txn.host) \
-if {{ var(txn.had_tls) -m bool }} {{ var(txn.host) -m reg ^[a-z0-9.-]+$ }}
+if {{ sc1_http_req_rate ge {CIRCLES_MIN} }} {{ var(txn.host) -m reg ^[a-z0-9.-]+$ }}
     http-request set-var(txn.took) src if {{ var(txn.status) -m found }}
     http-request redirect prefix https://%[var(txn.host)] code 307
 """.rstrip().split("\n")
@@ -70,11 +69,11 @@ _SAYS_TLS: Final = (
     "{ req.hdr(CloudFront-Forwarded-Proto) -i -m str https }",
 )
 _CAME_BY_TLS: Final = (
-    f"    http-request set-var(txn.had_tls) bool(true) if {' || '.join(_SAYS_TLS)}",
     "    http-request set-var(txn.for) req.hdr(X-Forwarded-For)",
+    f"    http-request set-var(txn.for) str(tls) if {' || '.join(_SAYS_TLS)}",
 )
-"""The headers with which a CDN that speaks HTTP to the nodes reports TLS. Whether it is trusted is
-checked separately."""
+"""Names the visitor behind a CDN that speaks HTTP to the nodes, trusted or not. All requests for
+which it reports TLS count as one visitor. A single one shows no loop: any client can send it."""
 _BY: Final[Mapping[str, str]] = {
     "host": "var(txn.host),concat(,txn.path,/)",
     "domain": "var(txn.host),regsub(^[^.]+,),concat(,txn.path,/)",

@@ -422,7 +422,11 @@ def test_who_is_redirected_behind_a_balancer_that_is_not_named_is_told_of(tmp_pa
         await ask(80, a_request(), address=ADDRESS)
         await until(lambda: bool(lines))
         assert not await heard(), "a visitor without TLS is sent there once"
-        await ask(80, a_request("/", "X-Forwarded-Proto: https"), address=ADDRESS)
+        secure = a_request("/", "X-Forwarded-Proto: https")
+        await ask(80, secure, address=ADDRESS)
+        await until(lambda: len(lines) == 2)
+        assert not await heard(), "any client can send this header"
+        await ask(80, *[secure] * 5, address=ADDRESS)
         await patiently(heard)
         assert circles.found() == {"a.example": HERE}
         circles = Circles()
