@@ -114,7 +114,7 @@ BUGS = (
     Bug(
         "stops-before-proxies-know",
         "controlplane/dispatcher/connection_draining.py",
-        "if is_over or settled.is_so(task_id, version):",
+        "if now - leaving.unrouted_at >= max(limits, default=0):",
         "if True:",
         "tests/dispatcher",
     ),

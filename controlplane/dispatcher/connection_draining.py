@@ -1,5 +1,8 @@
 """Delays the stop of a task until no proxy sends it requests and none is in progress.
 
+A sidecar may serve the ports of the task whose network it has joined. So it also waits for the
+requests of that task, if that has left the routes.
+
 Has no side effects except its own memory; times are from a monotonic clock. Only the leader keeps
 this data: a new leader starts again, and delays a stop at most a little longer.
 """
@@ -12,6 +15,7 @@ from typing import Final
 from controlplane.dispatcher.routes import Routes
 from controlplane.state.indexes import served_by
 from controlplane.state.tables import Node, State, Task
+from orb.colocation import service_in
 from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired, NodeStatus, TaskState
 from orb.routes import Seen
@@ -42,7 +46,9 @@ class Leaving:
     grace_ms: Millis
     """How long requests in progress may take after the last proxy has applied the new routes."""
     version: int | None = None
-    """The first version of the routes without the task; None if there is none yet."""
+    """The first version of the routes without *drained*; None if there is none yet."""
+    drained: tuple[Task, ...] = ()
+    """The tasks whose requests it may be answering, known together with *version*."""
     unrouted_at: Millis | None = None
     """Since when no relevant proxy sends the task new requests."""
 
@@ -120,7 +126,7 @@ class Handover:
         """Whether the task, which is to stop, must not be told yet. `release` frees it later."""
         if task.id in self._released:
             return False
-        if not _gets_requests(task):
+        if not _gets_requests(self._state, task):
             self._released[task.id] = None  # a stop that was told is never withdrawn
             return False
         if task.id not in self.leaving:
@@ -143,23 +149,26 @@ class Handover:
         self._served.clear()
         free: list[Task] = []
         for task_id, leaving in list(self.leaving.items()):
-            version = self._version(task_id, leaving)
-            if version is None or (oldest is not None and oldest < version):
+            task = self._state.tasks[task_id]
+            version = self._version(task, leaving)
+            if version is None or (leaving.drained and oldest is not None and oldest < version):
                 continue
             if leaving.unrouted_at is None:
                 leaving.unrouted_at = now
-            is_over = now - leaving.unrouted_at >= self._limit(task_id, leaving, settled, now)
-            if is_over or settled.is_so(task_id, version):
+            busy = (one for one in leaving.drained if not settled.is_so(one.id, version))
+            limits = (self._limit(one, task_id, settled, now) for one in busy)
+            if now - leaving.unrouted_at >= max(limits, default=0):
                 self.let_go(task_id)
-                free.append(self._state.tasks[task_id])
+                free.append(task)
         return free
 
-    def _limit(self, task_id: TaskId, leaving: Leaving, settled: "_Settled", now: Millis) -> Millis:
-        """How long requests of the task may take."""
-        task = self._state.tasks[task_id]
-        if task_id not in settled.requests and not self._is_served(task.replica.owner):
+    def _limit(self, task: Task, held: TaskId, settled: "_Settled", now: Millis) -> Millis:
+        """How long requests of the task may delay the stop of *held*: itself, or its sidecar."""
+        leaving = self.leaving[held]
+        if task.id not in settled.requests and not self._is_served(task.replica.owner):
             return min(leaving.grace_ms, ALONE_MS_MAX)
-        may_last = task_id in settled.requests and _is_replaced(self._state, task)
+        is_own = task.id == held  # a sidecar may serve nothing, and must not delay its release long
+        may_last = is_own and task.id in settled.requests and _is_replaced(self._state, task)
         if not may_last or self._lacks_room(task.replica.owner, now):
             return leaving.grace_ms
         return max(leaving.grace_ms, REQUESTS_MS_MAX)
@@ -222,16 +231,21 @@ class Handover:
             if proxy.connected or node in self._state.nodes
         }
 
-    def _version(self, task: TaskId, leaving: Leaving) -> int | None:
-        if leaving.version is None and self._routes.index >= leaving.index:
-            leaving.version = self._routes.left.get(task, self._routes.version)
+    def _version(self, task: Task, leaving: Leaving) -> int | None:
+        routes = self._routes
+        if leaving.version is None and routes.index >= leaving.index:
+            own = [task] if task.ports else []
+            joined = [one for one in _joined(self._state, task) if one.id in routes.left]
+            leaving.drained = (*own, *joined)
+            versions = (routes.left.get(one.id, routes.version) for one in leaving.drained)
+            leaving.version = max(versions, default=routes.version)
         return leaving.version
 
     def _forget(self) -> None:
         """Drop tasks that have begun to stop or are gone."""
         for task_id in list(self.leaving):
             task = self._state.tasks.get(task_id)
-            if task is None or not _gets_requests(task):
+            if task is None or not _gets_requests(self._state, task):
                 del self.leaving[task_id]
 
     def _waited_for(self, now: Millis) -> Iterator[Proxy]:
@@ -283,13 +297,25 @@ def _is_replaced(state: State, task: Task) -> bool:
     return any(one.wanted and one.revision != task.revision and served_by(one) for one in others)
 
 
-def _gets_requests(task: Task) -> bool:
+def _gets_requests(state: State, task: Task) -> bool:
     return bool(
         task.desired is Desired.STOP
         and not task.ended
         and task.state < TaskState.STOPPING
-        and task.ports
+        and (task.ports or _joined(state, task))
     )
+
+
+def _joined(state: State, task: Task) -> list[Task]:
+    """The task with ports in whose network this one has served, if there is one. None if a
+    successor runs there already: that may try to get the port for a short time only."""
+    if not task.beside or task.served_since is None:
+        return []
+    if any(one.wanted and one.beside == task.beside for one in state.tasks_in(task.replica)):
+        return []
+    name = service_in(state.spec_of(task).container.networking.mode)
+    others = filter(None, map(state.tasks.get, task.beside))
+    return [one for one in others if one.replica.service == name and one.ports and not one.ended]
 
 
 def _has_proxy(state: State, name: NodeName) -> bool:
