@@ -146,8 +146,12 @@ _KINDS: Final = {"tcp": Kind.TCP, "http": Kind.HTTP, "http2": Kind.CALLS}
 def _backend(name: str, route: Route, ports: Ports, machine: Machine) -> Backend:
     """The backend with that name, which includes the port."""
     port, is_tcp = int(name.split(".")[3]), name.endswith(TCP_END)
+    is_sticky = not is_tcp and any(one.sticky for one in route.rules if one.target == port)
+    asked = {target.revision for target, _ in ports.bound(port) if target.weight}
     servers = {}
     for target, where in ports.bound(port):
+        if is_sticky and asked and target.revision not in asked:
+            continue  # a cookie would lead there, whatever the weight
         is_http2 = not is_tcp and port in target.http2
         place = machine.way_to(where)
         server = Server(
@@ -167,7 +171,7 @@ def _backend(name: str, route: Route, ports: Ports, machine: Machine) -> Backend
         not is_tcp,
         servers,
         on_demand=route.on_demand and machine.can_hold,
-        is_sticky=not is_tcp and any(one.sticky for one in route.rules if one.target == port),
+        is_sticky=is_sticky,
         has_calls=not is_tcp and ports.application(port) == "http2",
     )
 

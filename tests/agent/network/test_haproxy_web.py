@@ -342,6 +342,31 @@ def test_a_request_may_turn_into_a_connection_whatever_its_method(
 
 
 @needs_root
+def test_a_visitor_leaves_a_version_that_is_to_get_no_requests(tmp_path: Path) -> None:
+    async def story(bench: Bench) -> None:
+        async with a_web() as old, a_web() as new:
+
+            async def answer(cookie: str, *weights: int) -> tuple[int, str]:
+                targets = (
+                    a_target(n, web.port, address=HERE, revision=n, weight=weights[n - 1])
+                    for n, web in enumerate((old, new), 1)
+                )
+                rules = [Rule(host="a.example", target=80, sticky=True)]
+                route = a_route("web", *targets, rules=rules)
+                await bench.proxy.put(layout_of(a_table(route), Machine(addresses=(ADDRESS,))))
+                (said,) = await ask(80, a_request("/", f"Cookie: {cookie}"), address=ADDRESS)
+                given = re.search(r"set-cookie: (orb-\w+=t\d+);", said.decode())
+                return int(said.rpartition(b"\r\n")[2]), given[1] if given else cookie
+
+            _, cookie = await answer("a=b", 256, 0)
+            steps = [(1, 256), (0, 256), (256, 256)]
+            ports = [(await answer(cookie, *weights))[0] for weights in steps]
+            assert ports == [old.port, new.port, old.port]
+
+    with_bench(tmp_path, story)
+
+
+@needs_root
 def test_a_visitor_keeps_his_task_until_it_leaves(tmp_path: Path) -> None:
     async def story(bench: Bench) -> None:
         async with a_web() as one, a_web() as two, a_web() as three:
