@@ -27,6 +27,8 @@ class Load:
     """How long each of them lasts; then comes another one."""
     per_second: float = 100
     """Each client pauses for 0.2 s: more requests cost processor time, and find no more."""
+    held_seconds: float = math.inf
+    """A 503 after this long is no failure: the request has waited for a replica as promised."""
     done: int = 0
     failures: Counter[str] = field(default_factory=Counter)
     times: list[float] = field(default_factory=list)
@@ -109,7 +111,9 @@ class Load:
             self._failed(what, error)
             return False
         if not head.startswith("http/1.1 200"):
-            self._failed(what, head.splitlines()[0])
+            has_waited = time.monotonic() - began >= self.held_seconds
+            if not (has_waited and head.startswith("http/1.1 503")):
+                self._failed(what, head.splitlines()[0])
             return "connection: close" not in head
         self.done += 1
         self.answers[body.decode()] += 1

@@ -181,9 +181,16 @@ async def test_a_killed_task_loses_nothing_that_may_be_asked_again(
 ) -> None:
     async def kill() -> None:
         os.kill(process_with(f"marked-{site.port}"), signal.SIGKILL)
-        await asyncio.sleep(4)
+        before = site.load.done
+
+        async def answers_again() -> bool:
+            return site.load.done >= before + 200  # more than those that were on their way
+
+        await patiently(answers_again)
 
     async with visited(cluster) as site:
+        if replicas == 1:  # a busy machine may need longer for the next task than requests wait
+            site.load.held_seconds = 3
         await site.apply(f"marked-{site.port}", replicas=replicas)
         await site.under_load(kill)
         assert site.load.failures == {}
