@@ -16,6 +16,7 @@ from typing import Final
 from controlplane.raft.core import Core, Kind
 from controlplane.raft.disk import Disk, FolderDisk
 from controlplane.raft.messages import PreVote, RequestVote
+from controlplane.raft.postponed_disk import PostponedDisk
 from controlplane.raft.segments import Entry, HardState, Record
 from controlplane.raft.settings import RaftSettings
 from controlplane.raft.snapshots import Configuration, MemberRecord, decode_config, encode_config
@@ -37,7 +38,8 @@ Otherwise two clusters could use one term for different entries, and would take 
 equal when a data folder of one is added to the other."""
 
 RECOVERED: Final = "recovered"
-"""An empty file that `recover` leaves in the data folder: nodes may be ahead of that data."""
+"""A file that `recover` leaves in the data folder: nodes may be ahead of that data. It is empty, or
+has the index of the entry after which the log broke off."""
 
 logger = Logger("storage")
 
@@ -123,7 +125,8 @@ def recover(
     are lost. *member* has its addresses in case its log lacks them; *runs* tells whether the server
     of a name runs at an address. Raises NotFound if *directory* is empty, StorageDamaged, OSError,
     or Conflict while this or another server of the cluster runs. A log that lacks its end is
-    recovered before StorageDamaged is raised.
+    recovered before StorageDamaged is raised, each time until the server has continued with it.
+    Any other refusal changes nothing.
     """
     if not directory.is_dir():
         raise NotFound(f"there is no folder {directory}", remedy="check the option `data`")
@@ -142,7 +145,8 @@ def go_on_alone(
     runs: Callable[[str, str], bool] = lambda _name, _address: False,
 ) -> int:
     """Like `recover`, on an open disk."""
-    storage = Storage(disk, RaftSettings().segment_bytes, salt)
+    postponed = PostponedDisk(disk)  # loading repairs the files
+    storage = Storage(postponed, RaftSettings().segment_bytes, salt)
     is_shortened = storage.is_shortened()
     found = storage.load()
     last = found.entries[-1].index if found.entries else found.anchor[0]
@@ -154,7 +158,8 @@ def go_on_alone(
     newest = found.entries[-1].term if found.entries else found.anchor[1]
     # The log files have the term.
     lacks_end = bool(found.cut and is_shortened) or found.hard.term < newest
-    _report_end(found, last, lacks_end=lacks_end)
+    noted = _noted_break(disk, found, last)
+    broke_at = noted or (last if lacks_end else 0)
     members = _configuration(found)
     for other, known in members.items():
         if other != name and runs(other, known.address):
@@ -165,8 +170,16 @@ def go_on_alone(
                     f"otherwise stop {other} first, and add it later with an empty folder"
                 ),
             )
+    if broke_at and not noted:  # before the repair, which removes the evidence
+        disk.create(RECOVERED)
+        disk.write(RECOVERED, 0, f"{broke_at}\n".encode())
+        disk.sync(RECOVERED)
+        disk.sync_names()
+    postponed.carry_out()
+    _report_end(found, broke_at or last, lacks_end=bool(broke_at))
     storage.write_identity(found.identity)  # fail now if the file cannot be written
-    disk.create(RECOVERED)  # first: the server must not be able to start alone without it
+    if not broke_at:
+        disk.create(RECOVERED)  # first: the server must not be able to start alone without it
     disk.sync_names()
     # The server records its identity once it leads.
     alone = {name: members.get(name, member)._replace(votes=True, identity="")}
@@ -178,13 +191,23 @@ def go_on_alone(
     # Former servers that return ignore the answers of another folder, and so do not learn its term.
     # Last, because after a failure above the folder must still count as their member.
     storage.write_identity(salt().hex())
-    if lacks_end:  # only now, because this may be the best data that is left
+    if broke_at:  # only now, because this may be the best data that is left
         raise StorageDamaged(
             f"server {name} is now the only server of its cluster, but the log in its data folder "
-            f"breaks off after entry {last:,}",
+            f"breaks off after entry {broke_at:,}",
             remedy="start it only if you have no complete copy to recover from",
         )
     return last
+
+
+def _noted_break(disk: Disk, found: Recovered, last: int) -> int:
+    """The entry after which an earlier run found the log broken off. 0 if it did not, or if the
+    server has continued since: a leader adds other entries than those of `recover`."""
+    note = disk.read(RECOVERED).strip() if RECOVERED in disk.names() else b""
+    index = int(note) if note.isdigit() else 0
+    later = (entry for entry in found.entries if entry.index > index)
+    is_unused = all(entry.command[0] == Kind.MEMBERSHIP for entry in later)
+    return index if is_unused and found.anchor[0] <= index <= last else 0
 
 
 def _report_end(found: Recovered, last: int, *, lacks_end: bool) -> None:

@@ -1,18 +1,19 @@
 """`orb-server recover` says when a copy of a data folder has lost its end."""
 
 import os
+import zlib
 from pathlib import Path
 
 import pytest
 
 from controlplane.raft.core import Kind
-from controlplane.raft.disk import FolderDisk
+from controlplane.raft.disk import LOCK, FolderDisk
 from controlplane.raft.founding import recover
 from controlplane.raft.segments import Entry, HardState
 from controlplane.raft.settings import RaftSettings
-from controlplane.raft.snapshots import MemberRecord
+from controlplane.raft.snapshots import OWN, MemberRecord, encode_config
 from controlplane.raft.storage import Storage
-from orb.errors import StorageDamaged
+from orb.errors import Conflict, NotFound, StorageDamaged
 from tests.raft.world import World
 
 MEMBER = MemberRecord("s1:1", votes=True)
@@ -29,6 +30,18 @@ def a_copy(folder: Path) -> int:
         storage.append([HardState(1, None), Entry(index, 1, bytes([Kind.REGULAR]) + b"change")])
     disk.close()
     return len((folder / LOG).read_bytes().rstrip(b"\0"))
+
+
+def append(folder: Path, command: bytes) -> None:
+    disk = FolderDisk(folder)
+    storage = Storage(disk, RaftSettings().segment_bytes, lambda: b"saltsalt")
+    last = storage.load().entries[-1]
+    storage.append([Entry(last.index + 1, last.term, command)])
+    disk.close()
+
+
+def digests(folder: Path) -> dict[str, int]:
+    return {path.name: zlib.crc32(path.read_bytes()) for path in folder.iterdir()}
 
 
 def recovered(folder: Path) -> int:
@@ -50,7 +63,49 @@ def test_a_log_file_that_was_copied_in_part_fails_if_it_may_lack_entries_but_is_
         f"off after entry {last}"
     )
     assert caplog.messages == [LOST]
-    assert recovered(tmp_path) == last + 1
+    for _ in range(2):
+        with pytest.raises(StorageDamaged) as again:
+            recovered(tmp_path)
+        assert again.value.message == failure.value.message
+
+
+def test_a_server_that_has_continued_with_a_shortened_log_is_recovered_like_any_other(
+    tmp_path: Path,
+) -> None:
+    os.truncate(tmp_path / LOG, a_copy(tmp_path) - 3)
+    with pytest.raises(StorageDamaged):
+        recovered(tmp_path)
+    append(tmp_path, bytes([Kind.REGULAR]) + b"change")
+
+    assert (recovered(tmp_path), recovered(tmp_path)) == (5, 6)
+
+
+@pytest.mark.parametrize("length", [-3, 0, None])
+def test_a_refusal_changes_no_file(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, length: int | None
+) -> None:
+    a_copy(tmp_path)
+    members = {"s1": MEMBER, "s2": MemberRecord("s2:1", votes=True)}
+    append(tmp_path, bytes([Kind.MEMBERSHIP]) + encode_config(members))
+    append(tmp_path, bytes([Kind.REGULAR]) + b"change")
+    if length is not None:
+        os.truncate(tmp_path / LOG, len((tmp_path / LOG).read_bytes().rstrip(b"\0")) + length)
+    else:
+        (tmp_path / "log-0000000000000009").touch()
+    (tmp_path / OWN).write_bytes(b"unfinished")
+    before = digests(tmp_path)
+
+    with pytest.raises(Conflict, match="nothing was changed"):
+        recover(tmp_path, "s1", MEMBER, lambda: b"saltsalt", lambda _name, _address: True)
+
+    assert (digests(tmp_path), caplog.messages) == (before, [])
+
+
+def test_an_empty_folder_gets_no_identity(tmp_path: Path) -> None:
+    with pytest.raises(NotFound):
+        recovered(tmp_path)
+
+    assert list(digests(tmp_path)) == [LOCK]
 
 
 def test_a_log_file_that_was_copied_beyond_its_entries_is_complete(
