@@ -1,15 +1,18 @@
-"""Remembers the cluster that this machine belongs to, so that another cluster cannot end its
-tasks."""
+"""Remembers the cluster that this machine belongs to, so that another cluster, or servers from
+before a recovery, cannot end its tasks."""
 
 import os
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol
 
 from orb.errors import Conflict
 from orb.logs import Logger
+from orb.recoveries import is_left_over
 
 FILE: Final = "cluster"
+"""The file with the identity of the cluster, and a line for each of its recoveries."""
 NODE_FILE: Final = "node"
 """The file that keeps the name of the node."""
 REMEDY: Final = (
@@ -26,7 +29,11 @@ class Cluster(Protocol):
         """The identity of the remembered cluster; empty: none yet."""
         ...
 
-    def remember(self, identity: str) -> None:
+    def recoveries(self) -> tuple[str, ...]:
+        """Those of the last leader that the agent has obeyed."""
+        ...
+
+    def remember(self, identity: str, recoveries: Sequence[str] = ()) -> None:
         """Remember this cluster."""
         ...
 
@@ -36,14 +43,19 @@ class MemoryCluster:
 
     def __init__(self, identity: str = "") -> None:
         self._identity = identity
+        self._recoveries: tuple[str, ...] = ()
 
     def known(self) -> str:
         """The identity of the remembered cluster; empty: none yet."""
         return self._identity
 
-    def remember(self, identity: str) -> None:
+    def recoveries(self) -> tuple[str, ...]:
+        """Those of the last leader that the agent has obeyed."""
+        return self._recoveries
+
+    def remember(self, identity: str, recoveries: Sequence[str] = ()) -> None:
         """Remember this cluster."""
-        self._identity = identity
+        self._identity, self._recoveries = identity, tuple(recoveries)
 
 
 class DiskCluster:
@@ -51,13 +63,20 @@ class DiskCluster:
 
     def __init__(self, directory: Path) -> None:
         self._path = directory / FILE
-        self._unsaved = ""
+        self._unsaved: list[str] = []
 
     def known(self) -> str:
         """The identity of the remembered cluster; empty: none yet. Raises Conflict if it cannot be
         read."""
+        return next(iter(self._lines()), "")
+
+    def recoveries(self) -> tuple[str, ...]:
+        """Those of the last leader that the agent has obeyed. Raises Conflict like `known`."""
+        return tuple(self._lines()[1:])
+
+    def _lines(self) -> list[str]:
         try:
-            return self._path.read_text().strip()
+            return self._path.read_text().split()
         except FileNotFoundError:
             return self._unsaved
         except (OSError, UnicodeDecodeError) as error:
@@ -66,20 +85,20 @@ class DiskCluster:
                 remedy="correct it, or remove the file",
             ) from error
 
-    def remember(self, identity: str) -> None:
+    def remember(self, identity: str, recoveries: Sequence[str] = ()) -> None:
         """Remember this cluster durably (fsync)."""
-        beside = self._path.with_suffix(".partial")
+        beside, lines = self._path.with_suffix(".partial"), [identity, *recoveries]
         try:
             with beside.open("w") as file:
-                file.write(f"{identity}\n")
+                file.writelines(f"{line}\n" for line in lines)
                 file.flush()
                 os.fsync(file.fileno())
             beside.replace(self._path)
         except OSError as error:
-            self._unsaved = identity
+            self._unsaved = lines
             log.warning("cannot store the identity of the cluster", why=str(error))
         else:
-            self._unsaved = ""
+            self._unsaved = []
 
 
 def forget(directory: Path) -> str:
@@ -87,7 +106,7 @@ def forget(directory: Path) -> str:
     path = directory / FILE
     was = path.read_text(errors="replace").strip() if path.exists() else ""
     path.unlink(missing_ok=True)
-    return was
+    return was.partition("\n")[0]
 
 
 def check_node(directory: Path, name: str) -> None:
@@ -111,11 +130,23 @@ def check_node(directory: Path, name: str) -> None:
             )
 
 
-def check(known: str, said: str) -> None:
-    """Raise Conflict if the cluster *said* differs from the *known* one; empty: not given."""
+def accept(cluster: Cluster, said: str, recoveries: Sequence[str]) -> None:
+    """Remember the cluster that a leader has *said*, with its *recoveries*; empty: not given. Raises
+    Conflict if it is not the known *cluster*, or is left over from before a recovery."""
+    known, before = cluster.known(), cluster.recoveries()
     if known and known != said:
         other = f"the cluster {said}" if said else "a cluster without an identity"
         raise Conflict(
             f"this is {other}, but this machine belongs to {known}: its tasks are not "
             f"changed; {REMEDY}"
         )
+    if is_left_over(recoveries, before):
+        raise Conflict(
+            "this server is from before an `orb-server recover` that this machine has followed: "
+            "its tasks are not changed; stop the former servers, or to return to them, run "
+            "`orb-agent change-cluster` on this machine"
+        )
+    if said and not known:
+        log.info("this machine belongs to a cluster now", cluster=said)
+    if said and (said, tuple(recoveries)) != (known, before):
+        cluster.remember(said, recoveries)

@@ -29,7 +29,8 @@ from orb.routes import CONTAINER_RANGES, container_range
 ABOUT: Final = (
     "The agent of an Orb cluster runs tasks on its machine. `orb-agent leave …` removes "
     "everything of Orb from a machine that leaves its cluster. `orb-agent change-cluster "
-    "…` lets the machine join a cluster that replaces its own."
+    "…` lets the machine join a cluster that replaces its own, or return to servers from "
+    "before a recovery."
 )
 CPUS_MAX: Final = 65_536
 MEMORY_MIB_MAX: Final = 64 * 1024 * 1024

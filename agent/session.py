@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Final, Protocol
 
-from agent.cluster import Cluster, MemoryCluster, check
+from agent.cluster import Cluster, MemoryCluster, accept
 from agent.contents import Contents
 from agent.images import Images
 from agent.intake import TASKS_PER_NODE_MAX, Gap, Intake, WholeSet
@@ -246,14 +246,14 @@ class Session:
         told = to_message(facts, types_pb2.NodeFacts)
         blocks = self._parts.blocks.known
         hello = pb.Hello(facts=told, reports=reports, cluster=known, blocks=blocks)
+        hello.recoveries.extend(self._parts.cluster.recoveries())
         await call.send(pb.AgentMessage(hello=hello))
 
     def _check_cluster(self, welcome: pb.Welcome) -> None:
         """Remember the cluster of the first server. Raises Conflict if this server belongs to
-        another one: it must not change the tasks of this machine."""
-        known = self._parts.cluster.known()
+        another one or is left over: it must not change the tasks of this machine."""
         try:
-            check(known, welcome.cluster)
+            accept(self._parts.cluster, welcome.cluster, welcome.recoveries)
         except Conflict:
             if not self._has_warned_of_cluster:  # warn at once, then as often as of other failures
                 self._has_warned_of_cluster = True
@@ -261,9 +261,6 @@ class Session:
             raise
         self._told = tuple(welcome.servers) or self._told
         self._parts.former_volumes.add(welcome.lost_volumes)
-        if not known and welcome.cluster:
-            log.info("this machine belongs to a cluster now", cluster=welcome.cluster)
-            self._parts.cluster.remember(welcome.cluster)
 
     async def _send_changes(
         self, link: Link, call: SessionCall, facts: NodeFacts, intake: Intake

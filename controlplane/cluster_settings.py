@@ -1,5 +1,5 @@
-"""The leader proposes cluster-wide settings: the identity, the networks and the version of
-`apply`'s rules.
+"""The leader proposes cluster-wide settings: the identity, a recovery, the networks and the
+version of `apply`'s rules.
 
 While servers run different releases, the cluster uses the newest rules that all of them support.
 """
@@ -11,7 +11,13 @@ from controlplane.config import ServerConfig
 from controlplane.proposer import Proposer
 from controlplane.raft.log import Log, LogStatus, Member, Role, Software
 from controlplane.state.commands import Refused
-from controlplane.state.own_commands import NameCluster, SetContainerNetwork, SetNetwork, SetRules
+from controlplane.state.own_commands import (
+    NameCluster,
+    NoteRecovery,
+    SetContainerNetwork,
+    SetNetwork,
+    SetRules,
+)
 from controlplane.state.tables import RULES, State
 from controlplane.state.vocabulary import SINCE, agreed, lacking
 from orb.address_blocks import OFF
@@ -45,6 +51,23 @@ async def agree_on_identity(
             await proposer.propose(NameCluster(identity=identity), author=AUTHOR)
         except (Unavailable, Unknown) as error:
             identity_log.warning("the cluster has no identity yet", why=error.message)
+            await clock.sleep(AGAIN_AFTER_S)
+
+
+async def agree_on_recovery(
+    agreement: Log, state: State, proposer: Proposer, clock: Clock, identity: str
+) -> None:
+    """Record the recovery *identity* of this server, unless it is empty; returns once it is known."""
+    command = NoteRecovery(identity=identity)
+    async for status in agreement.changes():
+        if not identity or identity in state.recoveries:
+            return
+        if status.role is not Role.LEADER or lacking(command, agreed(state)):
+            continue
+        try:
+            await proposer.propose(command, author=AUTHOR)
+        except (Unavailable, Unknown) as error:
+            identity_log.warning("the recovery is not recorded yet", why=error.message)
             await clock.sleep(AGAIN_AFTER_S)
 
 

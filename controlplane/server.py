@@ -22,6 +22,7 @@ from controlplane.certificates.web import Outside, SystemWeb, off_the_loop
 from controlplane.cluster_settings import (
     agree_on_identity,
     agree_on_networks,
+    agree_on_recovery,
     agree_on_rules,
     can_read,
 )
@@ -39,6 +40,7 @@ from controlplane.metrics.store import Store
 from controlplane.open_calls import OpenCalls
 from controlplane.own_certificate import OwnCertificate, Shown, check_owner
 from controlplane.proposer import Proposer
+from controlplane.raft.founding import recovery_in
 from controlplane.raft.local import LocalLog
 from controlplane.raft.log import Role, Software
 from controlplane.raft.owner import ClusterLog
@@ -239,12 +241,16 @@ class Server:
         self._ends.note("the cluster's CA", found[self._credentials.ca.name])
 
     def _naming(self) -> dict[str, Coroutine[None, None, None]]:
-        """The task that names the cluster; a server in memory has a new cluster at each start."""
+        """The tasks that name the cluster and its recovery; a server in memory has a new cluster at
+        each start."""
         if self._config.in_memory:
             return {}
-        identity = self._rng.randbytes(8).hex()
-        name = agree_on_identity(self._log, self._state, self._proposer, self._clock, identity)
-        return {"identity": name}
+        identity, recovery = self._rng.randbytes(8).hex(), recovery_in(self._config.data)
+        parts = (self._log, self._state, self._proposer, self._clock)
+        return {
+            "identity": agree_on_identity(*parts, identity),
+            "recovery": agree_on_recovery(*parts, recovery),
+        }
 
     async def _serve(self) -> None:
         """Serve clients and agents until stopped; then transfer leadership and end calls."""

@@ -56,6 +56,8 @@ class Look:
     """Why autoscaling does not know how much work waits for a service."""
     of_others: Sequence[NodeName] = ()
     """Nodes that try to connect but belong to another cluster."""
+    of_recovery: Sequence[NodeName] = ()
+    """Nodes that try to connect but have obeyed a server that was recovered from this cluster."""
     forgotten: Sequence[NodeName] = ()
     """Removed nodes whose agents still try to connect."""
     twins: Sequence[Twins] = ()

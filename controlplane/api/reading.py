@@ -118,6 +118,7 @@ class Reading:
             image_holders=parts.dispatcher.images.known,
             unknown_lags=parts.dispatcher.lags.problems,
             of_others=parts.dispatcher.belonging.others,
+            of_recovery=parts.dispatcher.belonging.recovered,
             forgotten=parts.dispatcher.belonging.forgotten,
             twins=parts.dispatcher.names.twins,
             ends=parts.ends.accepted(parts.state),

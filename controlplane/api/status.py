@@ -263,6 +263,14 @@ def _fails_repeatedly(look: Look, view: ServiceView) -> str:
 
 
 def _of_refused_agents(look: Look) -> Iterator[str]:
+    if look.of_recovery:
+        names = listed(sorted(look.of_recovery, key=natural))
+        yield (
+            "these nodes refuse this leader, because its data is from before an `orb-server "
+            f"recover`: {names}; stop the servers of this cluster. To keep them instead, stop the "
+            "recovered ones for good and run `orb-agent change-cluster` on these nodes, which "
+            "undoes the changes since the recovery"
+        )
     if look.of_others:
         names = listed(sorted(look.of_others, key=natural))
         yield (

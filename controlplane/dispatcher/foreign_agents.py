@@ -8,6 +8,7 @@ from controlplane.state.tables import State
 from orb.clock import Clock
 from orb.errors import Conflict, Denied, OrbError, Unavailable
 from orb.ids import Millis, NodeName
+from orb.recoveries import is_left_over
 
 REMEMBERED_S: Final = 60.0
 """How long a refused node is listed, in seconds; its agent retries much sooner."""
@@ -22,8 +23,12 @@ class Forgotten(Denied):
     """Whether this server refuses it for the first time."""
 
 
+class LeftOver(Conflict):
+    """The agent has obeyed a server that was recovered from this cluster."""
+
+
 class Belonging:
-    """Tracks agents of other clusters, and those of removed nodes."""
+    """Tracks agents of other clusters or of a later recovery, and those of removed nodes."""
 
     def __init__(self, state: State, clock: Clock) -> None:
         self._state = state
@@ -37,9 +42,14 @@ class Belonging:
         return self._recently(Conflict)
 
     @property
+    def recovered(self) -> tuple[NodeName, ...]:
+        """The nodes of a later recovery that were refused recently."""
+        return self._recently(LeftOver)
+
+    @property
     def volumes(self) -> Mapping[str, NodeName]:
-        """The tracked volumes on these nodes. If this cluster replaces theirs, its replicas must
-        not start without that data."""
+        """The tracked volumes on the nodes of other clusters. If this cluster replaces theirs, its
+        replicas must not start without that data."""
         return {name: node for node in self.others for name in self._volumes.get(node, ())}
 
     @property
@@ -59,10 +69,11 @@ class Belonging:
         cluster: str,
         certified_at: Millis | None = None,
         volumes: Sequence[str] = (),
+        recoveries: Sequence[str] = (),
     ) -> None:
         """Raises Conflict if *node*, which has these *volumes*, belongs to another *cluster*; an
-        empty one means none yet. Raises Forgotten if it was removed after its certificate had been
-        created."""
+        empty one means none yet. Raises LeftOver if its *recoveries* have superseded this cluster,
+        and Forgotten if it was removed after its certificate had been created."""
         mine = self._state.cluster
         _, before = self._refused.pop(node, (0.0, None))
         self._volumes.pop(node, None)
@@ -77,6 +88,12 @@ class Belonging:
                 f"{node} belongs to the cluster {cluster}, but this is {mine}: its tasks are "
                 "not changed. If this cluster replaces the other one, run `orb-agent "
                 f"change-cluster` on {node}"
+            )
+        if is_left_over(self._state.recoveries, recoveries):
+            self._remember(node, LeftOver)
+            raise LeftOver(
+                f"these servers are from before an `orb-server recover` that {node} knows: its "
+                "tasks are not changed"
             )
         if is_forgotten(self._state, node, certified_at):
             self._remember(node, Forgotten)

@@ -104,10 +104,10 @@ class Agents(AgentsServicer):
                 host_of(context),
                 Certified(certified_at(context), certified_until(context)),
                 blocks=hello.blocks,
+                recoveries=hello.recoveries,
             )
         except Conflict:
-            welcome = pb.Welcome(cluster=self._dispatcher.state.cluster)
-            await _write(context, pb.ServerMessage(welcome=welcome))  # the agent logs the details
+            await _write(context, self._identity())  # the agent logs the details
             raise
         except Forgotten as refusal:
             if reports or refusal.is_new:
@@ -122,13 +122,19 @@ class Agents(AgentsServicer):
             self._dispatcher.sessions.leave(session)
             log.info("an agent has left", node=node)
 
+    def _identity(self) -> pb.ServerMessage:
+        """The welcome of an agent that gets no session."""
+        state = self._dispatcher.state
+        welcome = pb.Welcome(cluster=state.cluster, recoveries=state.recoveries)
+        return pb.ServerMessage(welcome=welcome)
+
     async def _dismiss(
         self, requests: AsyncIterator[pb.AgentMessage], context: Context, *, has_cluster: bool
     ) -> None:
         """Let the agent of a removed node end its tasks and routes; waits until it has agreed."""
         state = self._dispatcher.state
         if has_cluster:
-            await _write(context, pb.ServerMessage(welcome=pb.Welcome(cluster=state.cluster)))
+            await _write(context, self._identity())
         nothing = pb.Routes(version=state.index, full=True, network=state.network)
         await _write(context, pb.ServerMessage(routes=nothing))
         await _write(context, pb.ServerMessage(assignments=pb.Assignments(version=1, full=True)))

@@ -114,8 +114,8 @@ class Session:
         """Where agents reach the servers."""
         self.lost_volumes: tuple[str, ...] = ()
         """The volumes that the node had before, and that the agent's machine does not have."""
-        self._welcomed: tuple[str, tuple[str, ...]] | None = None
-        """The cluster and the servers of which the agent was told."""
+        self._welcomed: tuple[str, tuple[str, ...], tuple[str, ...]] | None = None
+        """The cluster, its recoveries and the servers of which the agent was told."""
         self._blocks_told: tuple[str, ...] | None = None
         self._mesh_told = Told()
 
@@ -157,7 +157,8 @@ class Session:
 
     def lacks_welcome(self, state: State) -> bool:
         """Whether the agent must be told which cluster this is, or where its servers are."""
-        return self.takes_welcome and self._welcomed != (state.cluster, self.servers)
+        now = (state.cluster, state.recoveries, self.servers)
+        return self.takes_welcome and self._welcomed != now
 
     def lacks_routes(self, version: int) -> bool:
         """Whether its proxy must be sent the routes of that version."""
@@ -189,9 +190,12 @@ class Session:
     ) -> Iterator[pb.ServerMessage]:
         """The messages to send now: first the complete set of assignments, then changes."""
         if self.lacks_welcome(state):  # first, because the agent may have to refuse the rest
-            self._welcomed = state.cluster, self.servers
+            self._welcomed = state.cluster, state.recoveries, self.servers
             welcome = pb.Welcome(
-                cluster=state.cluster, servers=self.servers, lost_volumes=self.lost_volumes
+                cluster=state.cluster,
+                recoveries=state.recoveries,
+                servers=self.servers,
+                lost_volumes=self.lost_volumes,
             )
             yield pb.ServerMessage(welcome=welcome)
         while self._commands:

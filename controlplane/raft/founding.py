@@ -20,7 +20,7 @@ from controlplane.raft.postponed_disk import PostponedDisk
 from controlplane.raft.segments import Entry, HardState, Record
 from controlplane.raft.settings import RaftSettings
 from controlplane.raft.snapshots import Configuration, MemberRecord, decode_config, encode_config
-from controlplane.raft.storage import FIRST_INDEX, Recovered, Storage
+from controlplane.raft.storage import FIRST_INDEX, IDENTITY, Recovered, Storage
 from orb.errors import Conflict, NotFound, StorageDamaged
 from orb.logs import Logger
 from orb.tls import Credentials, common_name, peer_contexts
@@ -226,6 +226,12 @@ def _report_end(found: Recovered, last: int, *, lacks_end: bool) -> None:
             "an unfinished write was removed, as is normal after a crash or a copy during a write",
             last_entry=last,
         )
+
+
+def recovery_in(directory: Path) -> str:
+    """The identity that `recover` has lately given to this loaded folder; empty if it has not."""
+    is_recovered = (directory / RECOVERED).exists()
+    return (directory / IDENTITY).read_text().split()[-1] if is_recovered else ""
 
 
 def runs_at(credentials: Credentials, name: str, address: str) -> bool:

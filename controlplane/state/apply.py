@@ -71,6 +71,7 @@ from controlplane.state.own_commands import (
     MarkCertificates,
     MarkWorkers,
     NameCluster,
+    NoteRecovery,
     PutAccount,
     PutAuthority,
     PutCertificate,
@@ -154,6 +155,7 @@ def _handled(state: State, stamp: Stamp, command: Single) -> Answer:
             | GiveBlocks()
             | SetRules()
             | NameCluster()
+            | NoteRecovery()
             | CorrectTimes()
             | Happened()
         ):
@@ -250,6 +252,7 @@ def _on_cluster(
     | GiveBlocks
     | SetRules
     | NameCluster
+    | NoteRecovery
     | CorrectTimes
     | Happened,
 ) -> Answer:
@@ -262,10 +265,20 @@ def _on_cluster(
             return rules.set_rules(state, stamp, command)
         case CorrectTimes():
             return times.correct(state, stamp, command)
-        case NameCluster():
-            return identity.name_cluster(state, stamp, command)
+        case NameCluster() | NoteRecovery():
+            return _on_identity(state, stamp, command)
         case Happened():
             return events.happened(state, stamp, command)
+        case _:
+            assert_never(command)
+
+
+def _on_identity(state: State, stamp: Stamp, command: NameCluster | NoteRecovery) -> Answer:
+    match command:
+        case NameCluster():
+            return identity.name_cluster(state, stamp, command)
+        case NoteRecovery():
+            return identity.note_recovery(state, stamp, command)
         case _:
             assert_never(command)
 

@@ -17,6 +17,7 @@ from controlplane.state.own_commands import (
     MarkAnswered,
     MarkWorkers,
     NameCluster,
+    NoteRecovery,
     ReapReplicas,
     ReapTasks,
     RemovePredecessors,
@@ -303,6 +304,7 @@ Single = (
     | Happened
     | CorrectTimes
     | NameCluster
+    | NoteRecovery
     | SetBrake
     | SetNetwork
     | SetContainerNetwork

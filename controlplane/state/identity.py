@@ -1,10 +1,12 @@
-"""The identity of the cluster: a random name, set once, by which agents recognize it."""
+"""The identity of the cluster: a random name, set once, by which agents recognize it. Its
+recoveries tell them which servers are left over from before one (`orb.recoveries`)."""
 
 from controlplane.state import events
 from controlplane.state.commands import Answer, Applied, Refused
-from controlplane.state.own_commands import NameCluster
+from controlplane.state.own_commands import NameCluster, NoteRecovery
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import State
+from orb.recoveries import RECOVERIES_MAX
 
 
 def name_cluster(state: State, stamp: Stamp, command: NameCluster) -> Answer:
@@ -16,4 +18,16 @@ def name_cluster(state: State, stamp: Stamp, command: NameCluster) -> Answer:
     state.cluster = command.identity
     told = f"the cluster has the identity {command.identity} now"
     events.record(state, stamp, "cluster.identity", told)
+    return Applied()
+
+
+def note_recovery(state: State, stamp: Stamp, command: NoteRecovery) -> Answer:
+    """Add a recovery to those that the data has been through."""
+    if not command.identity:
+        return Refused("an identity cannot be empty")
+    if command.identity in state.recoveries:
+        return Refused(f"the recovery {command.identity} is known already")
+    state.recoveries = (*state.recoveries, command.identity)[-RECOVERIES_MAX:]
+    told = "the cluster was recovered: agents that connect refuse the former servers from now on"
+    events.record(state, stamp, "cluster.recovered", told)
     return Applied()

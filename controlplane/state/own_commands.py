@@ -26,6 +26,13 @@ class NameCluster:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class NoteRecovery:
+    """Record that the cluster continues after `orb-server recover` (controlplane.state.identity)."""
+
+    identity: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class CorrectTimes:
     """Replace times in the future by *to*: they came from a clock that was ahead."""
 

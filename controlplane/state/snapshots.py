@@ -65,6 +65,7 @@ class _Head(msgspec.Struct, array_like=True):
     container_block: int = BLOCK_PREFIX
     container_way: str = ""
     newest_task: int = 0
+    recoveries: tuple[str, ...] = ()
 
 
 class _Spec(msgspec.Struct, array_like=True):
@@ -116,6 +117,7 @@ def chunks(state: State, form: Format = FORMAT) -> Iterator[bytes]:
         state.container_block,
         state.container_way,
         state.newest_task,
+        state.recoveries,
     )
     copies = {name: table.copy(state) for name, table in _TABLES.items()}
     words = agreed(state)
@@ -187,6 +189,7 @@ def _take(state: State, kind: str, body: msgspec.Raw) -> None:
             state.container_block = head.container_block
             state.container_way = head.container_way
             state.newest_task = TaskId(head.newest_task)
+            state.recoveries = head.recoveries
         elif kind in _TABLES:
             table = _TABLES[kind]
             records = table.decoder.decode(body)

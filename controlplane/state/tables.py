@@ -76,6 +76,8 @@ class State:
     """Words beyond the first release that all servers know (`state.vocabulary`); None for all."""
     cluster: str = ""
     """The identity of the cluster, by which agents recognize it; empty if it has none yet."""
+    recoveries: tuple[str, ...] = ()
+    """The identities of its recoveries, the oldest first (`orb.recoveries`)."""
     latest: Millis = field(default=Millis(0), compare=False)
     """The newest timestamp of an entry (controlplane.state.times)."""
     newest_task: TaskId = TaskId(0)

@@ -11,8 +11,8 @@ from orb.v1 import agent_pb2 as pb
 from tests.agent.test_session import Bench, whole, with_bench
 
 
-def welcome(cluster: str) -> pb.ServerMessage:
-    return pb.ServerMessage(welcome=pb.Welcome(cluster=cluster))
+def welcome(cluster: str, *recoveries: str) -> pb.ServerMessage:
+    return pb.ServerMessage(welcome=pb.Welcome(cluster=cluster, recoveries=recoveries))
 
 
 def test_the_first_cluster_is_remembered_also_when_it_gets_its_identity_later() -> None:
@@ -46,6 +46,42 @@ def test_another_cluster_changes_nothing_here() -> None:
         assert bench.link.call.sent[0].hello.cluster == "one"
 
     with_bench(story)
+
+
+@pytest.mark.parametrize(
+    ("known", "said", "obeys"),
+    [
+        ("", "", True),
+        ("", "a", True),
+        ("a", "a", True),
+        ("a", "ab", True),
+        ("a", "b", True),  # recovered from older data
+        ("ab", "ac", True),
+        ("a", "", False),
+        ("ab", "a", False),
+        ("ab", "", False),
+    ],
+)
+def test_only_a_leader_from_before_a_known_recovery_is_refused(
+    known: str, said: str, *, obeys: bool
+) -> None:
+    async def story(bench: Bench) -> None:
+        bench.cluster.remember("one", known)
+        bench.link.say(welcome("one", *said))
+        bench.link.say(whole(1))
+        await asyncio.sleep(0.1)
+        found = (bool(bench.duties.heard), bench.cluster.recoveries())
+        assert found == (obeys, tuple(said if obeys else known))
+
+    with_bench(story)
+
+
+def test_recoveries_are_remembered_on_disk_and_forgotten_with_the_cluster(tmp_path: Path) -> None:
+    DiskCluster(tmp_path).remember("one", ["a", "b"])
+    cluster = DiskCluster(tmp_path)
+
+    assert (cluster.known(), cluster.recoveries()) == ("one", ("a", "b"))
+    assert (forget(tmp_path), cluster.recoveries()) == ("one", ())
 
 
 def test_the_cluster_is_remembered_on_disk_until_a_person_has_it_forgotten(tmp_path: Path) -> None:

@@ -1,11 +1,15 @@
-"""A recovered server keeps running beside its former majority, and reports it."""
+"""A recovered server keeps running beside its former majority, and reports it. Its agents
+refuse that majority."""
 
+import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
-from tests.cluster.harness import Cluster, a_cluster, free_port, patiently
-from tests.cluster.test_backup import recovered
+from tests.cluster.harness import ROOT, Cluster, a_cluster, free_port, patiently
+from tests.cluster.test_backup import applied, copy_running, recovered
 
 pytestmark = [pytest.mark.slow]
 
@@ -46,3 +50,72 @@ async def test_a_former_majority_that_has_changed_its_members_is_reported(tmp_pa
         await patiently(is_reported)
         listed = (await cluster.orbctl("secret", "ls"))[1].splitlines()[1:]
         assert [line.split()[1] for line in listed] == ["before", "own"]
+
+
+def starts(cluster: Cluster, app: str) -> int:
+    volume = cluster.folder / "n1" / "processes" / "volumes" / f"default.{app}.data"
+    return len((volume / "log").read_text().splitlines())
+
+
+async def recover_s1_and_apply(cluster: Cluster) -> None:
+    """Leaves all servers stopped, a copy of s1 from before its recovery, and the app `late`."""
+    await patiently(cluster.leader)
+    cluster.start_agent("n1", "--runtime=process")
+    assert await applied(cluster, "kept") == 0
+    await cluster.digests_agree()
+    cluster.kill(*cluster.names)
+    copy_running(cluster.folder / "s1", cluster.folder / "copy")
+    recovered(cluster, "s1")
+    cluster.start("s1")
+    await store(cluster, "own", "s1")
+    assert await applied(cluster, "late") == 0
+    cluster.kill("s1")
+
+
+async def sessions_exceed(cluster: Cluster, before: int) -> None:
+    async def has_another() -> bool:
+        return cluster.log("n1").count("in session") > before
+
+    await patiently(has_another)
+
+
+async def test_an_agent_refuses_the_former_majority_until_a_person_allows_it(
+    tmp_path: Path,
+) -> None:
+    with a_cluster(tmp_path) as cluster:
+        await recover_s1_and_apply(cluster)
+        sessions = cluster.log("n1").count("in session")
+        cluster.terminate("n1")
+        cluster.start_agent("n1")
+        cluster.start("s2", "s3")
+
+        async def has_called() -> bool:
+            is_named = "these nodes refuse this leader" in (await cluster.orbctl("status"))[1]
+            return is_named or cluster.log("n1").count("in session") > sessions
+
+        await patiently(has_called)
+        assert cluster.log("n1").count("in session") == sessions
+        assert "from before an `orb-server recover`" in cluster.log("n1")
+
+        code = "from agent.main import main; main()"
+        options = ["--name=n1", "--servers=127.0.0.1", f"--data={tmp_path / 'n1'}"]
+        command = [sys.executable, "-c", code, "change-cluster", *options]
+        subprocess.run(command, check=True, cwd=ROOT, capture_output=True)
+        await sessions_exceed(cluster, sessions)
+
+
+@pytest.mark.parametrize("name", ["s1", pytest.param("s2", marks=pytest.mark.soak)])
+async def test_an_agent_obeys_a_server_that_is_recovered_from_older_data(
+    tmp_path: Path, name: str
+) -> None:
+    """From a backup of the recovered server, or from a server of the former majority."""
+    with a_cluster(tmp_path) as cluster:
+        await recover_s1_and_apply(cluster)
+        sessions = cluster.log("n1").count("in session")
+        shutil.rmtree(tmp_path / "s1")
+        shutil.copytree(tmp_path / "copy", tmp_path / "s1")
+        recovered(cluster, name)
+        cluster.start(name)
+
+        await sessions_exceed(cluster, sessions)
+        assert starts(cluster, "kept") == 1

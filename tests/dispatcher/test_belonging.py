@@ -28,6 +28,22 @@ def test_an_agent_of_another_cluster_is_refused_and_named_for_a_while() -> None:
     run(story())
 
 
+def test_an_agent_of_a_later_recovery_is_named_until_this_cluster_is_recovered_too() -> None:
+    async def story() -> None:
+        state = State(cluster="one")
+        dispatcher = Scene(state).dispatcher
+        with pytest.raises(Conflict, match="from before an `orb-server recover` that n1 knows"):
+            await dispatcher.enter(some_facts("n1"), [], "one", recoveries=["a"])
+        assert (dispatcher.belonging.recovered, dispatcher.belonging.others) == ((N1,), ())
+        assert len(dispatcher.sessions) == 0
+
+        state.recoveries = ("b",)
+        await dispatcher.enter(some_facts("n1"), [], "one", recoveries=["a"])
+        assert (dispatcher.belonging.recovered, len(dispatcher.sessions)) == ((), 1)
+
+    run(story())
+
+
 def test_a_node_that_changed_its_cluster_is_no_stranger() -> None:
     async def story() -> None:
         belonging = Belonging(State(cluster="two"), LoopClock())

@@ -38,6 +38,7 @@ from controlplane.state.own_commands import (
     MarkAnswered,
     MarkWorkers,
     NameCluster,
+    NoteRecovery,
     RemovePredecessors,
     SetContainerNetwork,
     SetNetwork,
@@ -88,7 +89,7 @@ def likely_command(rng: Random, state: State) -> Single:
 
 
 def _named(identity: str) -> Single:
-    return NameCluster(identity=identity)
+    return (NoteRecovery if identity == "recovery" else NameCluster)(identity=identity)
 
 
 def _apply(rng: Random, state: State) -> Single:
@@ -105,7 +106,7 @@ def _apply(rng: Random, state: State) -> Single:
     if rng.random() < 0.02:
         return SetRules(rules=rng.randint(1, RULES + 1))
     if rng.random() < 0.04:
-        return rng.choice([CorrectTimes(), *map(_named, ["", "one", "two"])])
+        return rng.choice([CorrectTimes(), *map(_named, ["", "one", "two", "recovery"])])
     if rng.random() < 0.05:
         return RemoveSecret(environment="default", name="pass")
     if rng.random() < 0.2 and state.apps:

@@ -20,6 +20,7 @@ from controlplane.state.own_commands import (
     MarkAnswered,
     MarkWorkers,
     NameCluster,
+    NoteRecovery,
     RemovePredecessors,
     SetBrake,
     SetContainerNetwork,
@@ -61,6 +62,7 @@ THE_COMMANDS_OF_BLOCKS = (
 )
 
 
+THE_COMMANDS_OF_RECOVERIES = (NoteRecovery(identity="0123456789abcdef"),)
 THE_COMMANDS_OF_USERS = (ForgetUser(user="ann"),)
 THE_COMMANDS_OF_ANSWERS = (MarkAnswered(service=a_service_key(), revision=2, by=1),)
 THE_COMMANDS_OF_RENAMES = (
@@ -80,6 +82,7 @@ def test_the_samples_hold_every_kind_of_command() -> None:
         *the_commands_of_certificates(),
         *THE_COMMANDS_SINCE,
         *THE_COMMANDS_OF_BLOCKS,
+        *THE_COMMANDS_OF_RECOVERIES,
         *THE_COMMANDS_OF_USERS,
         *THE_COMMANDS_OF_WORKERS,
         *THE_COMMANDS_OF_RENAMES,
@@ -146,6 +149,13 @@ def test_entries_about_blocks_are_read_for_ever(rewrite: bool) -> None:  # noqa:
 def test_entries_about_users_are_read_for_ever(rewrite: bool) -> None:  # noqa: FBT001 - a fixture
     entries = [Entry(command=command, now=NOW) for command in THE_COMMANDS_OF_USERS]
     text = golden("entries-users.v1.hex", lines([*map(encode_entry, entries)]), rewrite=rewrite)
+    assert [decode_entry(bytes.fromhex(line)) for line in text.splitlines()] == entries
+
+
+def test_entries_about_recoveries_are_read_for_ever(rewrite: bool) -> None:  # noqa: FBT001 - a fixture
+    entries = [Entry(command=command, now=NOW) for command in THE_COMMANDS_OF_RECOVERIES]
+    now = lines([*map(encode_entry, entries)])
+    text = golden("entries-recoveries.v1.hex", now, rewrite=rewrite)
     assert [decode_entry(bytes.fromhex(line)) for line in text.splitlines()] == entries
 
 
