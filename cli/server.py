@@ -224,8 +224,16 @@ async def _take_next_step(client: "Client", new: New, leaves: str) -> tuple[str,
     if found is None:
         raise NotFound(f"server {new.name} was removed meanwhile", remedy="add it again")
     if found.role != "learner":
+        if found.has_lost_folder:
+            raise Conflict(
+                f"server {new.name} is a member already, but has lost its data and has no vote",
+                remedy=_how_to_replace(new),
+            )
         if leaves:
             return await _remove_last(client, leaves)
+        if not found.healthy:  # it may have lost its folder too, which servers of 0.1 do not tell
+            advice = f"if it has lost its data, {_how_to_replace(new)}"
+            return f"is a member already, but does not answer; {advice}", True
         return f"has a vote; {_may_fail(view, 0)}", True
     _check_version(found)
     if not found.healthy or found.behind is None:
@@ -239,9 +247,12 @@ def _why_silent(found: ServerView, new: New) -> str:
     """What to do about a new server that does not answer. An empty folder does not help one that
     has already answered with another."""
     if found.has_lost_folder:
-        command = f"orbctl server replace {new.name} {new.name}=HOST"
-        return f"has lost its data: start it with `join`, then `{command}`"
+        return f"has lost its data: {_how_to_replace(new)}"
     return f"waiting for it at {new.place.peer}: start it with an empty folder and `join`"
+
+
+def _how_to_replace(new: New) -> str:
+    return f"start it with `join`, then `orbctl server replace {new.name} {new.name}=HOST`"
 
 
 async def _give_vote(client: "Client", view: StatusView, new: New, leaves: str) -> tuple[str, bool]:

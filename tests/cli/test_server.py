@@ -105,6 +105,29 @@ def test_a_new_server_whose_folder_was_emptied_after_its_first_answer_must_be_re
     )
 
 
+def test_a_voter_that_has_lost_its_folder_is_not_added_but_must_be_replaced(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    emptied = replace(a_server("s4", "follower", healthy=False), has_lost_folder=True)
+    cluster.status = a_status(servers=(a_server("s1", "leader"), emptied))
+    result = orbctl("server", "add", S4)
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert "then `orbctl server replace s4 s4=HOST`" in result.stderr
+
+
+def test_a_voter_that_does_not_answer_is_not_said_to_vote(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    silent = a_server("s4", "follower", healthy=False)
+    cluster.status = a_status(servers=(a_server("s1", "leader"), silent))
+    result = orbctl("server", "add", S4)
+    assert (result.exit_code, result.stdout) == (
+        0,
+        "s4  is a member already, but does not answer; if it has lost its data, start it with "
+        "`join`, then `orbctl server replace s4 s4=HOST`\n",
+    )
+
+
 def test_a_replaced_server_goes_only_when_the_new_one_has_everything(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
