@@ -41,6 +41,9 @@ class Look:
     """What agents measured recently."""
     advice: Advice = field(default_factory=Advice)
     heard: Mapping[NodeName, Millis] = field(default_factory=dict)
+    follows_outage: bool = False
+    """Whether this server leads, and has known no leader for some time before: tasks may have
+    ended meanwhile. Not after an ordinary change of leader."""
     addresses: Mapping[ServerName, str] = field(default_factory=dict)
     """The addresses at which orbctl and agents reach each server."""
     proxies: Proxies = field(default_factory=Proxies)

@@ -1,6 +1,7 @@
 """Gives requests the state: up to date from the leader, or stale if the caller accepts it."""
 
 import asyncio
+import math
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -28,6 +29,8 @@ LOOK_AGAIN_PER_LOOK: Final = 4
 LOOK_ANYWAY_S: Final = 2.0
 """A watch looks again after this time, in seconds, even if the state has not changed: data outside
 of the state may have."""
+OUTAGE_S: Final = 5.0
+"""A longer time without a leader, in seconds, is no ordinary change of leader."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,12 +56,27 @@ class Reading:
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
         self._watching: set[asyncio.Event] = set()
+        self._leaderless_since_s: float | None = -math.inf
+        self._leader: ServerName | None = None
+        self._follows_outage = True
 
     async def run(self) -> None:
         """Watch for changes until cancelled."""
-        async for _ in self._parts.agreement.changes():
+        async for status in self._parts.agreement.changes():
+            self._note_leader(status)
             for changed in self._watching:
                 changed.set()
+
+    def _note_leader(self, status: LogStatus) -> None:
+        """Remember whether the current leader came after an outage, or is the first one."""
+        now, since = self._parts.clock.monotonic(), self._leaderless_since_s
+        if status.leader is None:
+            self._leaderless_since_s = now if since is None else since
+        elif since is not None:
+            self._follows_outage, self._leaderless_since_s = now - since > OUTAGE_S, None
+        elif status.leader != self._leader:
+            self._follows_outage = False
+        self._leader = status.leader
 
     async def look(self, *, stale: bool) -> Look:
         """The current state. Unless *stale*, it contains all changes acknowledged before the call.
@@ -108,6 +126,7 @@ class Reading:
             usage=parts.dispatcher.usage,
             clocks=parts.dispatcher.clocks,
             heard=view.heard,
+            follows_outage=self._follows_outage and agreement.role is Role.LEADER,
             metrics=parts.leader.metrics,
             advice=parts.leader.advice,
             addresses=parts.addresses(agreement),

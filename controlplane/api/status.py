@@ -108,6 +108,7 @@ def _problems(look: Look, views: tuple[ServiceView, ...]) -> Iterator[str]:
         lambda: _of_decisions(look),
         lambda: _of_refused_agents(look),
         lambda: _of_nodes(look),
+        lambda: _of_unheard(look),
         lambda: _of_expired(look),
         lambda: problems(look.proxies),
         lambda: unanswered(look.state),
@@ -319,6 +320,17 @@ def _of_nodes(look: Look) -> Iterator[str]:
             yield f"node {node.name}: the disk of its containers or agent is full; free some space"
         if node.squeezed:
             yield f"node {node.name} has less capacity than its tasks reserve"
+
+
+def _of_unheard(look: Look) -> Iterator[str]:
+    """Nodes that count as ready only because they were so before an outage."""
+    ready = (node.name for node in look.state.nodes.values() if node.status is NodeStatus.READY)
+    unheard = [str(name) for name in ready if name not in look.heard and name not in look.usage]
+    if look.follows_outage and unheard:
+        yield (
+            f"the leader has not heard from {listed(sorted(unheard, key=natural))} yet: tasks "
+            "there are shown as they were before the servers started or lost their leader"
+        )
 
 
 def _of_drains(look: Look) -> Iterator[str]:

@@ -8,8 +8,9 @@ from controlplane.api.status import status as cluster_status
 from controlplane.raft.log import Beginning, Cut, LogStatus, Member, Role, Software
 from controlplane.state.tables import State
 from orb.errors import NoQuorum, NotLeader, Unavailable
-from orb.ids import ServerName
+from orb.ids import NodeName, ServerName
 from tests.api.looks import a_look, a_member, an_agreement
+from tests.factories import NOW, a_node, a_state_with
 
 S1, S2, S3 = (a_member(name) for name in ("s1", "s2", "s3"))
 
@@ -88,6 +89,16 @@ def test_the_status_marks_the_server_that_has_lost_its_folder() -> None:
     look = replace(a_look(State()), agreement=an_agreement([S1, S2, lost]))
     servers = cluster_status(look, Filter()).servers
     assert [one.has_lost_folder for one in servers] == [False, False, True]
+
+
+def test_after_an_outage_the_status_names_nodes_that_have_not_reported_yet() -> None:
+    look = replace(a_look(a_state_with(a_node("n1"), a_node("n2"))), heard={NodeName("n1"): NOW})
+
+    assert cluster_status(look, Filter()).problems == ()
+    assert cluster_status(replace(look, follows_outage=True), Filter()).problems == (
+        "the leader has not heard from n2 yet: tasks there are shown as they were before the "
+        "servers started or lost their leader",
+    )
 
 
 def test_an_empty_server_says_for_whom_it_waits() -> None:

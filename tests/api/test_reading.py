@@ -183,3 +183,29 @@ def test_watches_have_a_bound_and_give_their_place_back() -> None:
 
     run(story())
     assert reading.WATCHERS_MAX == 500
+
+
+@pytest.mark.parametrize(
+    ("leaders", "follows_outage"),
+    [
+        ([(None, 1), ("s1", 1)], True),
+        ([("s2", 1), (None, 60), ("s1", 1)], True),
+        ([("s2", 1), (None, 2), ("s1", 1)], False),
+        ([(None, 60), ("s2", 1), ("s1", 1)], False),
+        ([(None, 60), ("s2", 1)], False),
+    ],
+)
+def test_a_leader_tells_an_outage_from_an_ordinary_election(
+    leaders: list[tuple[str | None, int]], *, follows_outage: bool
+) -> None:
+    async def story() -> bool:
+        log = FakeLog()
+        looks = a_reading(log)
+        running = asyncio.create_task(looks.run())
+        for leader, seconds in leaders:
+            log.become(leader=leader, role=Role.LEADER if leader == "s1" else Role.FOLLOWER)
+            await LoopClock().sleep(seconds)
+        running.cancel()
+        return (await looks.look(stale=True)).follows_outage
+
+    assert run(story()) is follows_outage
