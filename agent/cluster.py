@@ -15,6 +15,8 @@ FILE: Final = "cluster"
 """The file with the identity of the cluster, and a line for each of its recoveries."""
 NODE_FILE: Final = "node"
 """The file that keeps the name of the node."""
+AUTHORITY_FILE: Final = "authority"
+"""The file that keeps the mark of the CA."""
 REMEDY: Final = (
     "if this cluster replaces the other one, run `orb-agent change-cluster` on this machine"
 )
@@ -128,6 +130,27 @@ def check_node(directory: Path, name: str) -> None:
                     f"{line.strip()}` and start again"
                 ),
             )
+
+
+def check_authority(directory: Path, mark: str, *, uses_docker: bool) -> None:
+    """Remember the *mark* of the CA. Raises Conflict if a member of a cluster had another one: its
+    containers and volumes are named by it, so replicas would start again with empty volumes."""
+    path = directory / AUTHORITY_FILE
+    with suppress(OSError):  # a full disk must not keep the agent from starting
+        line = path.read_text(errors="replace") if path.exists() else ""
+        if line == f"{mark}\n":
+            return
+        if line.endswith("\n") and uses_docker and (directory / FILE).exists():
+            raise Conflict(
+                "the certificates of this node are signed by another CA than before: the agent "
+                "would not know its containers, and replicas would start with empty volumes",
+                remedy=(
+                    "copy certificates of the former CA back; to change the CA, see `Renew "
+                    "certificates` in docs/install.md"
+                ),
+            )
+        path.unlink(missing_ok=True)  # a former mark must not stay if the write fails
+        path.write_text(f"{mark}\n")
 
 
 def accept(cluster: Cluster, said: str, recoveries: Sequence[str]) -> None:

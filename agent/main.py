@@ -20,7 +20,7 @@ os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # gRPC's own messages do not fo
 
 from agent.agent import Agent, AgentParts
 from agent.changed_address import lost_addresses, missing_address, start_again, until_changed
-from agent.cluster import NODE_FILE, DiskCluster, check_node, forget
+from agent.cluster import NODE_FILE, DiskCluster, check_authority, check_node, forget
 from agent.config import AgentConfig, RuntimeKind, read_config
 from agent.facts import MachineFacts, Offer, UsageMeter
 from agent.files import DiskFiles
@@ -31,7 +31,7 @@ from agent.metrics.node import NodeReader
 from agent.metrics.tasks import TaskReader
 from agent.network.addresses import ip_of, own_address
 from agent.network.setup import Made, leave
-from agent.previous_runtime import remember
+from agent.previous_runtime import previous_runtime, remember
 from agent.reporter import Reporter
 from agent.runtime.base import Runtime, RuntimeFailure
 from agent.runtime.firewall import Firewall
@@ -83,7 +83,7 @@ def _run(config: AgentConfig) -> int:
     raise_limit()
     Credentials.in_directory(config.certs).check()
     with _only_one(config.data):
-        check_node(config.data, config.name)
+        _check_folder(config)
         check_not_copied(config.data / "processes")
         tracing = telemetry.start("orb-agent", config.name, config.otlp_endpoint)
         try:
@@ -97,10 +97,17 @@ def _run(config: AgentConfig) -> int:
     return 1
 
 
+def _check_folder(config: AgentConfig) -> None:
+    """Raise Conflict if the agent would not know the containers and volumes of its data folder."""
+    check_node(config.data, config.name)
+    uses_docker = previous_runtime(config.data) is RuntimeKind.DOCKER
+    check_authority(config.data, cluster_of(config.certs), uses_docker=uses_docker)
+
+
 def _leave(config: AgentConfig) -> int:
     """End and remove all tasks of the agent on this machine; named volumes stay."""
     with _only_one(config.data):
-        check_node(config.data, config.name)
+        _check_folder(config)
         count = asyncio.run(_end_tasks(config))
         leave(config.data)
         forget(config.data)

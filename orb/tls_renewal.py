@@ -9,7 +9,7 @@ from orb.clock import Clock, SystemClock
 from orb.errors import InvalidInput, OrbError
 from orb.ids import Millis
 from orb.logs import Logger
-from orb.tls import Credentials, peer_contexts, validity
+from orb.tls import Credentials, cluster_mark, peer_contexts, validity
 
 WARN_BEFORE_MS: Final = Millis(30 * 86_400_000)
 """The time before the end of a certificate at which users are warned."""
@@ -34,7 +34,7 @@ log = Logger("certificates")
 class Renewal:
     """Detects new certificate files. A certificate is ignored until its key has arrived. While the
     one in use is valid, it is also ignored if it has expired or is not valid yet, as one from a
-    machine whose clock is ahead: nobody would accept it."""
+    machine whose clock is ahead: nobody would accept it. Files of another CA are always ignored."""
 
     def __init__(
         self, credentials: Credentials, owner: str = "", clock: Clock | None = None
@@ -43,6 +43,7 @@ class Renewal:
         self._credentials = credentials
         self._clock = clock or SystemClock()
         self._period = _period(credentials)
+        self._mark = _mark(credentials)
         self._untimely: object = None
         self._owners = {owner, owner_of(credentials.certificate)} if owner else set()
         self._seen = self._stamp()
@@ -57,6 +58,7 @@ class Renewal:
         try:
             peer_contexts(self._credentials)
             self._check_owner()
+            self._check_authority()
         except (OrbError, OSError, ssl.SSLError) as error:
             if now != self._refused:
                 log.warning("the changed certificate files cannot be used yet", why=error)
@@ -92,6 +94,16 @@ class Renewal:
         if self._owners and (owner := owner_of(path)) not in self._owners:
             raise InvalidInput(f"{path} belongs to {owner}: the one in use stays")
 
+    def _check_authority(self) -> None:
+        """Raise InvalidInput for the files of another CA. The others would refuse them; and an agent
+        would name volumes by the CA of its start, and not find them after the next one."""
+        mark = _mark(self._credentials)
+        if self._mark and mark and mark != self._mark:
+            raise InvalidInput(
+                f"{self._credentials.ca} is the CA of another cluster: the one in use stays",
+                remedy="copy the former files back; or restart, if they were the wrong ones",
+            )
+
     def look_again(self) -> None:
         """Treat the files as new at the next check, because they could not be used."""
         self._seen = None
@@ -103,6 +115,14 @@ class Renewal:
         except OSError:
             return None
         return [(one.st_ino, one.st_mtime_ns, one.st_size) for one in found]
+
+
+def _mark(credentials: Credentials) -> str:
+    """The mark of the CA, which stays when that is renewed; empty if it cannot be read."""
+    try:
+        return cluster_mark(credentials.ca)
+    except (OrbError, OSError):
+        return ""
 
 
 def _period(credentials: Credentials) -> Period:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.cluster import DiskCluster, check_node, forget
+from agent.cluster import DiskCluster, check_authority, check_node, forget
 from orb.errors import Conflict
 from orb.v1 import agent_pb2 as pb
 from tests.agent.test_session import Bench, whole, with_bench
@@ -118,3 +118,17 @@ def test_a_folder_belongs_to_the_node_that_has_containers_there(tmp_path: Path) 
     (tmp_path / "node").write_text("")  # the disk was full
     check_node(tmp_path, "web1")
     check_node(tmp_path / "missing", "n1")
+
+
+def test_only_a_member_of_a_cluster_with_containers_must_keep_its_ca(tmp_path: Path) -> None:
+    check_authority(tmp_path, "wrong", uses_docker=True)
+    check_authority(tmp_path, "first", uses_docker=True)
+    DiskCluster(tmp_path).remember("one")
+    check_authority(tmp_path, "first", uses_docker=True)
+    with pytest.raises(Conflict, match="signed by another CA"):
+        check_authority(tmp_path, "second", uses_docker=True)
+
+    check_authority(tmp_path, "second", uses_docker=False)
+    forget(tmp_path)
+    check_authority(tmp_path, "third", uses_docker=True)
+    check_authority(tmp_path / "missing", "first", uses_docker=True)

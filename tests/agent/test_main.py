@@ -77,3 +77,17 @@ def test_it_stops_at_once_and_only_one_works_in_a_folder(
     assert time.monotonic() - told < 2
     assert "stopped; its tasks keep running" in first.stderr.read()
     first.stderr.close()
+
+
+def test_a_node_with_containers_refuses_the_certificates_of_another_ca(
+    tmp_path: Path, certificates: Path
+) -> None:
+    data = tmp_path / "data"
+    data.mkdir(mode=0o700)
+    for name, line in {"cluster": "one", "runtime": "docker", "authority": "0" * 12}.items():
+        (data / name).write_text(f"{line}\n")
+
+    for verb in (["leave"], []):
+        code, said = run(*verb, *options(tmp_path, certificates))
+        assert code == 1
+        assert said.startswith("orb-agent: the certificates of this node are signed by another CA")

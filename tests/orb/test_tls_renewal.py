@@ -48,6 +48,17 @@ def test_the_certificate_of_another_server_is_not_taken(tmp_path: Path) -> None:
     assert renewal.has_come()
 
 
+def test_the_files_of_another_ca_are_not_taken_but_those_of_the_renewed_one_are(
+    tmp_path: Path,
+) -> None:
+    authority = Authority.create("test")
+    renewal = Renewal(issued(authority, tmp_path), "server:s1")
+    issued(Authority.create("test"), tmp_path)
+    assert not renewal.has_come()
+    issued(authority.renewed(), tmp_path)
+    assert renewal.has_come()
+
+
 def test_a_server_with_a_wrong_certificate_can_be_corrected(tmp_path: Path) -> None:
     authority = Authority.create("test")
     here = authority.issue(Identity("server", "s2"), tmp_path)
