@@ -154,8 +154,8 @@ def check_authority(directory: Path, mark: str, *, uses_docker: bool) -> None:
 
 
 def accept(cluster: Cluster, said: str, recoveries: Sequence[str]) -> None:
-    """Remember the cluster that a leader has *said*, with its *recoveries*; empty: not given. Raises
-    Conflict if it is not the known *cluster*, or is left over from before a recovery."""
+    """Remember the cluster that a leader has *said*, with its *recoveries*; empty: not given.
+    Raises Conflict if it is not the known *cluster*, or is left over from before a recovery."""
     known, before = cluster.known(), cluster.recoveries()
     if known and known != said:
         other = f"the cluster {said}" if said else "a cluster without an identity"

@@ -57,7 +57,7 @@ async def agree_on_identity(
 async def agree_on_recovery(
     agreement: Log, state: State, proposer: Proposer, clock: Clock, identity: str
 ) -> None:
-    """Record the recovery *identity* of this server, unless it is empty; returns once it is known."""
+    """Record this server's recovery *identity*, unless it is empty; returns once it is known."""
     command = NoteRecovery(identity=identity)
     async for status in agreement.changes():
         if not identity or identity in state.recoveries:

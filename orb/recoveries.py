@@ -1,7 +1,7 @@
 """Tells servers that are left over from before an `orb-server recover`.
 
-Each recovery has a random identity. The state lists those that its data has been through, the oldest
-first, and an agent remembers the list of the last leader that it has obeyed.
+Each recovery has a random identity. The state lists those that its data has been through, the
+oldest first, and an agent remembers the list of the last leader that it has obeyed.
 """
 
 from collections.abc import Sequence

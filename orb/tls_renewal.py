@@ -95,8 +95,8 @@ class Renewal:
             raise InvalidInput(f"{path} belongs to {owner}: the one in use stays")
 
     def _check_authority(self) -> None:
-        """Raise InvalidInput for the files of another CA. The others would refuse them; and an agent
-        would name volumes by the CA of its start, and not find them after the next one."""
+        """Raise InvalidInput for the files of another CA. The others would refuse them; and an
+        agent would name volumes by the CA of its start, and not find them after the next one."""
         mark = _mark(self._credentials)
         if self._mark and mark and mark != self._mark:
             raise InvalidInput(

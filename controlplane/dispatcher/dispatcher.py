@@ -131,6 +131,13 @@ class Dispatcher:
         finally:
             self.sessions.end_all(NotLeader(None))
 
+    async def check_recoveries(self, node: NodeName, cluster: str, known: Sequence[str]) -> None:
+        """Raise Conflict if the recoveries *known* to an agent have superseded this *cluster*, else
+        what `enter` raises on a server that does not lead."""
+        await self._be_sure()
+        if cluster == self.state.cluster:
+            self.belonging.check_recoveries(node, known)
+
     async def enter(
         self,
         facts: NodeFacts,
@@ -140,17 +147,15 @@ class Dispatcher:
         certified: Certified = UNDATED,
         *,
         blocks: Sequence[str] = (),
-        recoveries: Sequence[str] = (),
     ) -> Session:
         """Open a session for an agent that connects from *address* and belongs to *cluster*; None
         if the agent is too old to know its cluster. Its containers use addresses of these *blocks*.
-        Its last leader had these *recoveries*.
 
         Raises NotLeader, Conflict if it belongs to another cluster, Forgotten if its node was
         removed, Denied if another machine has the name of the node, or what `Log.barrier` raises.
         """
         await self._be_sure()
-        self.belonging.check(facts.name, cluster or "", certified.at, facts.volumes, recoveries)
+        self.belonging.check(facts.name, cluster or "", certified.at, facts.volumes)
         claim = Claim(facts.machine, address or facts.address)
         session = Session(facts.name, [report.task for report in reports], claim)
         self.names.take(session, is_connected=facts.name in self.sessions)

@@ -69,11 +69,10 @@ class Belonging:
         cluster: str,
         certified_at: Millis | None = None,
         volumes: Sequence[str] = (),
-        recoveries: Sequence[str] = (),
     ) -> None:
         """Raises Conflict if *node*, which has these *volumes*, belongs to another *cluster*; an
-        empty one means none yet. Raises LeftOver if its *recoveries* have superseded this cluster,
-        and Forgotten if it was removed after its certificate had been created."""
+        empty one means none yet. Raises Forgotten if it was removed after its certificate had been
+        created."""
         mine = self._state.cluster
         _, before = self._refused.pop(node, (0.0, None))
         self._volumes.pop(node, None)
@@ -89,12 +88,6 @@ class Belonging:
                 "not changed. If this cluster replaces the other one, run `orb-agent "
                 f"change-cluster` on {node}"
             )
-        if is_left_over(self._state.recoveries, recoveries):
-            self._remember(node, LeftOver)
-            raise LeftOver(
-                f"these servers are from before an `orb-server recover` that {node} knows: its "
-                "tasks are not changed"
-            )
         if is_forgotten(self._state, node, certified_at):
             self._remember(node, Forgotten)
             refusal = Forgotten(
@@ -104,6 +97,15 @@ class Belonging:
             )
             refusal.is_new = before is not Forgotten
             raise refusal
+
+    def check_recoveries(self, node: NodeName, recoveries: Sequence[str]) -> None:
+        """Raises LeftOver if the *recoveries* that *node* knows have superseded this cluster."""
+        if is_left_over(self._state.recoveries, recoveries):
+            self._remember(node, LeftOver)
+            raise LeftOver(
+                f"these servers are from before an `orb-server recover` that {node} knows: its "
+                "tasks are not changed"
+            )
 
     def _remember(self, node: NodeName, why: type[OrbError]) -> None:
         if len(self._refused) >= NODES_MAX:

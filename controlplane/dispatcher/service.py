@@ -97,6 +97,7 @@ class Agents(AgentsServicer):
         reports = _reports(hello.reports, "hello.reports")
         cluster = hello.cluster if hello.HasField("cluster") else None
         try:
+            await self._dispatcher.check_recoveries(node, hello.cluster, hello.recoveries)
             session = await self._dispatcher.enter(
                 facts,
                 reports,
@@ -104,7 +105,6 @@ class Agents(AgentsServicer):
                 host_of(context),
                 Certified(certified_at(context), certified_until(context)),
                 blocks=hello.blocks,
-                recoveries=hello.recoveries,
             )
         except Conflict:
             await _write(context, self._identity())  # the agent logs the details

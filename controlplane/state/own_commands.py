@@ -27,7 +27,7 @@ class NameCluster:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NoteRecovery:
-    """Record that the cluster continues after `orb-server recover` (controlplane.state.identity)."""
+    """Record a run of `orb-server recover` (controlplane.state.identity)."""
 
     identity: str
 

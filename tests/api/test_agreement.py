@@ -96,8 +96,10 @@ def test_after_an_outage_the_status_names_nodes_that_have_not_reported_yet() -> 
 
     assert cluster_status(look, Filter()).problems == ()
     assert cluster_status(replace(look, follows_outage=True), Filter()).problems == (
-        "the leader has not heard from n2 yet: tasks there are shown as they were before the "
-        "servers started or lost their leader",
+        (
+            "the leader has not heard from n2 yet: tasks there are shown as they were before the "
+            "servers started or lost their leader"
+        ),
     )
 
 

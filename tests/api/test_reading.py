@@ -201,11 +201,12 @@ def test_a_leader_tells_an_outage_from_an_ordinary_election(
     async def story() -> bool:
         log = FakeLog()
         looks = a_reading(log)
-        running = asyncio.create_task(looks.run())
-        for leader, seconds in leaders:
-            log.become(leader=leader, role=Role.LEADER if leader == "s1" else Role.FOLLOWER)
-            await LoopClock().sleep(seconds)
-        running.cancel()
+        async with asyncio.TaskGroup() as group:
+            running = group.create_task(looks.run())
+            for leader, seconds in leaders:
+                log.become(leader=leader, role=Role.LEADER if leader == "s1" else Role.FOLLOWER)
+                await LoopClock().sleep(seconds)
+            running.cancel()
         return (await looks.look(stale=True)).follows_outage
 
     assert run(story()) is follows_outage

@@ -123,8 +123,10 @@ def test_a_voter_that_does_not_answer_is_not_said_to_vote(
     result = orbctl("server", "add", S4)
     assert (result.exit_code, result.stdout) == (
         0,
-        "s4  is a member already, but does not answer; if it has lost its data, start it with "
-        "`join`, then `orbctl server replace s4 s4=HOST`\n",
+        (
+            "s4  is a member already, but does not answer; if it has lost its data, start it with "
+            "`join`, then `orbctl server replace s4 s4=HOST`\n"
+        ),
     )
 
 

@@ -57,6 +57,12 @@ def starts(cluster: Cluster, app: str) -> int:
     return len((volume / "log").read_text().splitlines())
 
 
+def change_cluster(cluster: Cluster) -> None:
+    options = ["--name=n1", "--servers=127.0.0.1", f"--data={cluster.folder / 'n1'}"]
+    command = [sys.executable, "-m", "agent.main", "change-cluster", *options]
+    subprocess.run(command, check=True, cwd=ROOT, capture_output=True)
+
+
 async def recover_s1_and_apply(cluster: Cluster) -> None:
     """Leaves all servers stopped, a copy of s1 from before its recovery, and the app `late`."""
     await patiently(cluster.leader)
@@ -97,10 +103,7 @@ async def test_an_agent_refuses_the_former_majority_until_a_person_allows_it(
         assert cluster.log("n1").count("in session") == sessions
         assert "from before an `orb-server recover`" in cluster.log("n1")
 
-        code = "from agent.main import main; main()"
-        options = ["--name=n1", "--servers=127.0.0.1", f"--data={tmp_path / 'n1'}"]
-        command = [sys.executable, "-c", code, "change-cluster", *options]
-        subprocess.run(command, check=True, cwd=ROOT, capture_output=True)
+        change_cluster(cluster)
         await sessions_exceed(cluster, sessions)
 
 

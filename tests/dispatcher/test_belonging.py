@@ -33,12 +33,13 @@ def test_an_agent_of_a_later_recovery_is_named_until_this_cluster_is_recovered_t
         state = State(cluster="one")
         dispatcher = Scene(state).dispatcher
         with pytest.raises(Conflict, match="from before an `orb-server recover` that n1 knows"):
-            await dispatcher.enter(some_facts("n1"), [], "one", recoveries=["a"])
+            await dispatcher.check_recoveries(N1, "one", ["a"])
         assert (dispatcher.belonging.recovered, dispatcher.belonging.others) == ((N1,), ())
-        assert len(dispatcher.sessions) == 0
+        await dispatcher.check_recoveries(N1, "another", ["a"])
 
         state.recoveries = ("b",)
-        await dispatcher.enter(some_facts("n1"), [], "one", recoveries=["a"])
+        await dispatcher.check_recoveries(N1, "one", ["a"])
+        await dispatcher.enter(some_facts("n1"), [], "one")
         assert (dispatcher.belonging.recovered, len(dispatcher.sessions)) == ((), 1)
 
     run(story())
