@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from orb.certificate_files import owner_of
 from orb.errors import NotFound
 from orb.tls import Authority, Credentials, Identity, addresses_of
 
@@ -56,13 +57,24 @@ def _refuse_other(directory: Path, *, renew: bool) -> None:
 
 
 def present(directory: Path) -> dict[Identity, Sequence[str]]:
-    """The identities with a certificate in *directory*, with their addresses."""
+    """The identities with a certificate in their folder of *directory*, with their addresses."""
     found: dict[Identity, Sequence[str]] = {}
     for kind in ("server", "node", "user"):
         for path in sorted(directory.glob(f"{kind}s/*/cert.pem")):
             identity = Identity(kind, path.parent.name)
-            found[identity] = addresses_of(path, identity)
+            if owner_of(path) == str(identity):
+                found[identity] = addresses_of(path, identity)
     return found
+
+
+def misplaced(directory: Path) -> dict[Path, str]:
+    """The copied or renamed folders in *directory*, with the owner of the certificate in each."""
+    return {
+        path.parent: owner
+        for kind in ("server", "node", "user")
+        for path in sorted(directory.glob(f"{kind}s/*/cert.pem"))
+        if (owner := owner_of(path)) != f"{kind}:{path.parent.name}"
+    }
 
 
 def ensure(

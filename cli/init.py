@@ -8,7 +8,7 @@ import click
 from click.core import ParameterSource
 
 from cli.apply import ManifestPath
-from cli.certificate_folder import authority_in, cluster_in, ensure, folder_of, present
+from cli.certificate_folder import authority_in, cluster_in, ensure, folder_of, misplaced, present
 from cli.contexts import (
     CONTEXT_NAME,
     SERVERS_PER_CONTEXT_MAX,
@@ -19,7 +19,7 @@ from cli.contexts import (
     save,
     use,
 )
-from cli.formatting import count
+from cli.formatting import count, plain
 from cli.screen import note
 from orb.config_kinds import CLIENT_PORT, NAME, parse_server
 from orb.errors import Conflict, InvalidInput
@@ -99,6 +99,7 @@ def init(
     _list_certificates(directory, list(wanted), made)
     if renews_all:
         note(FORGOTTEN_TOO)
+        _warn_of_misplaced(directory)
     if state_of_ca == "new" and not places:
         note(
             f"warning: {directory / 'ca'} is the CA of a new cluster, whose servers are missing\n"
@@ -116,6 +117,17 @@ def _list_certificates(directory: Path, wanted: list[Identity], made: list[Ident
     click.echo(
         f"{count(len(made), 'certificate')} created. Keep {directory / 'ca'} safe and offline."
     )
+
+
+def _warn_of_misplaced(directory: Path) -> None:
+    """A certificate with the name of such a folder would be that of somebody else."""
+    for folder, owner in misplaced(directory).items():
+        who = plain(owner)
+        kind, _, name = who.partition(":")
+        note(
+            f"warning: {plain(str(folder))} is not renewed: it has the certificate of {who}\n"
+            f"  → if it is in use, name it {kind}s/{name}, or copy the renewed files from there"
+        )
 
 
 def _warn_of_other_name(cluster: str, name: str) -> None:
