@@ -171,10 +171,7 @@ def go_on_alone(
                 ),
             )
     if broke_at and not noted:  # before the repair, which removes the evidence
-        disk.create(RECOVERED)
-        disk.write(RECOVERED, 0, f"{broke_at}\n".encode())
-        disk.sync(RECOVERED)
-        disk.sync_names()
+        _note_break(disk, broke_at)
     postponed.carry_out()
     _report_end(found, broke_at or last, lacks_end=bool(broke_at))
     storage.write_identity(found.identity)  # fail now if the file cannot be written
@@ -198,6 +195,14 @@ def go_on_alone(
             remedy="start it only if you have no complete copy to recover from",
         )
     return last
+
+
+def _note_break(disk: Disk, index: int) -> None:
+    """Record durably that the log breaks off after the entry at *index*. Raises OSError."""
+    disk.create(RECOVERED)
+    disk.write(RECOVERED, 0, f"{index}\n".encode())
+    disk.sync(RECOVERED)
+    disk.sync_names()
 
 
 def _noted_break(disk: Disk, found: Recovered, last: int) -> int:
