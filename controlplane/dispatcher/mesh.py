@@ -10,24 +10,17 @@ from heapq import nsmallest
 from itertools import takewhile
 from typing import Final
 
+from controlplane.dispatcher.mesh_reports import NETWORKS_MAX, checked_part
 from controlplane.state.tables import Node, State
-from orb.address_blocks import OFF, Span, span_of, used_part
+from orb.address_blocks import OFF, span_of, used_part
 from orb.ids import NodeName
 from orb.lifecycle import NodeStatus
 from orb.v1 import agent_pb2 as pb
 
 NODES_PER_MESSAGE_MAX: Final = 500
 """Nodes in one message; more are split."""
-NETWORKS_MAX: Final = 2_000
-"""Networks of one node; more are ignored."""
-CONTAINERS_MAX: Final = 10_000
-"""Containers of one network on one node; the names of more are ignored."""
 CHANGES_MAX: Final = 100
 """Changes that a new session receives one by one; after more, the complete list is rebuilt."""
-PEERS_MAX: Final = 5_000
-"""Peers whose last handshake a node reports."""
-NAME_CHARACTERS_MAX: Final = 512
-TROUBLE_CHARACTERS_MAX: Final = 300
 FIRST_RELEASE: Final = "the agent runs Orb 0.1, so proxies forward connections: upgrade it"
 
 
@@ -368,33 +361,3 @@ def _shared(part: pb.MeshPart, networks: frozenset[str]) -> Iterator[pb.MeshNetw
 def _replica(container: pb.MeshContainer) -> tuple[str, str, str, int]:
     key = container.service
     return key.environment, key.app, key.service, container.number
-
-
-def checked_part(part: pb.MeshPart, blocks: Iterable[str]) -> pb.MeshPart:
-    """The node's report without networks and containers outside of its blocks, to which others
-    would send packets. Nodes that share an engine all see the same ones."""
-    own = [span_of(block) for block in blocks]
-    checked = pb.MeshPart()
-    checked.CopyFrom(part)
-    del checked.networks[:]
-    del checked.peers[PEERS_MAX:]
-    checked.trouble = part.trouble[:TROUBLE_CHARACTERS_MAX]
-    for network in part.networks[:NETWORKS_MAX]:
-        subnets = [one for one in network.subnets if _is_in(one, own)]
-        if subnets and len(network.name) <= NAME_CHARACTERS_MAX:
-            there = [one for one in network.containers if _is_in(one.address, own)]
-            checked.networks.add(
-                name=network.name,
-                subnets=subnets,
-                internal=network.internal,
-                containers=there[:CONTAINERS_MAX],
-            )
-    return checked
-
-
-def _is_in(text: str, spans: Iterable[Span]) -> bool:
-    try:
-        inner = span_of(text)
-    except ValueError:
-        return False
-    return any(one.first <= inner.first and inner.last <= one.last for one in spans)
