@@ -7,15 +7,12 @@ replaces it.
 """
 
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from orb.contents import FileKind
-from orb.errors import InvalidInput
-from orb.manifest import mounts, ports
+from orb.manifest import identities
 from orb.manifest.diagnostics import Place, Problems
-from orb.manifest.grants import target_of
 from orb.manifest.nodes import (
     Directive,
     Entry,
@@ -29,7 +26,6 @@ from orb.manifest.nodes import (
     pairs,
     text_scalar,
 )
-from orb.validate.container import plain_target
 
 EVERY: Final = "*"
 """Matches any name in the path of a rule."""
@@ -218,73 +214,10 @@ def _unique(identify: Callable[[Node], str]) -> Rule:
     return rule
 
 
-def _port(item: Node) -> str:
-    if isinstance(item, MapNode):
-        address = _field(item, "host_ip")
-        if _field(item, "published") not in {"", "0"}:  # else each entry gets a port of its own
-            with suppress(InvalidInput):
-                address = ports.parse_ip(address, address)
-        usual = {"published": "0", "target": "", "protocol": "tcp"}
-        return ":".join((address, *(_field(item, name) or usual[name] for name in usual)))
-    text = item.text if isinstance(item, Scalar) else str(item.place)
-    try:
-        found = ports.parse_short(text)
-    except InvalidInput:
-        return text
-    first = found[0]
-    if len(found) > 1:
-        return text
-    return f"{first.host_ip}:{first.published}:{first.target}:{first.protocol.name.lower()}"
-
-
-def _mount(item: Node) -> str:
-    if isinstance(item, MapNode):
-        return plain_target(_field(item, "target") or str(item.place))
-    try:
-        return plain_target(
-            mounts.parse_short(item.text if isinstance(item, Scalar) else "").target
-        )
-    except InvalidInput:
-        return str(item.place)
-
-
-def _device(item: Node) -> str:
-    if isinstance(item, MapNode):
-        return _field(item, "target") or _field(item, "source") or str(item.place)
-    source, _, rest = item.text.partition(":") if isinstance(item, Scalar) else ("", "", "")
-    return rest.partition(":")[0] or source or str(item.place)
-
-
-def _pool(item: Node) -> str:
-    return (_field(item, "subnet") if isinstance(item, MapNode) else "") or str(item.place)
-
-
-def _granted(item: Node) -> str:
-    if isinstance(item, MapNode):
-        return _field(item, "target") or _field(item, "source")
-    return item.text if isinstance(item, Scalar) else str(item.place)
-
-
-def _granted_at(kind: FileKind) -> Callable[[Node], str]:
-    return lambda item: target_of(kind, _granted(item))
-
-
-def _ingress_key(item: Node) -> str:
-    """The host and path of one `x-orb.ingress` rule."""
-    if not isinstance(item, MapNode):
-        return str(item.place)
-    return f"{_field(item, 'host').lower()}{_field(item, 'path') or '/'}"
-
-
-def _field(item: MapNode, name: str) -> str:
-    entry = item.entries.get(name)
-    return entry.node.text if entry is not None and isinstance(entry.node, Scalar) else ""
-
-
 def _ingress(base: Node, over: Node, where: Where, problems: Problems) -> Node:
     """One rule or several; the last one for a host and path applies."""
     first, second = (ListNode(side.place, _list(side)) for side in (base, over))
-    return _unique(_ingress_key)(first, second, where, problems)
+    return _unique(identities.of_ingress_rule)(first, second, where, problems)
 
 
 def _build(base: Node, over: Node, where: Where, problems: Problems) -> Node:
@@ -300,7 +233,7 @@ def _context(node: Node) -> Node:
 
 def _logging(base: Node, over: Node, where: Where, problems: Problems) -> Node:
     if isinstance(base, MapNode) and isinstance(over, MapNode):
-        drivers = (_field(base, "driver"), _field(over, "driver"))
+        drivers = (identities.field_of(base, "driver"), identities.field_of(over, "driver"))
         same = drivers[0] == drivers[1] or not all(drivers)
         return merge_maps(base, over, where, problems) if same else over
     return base if is_null(over) else over
@@ -317,7 +250,7 @@ _SERVICE_RULES: Final[Mapping[Where, Rule]] = {
     ("depends_on",): _depends_on,
     **{(name,): _as_names for name in ("models", "networks")},
     **{("networks", EVERY, name): _words for name in ("aliases", "link_local_ips")},
-    ("devices",): _unique(_device),
+    ("devices",): _unique(identities.of_device),
     **{
         (name,): _words
         for name in (
@@ -325,10 +258,10 @@ _SERVICE_RULES: Final[Mapping[Where, Rule]] = {
             "label_file", "links", "profiles", "tmpfs",
         )
     },
-    ("ports",): _unique(_port),
-    ("volumes",): _unique(_mount),
-    ("configs",): _unique(_granted_at(FileKind.CONFIG)),
-    ("secrets",): _unique(_granted_at(FileKind.SECRET)),
+    ("ports",): _unique(identities.of_port),
+    ("volumes",): _unique(identities.of_mount),
+    ("configs",): _unique(identities.of_grant_at(FileKind.CONFIG)),
+    ("secrets",): _unique(identities.of_grant_at(FileKind.SECRET)),
     ("build",): _build,
     ("logging",): _logging,
     ("extra_hosts",): _hosts,
@@ -336,7 +269,7 @@ _SERVICE_RULES: Final[Mapping[Where, Rule]] = {
     ("x-orb", "rollout", "steps"): _replaced,
 }  # fmt: skip
 _TOP_RULES: Final[Mapping[Where, Rule]] = {
-    ("networks", "ipam", "config"): _unique(_pool),
+    ("networks", "ipam", "config"): _unique(identities.of_pool),
     ("networks", "labels"): _by_name,
     ("volumes", "labels"): _by_name,
 }
@@ -388,9 +321,9 @@ def _settled(service: Node, problems: Problems) -> Node:
 
 
 _PLACED: Final[Mapping[str, Callable[[Node], str]]] = {
-    "configs": _granted,
-    "devices": _device,
-    "ports": _port,
-    "secrets": _granted,
-    "volumes": _mount,
+    "configs": identities.of_grant,
+    "devices": identities.of_device,
+    "ports": identities.of_port,
+    "secrets": identities.of_grant,
+    "volumes": identities.of_mount,
 }
