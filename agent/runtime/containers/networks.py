@@ -21,7 +21,7 @@ from docker import types
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.blocks import LARGE, SMALL, Blocks
 from agent.runtime.containers.attachments import Attachment, wanted
-from agent.runtime.containers.body import LABEL_CLUSTER, Owner, aliases, replica_alias
+from agent.runtime.containers.body import Owner, aliases, replica_alias
 from agent.runtime.containers.cluster_networks import ClusterNetworks
 from agent.runtime.containers.engine import SEVERAL_NETWORKS, Engine, at_least
 from agent.runtime.containers.network_names import (
@@ -35,12 +35,13 @@ from agent.runtime.containers.network_names import (
     part_name,
     wall,
 )
+from agent.runtime.containers.network_settings import settings_of
 from agent.runtime.containers.segments import PARTS_MAX, drop_ways, is_full, may_grow, open_ways
 from agent.runtime.containers.subnets import Subnets, explained, ipam_body, room_of
 from agent.runtime.containers.way_out import way_out, with_ipv6
 from agent.runtime.firewall import FORWARDING, Firewall, precedes_engine
 from agent.runtime.names import Resolving, no_resolver
-from agent.runtime.zones import BRIDGE_NAME, LABEL_ZONE, Zones, in_zone, options_in_zone
+from agent.runtime.zones import BRIDGE_NAME, LABEL_ZONE, Zones, in_zone
 from orb.container import Endpoint, Ipam, NetworkSpec
 from orb.ids import TaskId
 from orb.logs import Logger
@@ -370,31 +371,14 @@ class Networks:
         self, name: str, spec: NetworkSpec, prefix: int, reserved: Sequence[str]
     ) -> str:
         api = await self._engine.connect()
-        driver = spec.driver or "bridge"
-        options = {**spec.driver_opts, **options_in_zone(spec, self.zones.mtu)}
-        outside = {key: value for key, value in spec.labels.items() if key != LABEL_WALL}
-        labels = {**outside, LABEL_CLUSTER: self._owner.cluster}
-        if driver == "bridge":
-            options.setdefault(BRIDGE_NAME, bridge(name))
-        if self._is_closed_by_firewall(spec):
-            labels[LABEL_WALL] = options[BRIDGE_NAME]
+        is_walled = self._is_closed_by_firewall(spec)
+        settings = settings_of(name, spec, self._owner.cluster, self.zones.mtu, is_walled=is_walled)
 
         async def make(ipam: types.IPAMConfig | None) -> str:
-            made = await self._engine.change(
-                api.create_network,
-                name,
-                driver=driver,
-                options=options,
-                ipam=with_ipv6(ipam, name, spec),
-                internal=spec.internal
-                and not self._is_closed_by_firewall(spec)
-                and LABEL_ZONE not in spec.labels,
-                labels=labels,
-                enable_ipv6=spec.enable_ipv6,
-                attachable=spec.attachable or None,
-            )
+            pools = with_ipv6(ipam, name, spec)
+            made = await self._engine.change(api.create_network, name, ipam=pools, **settings)
             return str(made["Id"])
 
-        if driver != "bridge" or spec.ipam != Ipam():
+        if settings["driver"] != "bridge" or spec.ipam != Ipam():
             return await make(ipam_body(spec.ipam, reserved))
         return await self._subnets.make(make, prefix)

@@ -1,0 +1,31 @@
+"""Translates the settings of a network for the engine. Pure."""
+
+from typing import Any
+
+from agent.runtime.containers.body import LABEL_CLUSTER
+from agent.runtime.containers.network_names import LABEL_WALL, bridge
+from agent.runtime.zones import BRIDGE_NAME, LABEL_ZONE, options_in_zone
+from orb.container import NetworkSpec
+
+
+def settings_of(
+    name: str, spec: NetworkSpec, cluster: str, mtu: int, *, is_walled: bool
+) -> dict[str, Any]:
+    """The settings of a new network, except its addresses. *is_walled*: it is internal, and the
+    agent's firewall closes it instead of the engine."""
+    driver = spec.driver or "bridge"
+    options = {**spec.driver_opts, **options_in_zone(spec, mtu)}
+    outside = {key: value for key, value in spec.labels.items() if key != LABEL_WALL}
+    labels = {**outside, LABEL_CLUSTER: cluster}
+    if driver == "bridge":
+        options.setdefault(BRIDGE_NAME, bridge(name))
+    if is_walled:
+        labels[LABEL_WALL] = options[BRIDGE_NAME]
+    return {
+        "driver": driver,
+        "options": options,
+        "internal": spec.internal and not is_walled and LABEL_ZONE not in spec.labels,
+        "labels": labels,
+        "enable_ipv6": spec.enable_ipv6,
+        "attachable": spec.attachable or None,
+    }
