@@ -23,6 +23,8 @@ class Attachment:
     """The name in the engine, which may have several networks of one name."""
     endpoint: Endpoint
     aliases: tuple[str, ...]
+    difference: str = ""
+    """How the network differs from the manifest; empty: it does not."""
 
     def reference(self, api_version: str) -> str:
         """The name or ID for the engine: old versions assign addresses to interfaces by name

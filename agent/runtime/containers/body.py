@@ -39,6 +39,8 @@ LABEL_PRE_STOP: Final = "orb.pre-stop"
 
 LABEL_ONLY_HERE: Final = "orb.only-here"
 """The folders of a container with data in volumes of plugins that other nodes do not reach."""
+LABEL_DIFFERING: Final = "orb.differing-networks"
+"""How networks of the container differ from the manifest."""
 LABEL_RELEASE: Final = "orb.release"
 FILE_NAME_MAX: Final = 255
 """The name of a volume is also that of a folder, and file systems limit its length."""
@@ -57,6 +59,7 @@ OWN_LABELS: Final = frozenset(
         LABEL_SERVICES,
         LABEL_PRE_STOP,
         LABEL_ONLY_HERE,
+        LABEL_DIFFERING,
         LABEL_RELEASE,
     }
 )
@@ -129,6 +132,7 @@ def container_body(
             **dict.fromkeys(_SILENCED, ""),
             **container.labels,
             **_labels(owner, assignment),
+            LABEL_DIFFERING: "; ".join(each.difference for each in attachments if each.difference),
         },
         "ExposedPorts": {port_key(port): {} for port in spec.ports},
         # The agent runs the health checks itself; the image's test must not run a second time.

@@ -23,6 +23,7 @@ from agent.runtime.blocks import LARGE, SMALL, Blocks
 from agent.runtime.containers.attachments import Attachment, wanted
 from agent.runtime.containers.body import Owner, aliases, replica_alias
 from agent.runtime.containers.cluster_networks import ClusterNetworks
+from agent.runtime.containers.differing_networks import difference, with_origin
 from agent.runtime.containers.engine import SEVERAL_NETWORKS, Engine, at_least
 from agent.runtime.containers.network_names import (
     FIRST,
@@ -135,7 +136,7 @@ class Networks:
         names = aliases(assignment)
         found: list[Attachment] = []
         app, said = (replica.environment, replica.app), wanted(container)
-        specs = [in_zone(self.zones, *app, spec) for spec, _ in said]
+        specs = [with_origin(*app, in_zone(self.zones, *app, spec)) for spec, _ in said]
         for spec, (_, endpoint) in zip(specs, said, strict=True):
             name = before_declared(await self._name_on_engine(*app, spec), spec, specs)
             if any(map(self._is_closed_by_firewall, specs)):
@@ -148,7 +149,8 @@ class Networks:
             is_led = bool(spec.outside) or LABEL_ZONE in spec.labels
             if (by_node or (is_led and self._resolving())) and self._is_routed(spec):
                 both = (replica_alias(assignment),)
-            found.append(Attachment(identity, name, endpoint, both))
+            differs = await self._difference(identity, spec)
+            found.append(Attachment(identity, name, endpoint, both, differs))
         may_add = self._firewall and len(said) > 1 and not any(one.gw_priority for _, one in said)
         if may_add and (way := way_out(replica.service, await self._known.with_ids(identities))):
             spec = in_zone(self.zones, *app, way)
@@ -156,6 +158,11 @@ class Networks:
             identities.append(await self._prepared(name, spec, ()))
             found.append(Attachment(identities[-1], name, Endpoint(network=spec.name), ()))
         return tuple(found)
+
+    async def _difference(self, identity: str, spec: NetworkSpec) -> str:
+        """Only a network with a `name` can differ: the settings of others are in their names."""
+        there = await self._known.with_ids([identity]) if spec.outside and not spec.external else ()
+        return difference(there[0], spec, self._owner.cluster) if there else ""
 
     async def _prepared(self, name: str, spec: NetworkSpec, reserved: Sequence[str]) -> str:
         """The ID of the network, once the firewall knows it: the engine lets everyone reach it."""

@@ -13,6 +13,7 @@ from agent.runtime.base import ImageStore, LogFile, OutputLine, Running, Runtime
 from agent.runtime.containers.announcements import announce
 from agent.runtime.containers.attachments import Attachment
 from agent.runtime.containers.body import Owner, as_made, container_body
+from agent.runtime.containers.differing_networks import remark_on_networks, trouble_of
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.engine_dns import inherited_dns
 from agent.runtime.containers.events import Events
@@ -89,12 +90,13 @@ class DockerRuntime:
         self._routes = DefaultRoutes(self._engine, owner.cluster, resolving, has.blocks.zones)
         self._shown: dict[str, Running] = {}
         """The last inspection of each container; ended ones are not inspected again."""
+        self._differing = ""
 
     @property
     def trouble(self) -> str:
         """A problem of this machine although the engine answers; empty if there is none."""
         rules = self._rules.trouble if self._rules else ""
-        return self._volumes.trouble or rules or self._former.trouble
+        return self._volumes.trouble or rules or self._former.trouble or self._differing
 
     async def facts(self) -> tuple[str, Sequence[str]]:
         """The Engine's version, and the tracked volumes on it."""
@@ -187,6 +189,7 @@ class DockerRuntime:
         self._shown = {key: value for key, value in self._shown.items() if key in known}
         self._images.keep(container["ImageID"] for container in found.values())
         self._former.keep(known)
+        self._differing = trouble_of(found.values())
         if self._resolving() is not None:
             await self.callers.refresh()
         await self._networks.sweep()  # first: ports depend on the networks that it finds
@@ -358,4 +361,8 @@ class DockerRuntime:
         running = reached(inspected, await self._routes.with_routes(inspected, running))
         await self._former.follow(inspected)
         near = await self._routes.seen_from_node(inspected)
-        return reached(inspected, openings.look(near, running)) if openings else running
+        running = reached(inspected, openings.look(near, running)) if openings else running
+        if not running.running:
+            return running
+        remarks = (running.remark, remark_on_networks(inspected["Config"].get("Labels")))
+        return replace(running, remark="; ".join(filter(None, remarks)))
