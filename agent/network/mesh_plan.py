@@ -75,7 +75,7 @@ class MeshTable:
             self._coming = dict(self.nodes)
         for node in message.set:
             known = self.nodes.get(node.name)
-            if not node.HasField("part") and known is not None:
+            if not node.HasField("part") and known is not None and known.HasField("part"):
                 node.part.CopyFrom(known.part)  # the servers will hear of it again
             self._coming[node.name] = node
         for name in message.remove:

@@ -289,3 +289,13 @@ def test_on_a_shared_network_only_the_own_app_reaches_tasks_that_are_not_ready()
     callers = [str(at) for at, names in plan.mixed.items() if {*names} & {*service.zones}]
     assert [str(one.address) for one in service.backends] == ["10.9.0.35"]
     assert callers == ["10.9.0.34", "10.9.0.35"]
+
+
+def test_a_node_that_is_named_twice_without_a_report_is_not_taken_for_one_without_tunnel() -> None:
+    table = MeshTable()
+
+    for version in (1, 2):
+        silent = pb.MeshNode(name="n2", blocks=["10.9.2.0/24"])
+        table.take(pb.Mesh(version=version, full=True, way="wireguard", set=[silent]))
+
+    assert list(table.apart("here", is_alone=True)) == []
