@@ -7,7 +7,7 @@ from orb.contents import FileKind
 from orb.errors import InvalidInput
 from orb.manifest import mounts, ports
 from orb.manifest.grants import target_of
-from orb.manifest.nodes import MapNode, Node, Scalar
+from orb.manifest.nodes import MapNode, Node, Scalar, is_null
 from orb.validate.container import plain_target
 
 
@@ -78,4 +78,6 @@ def of_ingress_rule(item: Node) -> str:
 def field_of(item: MapNode, name: str) -> str:
     """The text of a single value; empty if there is none."""
     entry = item.entries.get(name)
-    return entry.node.text if entry is not None and isinstance(entry.node, Scalar) else ""
+    if entry is None or is_null(entry.node):
+        return ""
+    return entry.node.text if isinstance(entry.node, Scalar) else ""
