@@ -52,6 +52,8 @@ class Port:
     """The task receives requests by HTTP/2, as gRPC requires; else by HTTP/1.1."""
     application: str = ""
     """The protocol of clients: `http`, or `tcp` for any other. Empty: not known."""
+    ipv6: bool = False
+    """In host mode without a `host_ip`: it also answers at the IPv6 addresses of the node."""
 
 
 class MountKind(IntEnum):

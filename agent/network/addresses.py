@@ -43,11 +43,15 @@ _PASSING: Final = 0x01 | 0x08 | 0x40
 
 def own_addresses() -> tuple[str, ...]:
     """All addresses except those of container networks, in order."""
+    return (*own_ipv4(), *_own_ipv6())
+
+
+def _own_ipv6() -> list[str]:
     try:
         sixth = Path("/proc/net/if_inet6").read_text()
     except OSError:
         sixth = ""  # this machine has no IPv6
-    return (*own_ipv4(), *sorted(ipv6_in(sixth)))
+    return sorted(ipv6_in(sixth))
 
 
 def ipv6_in(text: str) -> Iterator[str]:
@@ -91,16 +95,24 @@ def _cards() -> Iterator[tuple[str, str]]:
 def free_at(port: Port, *, may_take_all: bool = False) -> tuple[str, ...]:
     """The IPv4 addresses of this machine at which no program has a port. If it *may_take_all* and
     is free at all of them, this is `0.0.0.0`, which includes those that the machine gets later.
-    Other nodes use the first one if the port is not at the node's own address."""
+    Other nodes use the first one if the port is not at the node's own address. The same for
+    IPv6 follows, if the port asks for it."""
     everywhere = tuple(_free(port, _ALL[:1])) if may_take_all else ()
     rank = {address: _LAST.get(name, 0) for name, address in _cards()}
-    return everywhere or tuple(_free(port, sorted(own_ipv4(), key=lambda one: rank.get(one, 0))))
+    fourth = everywhere or _free(port, sorted(own_ipv4(), key=lambda one: rank.get(one, 0)))
+    if not port.ipv6:
+        return tuple(fourth)
+    everywhere = tuple(_free(port, _ALL[1:])) if may_take_all else ()
+    return (*fourth, *(everywhere or _free(port, _own_ipv6())))
 
 
 def _free(port: Port, addresses: Sequence[str]) -> Iterator[str]:
     kind = socket.SOCK_DGRAM if port.protocol is Protocol.UDP else socket.SOCK_STREAM
     for address in addresses:
-        with contextlib.suppress(OSError), socket.socket(socket.AF_INET, kind) as probe:
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        with contextlib.suppress(OSError), socket.socket(family, kind) as probe:
+            if family == socket.AF_INET6:
+                probe.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
             if kind == socket.SOCK_STREAM:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             probe.bind((address, port.published or 0))

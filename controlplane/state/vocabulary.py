@@ -77,6 +77,7 @@ there (controlplane.state.first_release)."""
 HINTS: Final[Words] = frozenset(
     {
         "Port.application",
+        "Port.ipv6",
         "Mount.content",
         "RollBack.service",
         "ServiceSpec.may_finish",

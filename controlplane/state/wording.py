@@ -119,6 +119,6 @@ def _first_word(record: object) -> str:
 
 def _port(port: Port) -> str:
     outside = "" if port.published is None else str(port.published or "any")
-    way = ":".join(filter(None, (port.host_ip, outside, str(port.target))))
+    way = ":".join(filter(None, (port.host_ip or "[::]" * port.ipv6, outside, str(port.target))))
     protocol = "" if port.protocol is Protocol.TCP else f"/{port.protocol.name.lower()}"
     return way + protocol + (" (host)" if port.mode is PublishMode.HOST else "")

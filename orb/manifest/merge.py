@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from orb.contents import FileKind
-from orb.manifest import identities
+from orb.manifest import dual_stack, identities
 from orb.manifest.diagnostics import Place, Problems
 from orb.manifest.nodes import (
     Directive,
@@ -197,7 +197,9 @@ def _list(node: Node) -> tuple[Node, ...]:
     return () if is_null(node) else (node,)
 
 
-def _unique(identify: Callable[[Node], str]) -> Rule:
+def _unique(
+    identify: Callable[[Node], str], join: Callable[[Node, Node], Node | None] = lambda *_: None
+) -> Rule:
     def rule(base: Node, over: Node, where: Where, problems: Problems) -> Node:
         if not (isinstance(base, ListNode) and isinstance(over, ListNode)):
             return base if is_null(over) else _refuse_other_form(base, over, where, problems)
@@ -208,7 +210,7 @@ def _unique(identify: Callable[[Node], str]) -> Rule:
             if number is None:
                 items.append(item)
             else:
-                items[number] = item
+                items[number] = join(items[number], item) or item
         return replace(base, items=tuple(items))
 
     return rule
@@ -258,7 +260,7 @@ _SERVICE_RULES: Final[Mapping[Where, Rule]] = {
             "label_file", "links", "profiles", "tmpfs",
         )
     },
-    ("ports",): _unique(identities.of_port),
+    ("ports",): _unique(identities.of_port, dual_stack.joined),
     ("volumes",): _unique(identities.of_mount),
     ("configs",): _unique(identities.of_grant_at(FileKind.CONFIG)),
     ("secrets",): _unique(identities.of_grant_at(FileKind.SECRET)),
@@ -308,10 +310,12 @@ def _settled(service: Node, problems: Problems) -> Node:
         entry = entries.get(key)
         if entry is None or not isinstance(entry.node, ListNode):
             continue
-        last = {identify(item): item for item in entry.node.items}
+        items = entry.node.items
+        items = dual_stack.with_pairs_joined(items) if key == "ports" else items
+        last = {identify(item): item for item in items}
         if len(last) == len(entry.node.items):
             continue
-        for item in entry.node.items:
+        for item in items:
             other = last[identify(item)]
             if other is not item:
                 message = f"this has no effect: {other.place} sets the same target again"

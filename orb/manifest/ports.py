@@ -2,6 +2,7 @@
 
 import ipaddress
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Final
 
 from orb.errors import InvalidInput
@@ -88,16 +89,16 @@ def _published(text: str, targets: range, whole: str) -> list[int]:
 
 
 def read_ports(node: Node, context: Context, service: str) -> tuple[Port, ...]:
-    """The ports in `ports`; duplicates are refused."""
+    """The ports in `ports`; of two for the same place the later one. Only ranges still overlap
+    here: `merge` has joined the others."""
     found: list[Port] = []
+    numbers: dict[tuple[object, ...], int] = {}
     for item in context.values.items(node, "`ports`"):
         for port in _one(item, context):
-            if port in found and port.published != 0:
-                remedy = "Remove one of them."
-                context.problems.error(item.place, f"{show(port)} is published twice", remedy)
-            else:
-                context.mark(item.place, "services", service, "ports", len(found))
-                found.append(port)
+            place = (port.host_ip, port.published, port.target, port.protocol)
+            number = numbers.setdefault(place, len(found)) if port.published else len(found)
+            context.mark(item.place, "services", service, "ports", number)
+            found[number : number + 1] = [port]
     return tuple(found)
 
 
@@ -168,14 +169,24 @@ def _long(item: MapNode, context: Context) -> list[Port]:
         http2=application.lower() in HTTP2,
         application=_application(application.lower()),
     )
-    if port.mode is PublishMode.HOST and ":" in host_ip and not port.host_ip:
+    if port.mode is not PublishMode.HOST or not is_all_of_ipv6(host_ip):
+        return [port]
+    if not port.published:
         context.problems.warn(
             entries["host_ip"].node.place,
-            f"with `mode: host`, `{host_ip}` means all IPv4 addresses of the node: "
+            f"without `published`, `{host_ip}` means only the node's `address`: "
             "clients that use IPv6 may not reach the port",
-            "Name the node's IPv6 address as `host_ip`, or remove `mode: host`.",
+            "Add `published`, or remove `mode: host`.",
         )
-    return [port]
+    return [replace(port, ipv6=bool(port.published))]
+
+
+def is_all_of_ipv6(text: str) -> bool:
+    """Whether an address is `::`, in any notation."""
+    try:
+        return ipaddress.IPv6Address(text).is_unspecified
+    except ValueError:
+        return False
 
 
 def _application(word: str) -> str:

@@ -139,7 +139,7 @@ def _port(port: Port) -> Mapping[str, Value]:
             "published": str(port.published),
             "protocol": port.protocol.name.lower(),
             "mode": port.mode.name.lower(),
-            "host_ip": port.host_ip,
+            "host_ip": port.host_ip or "::" * port.ipv6,
             "name": text(port.name),
             "app_protocol": _application(port),
         }

@@ -188,7 +188,9 @@ def _of_the_node(ports: tuple[Port, ...], context: Context, name: str) -> tuple[
             place = context.place(("services", name, "ports", number))
             message = f"it answers on {port.target}: it shares the node's network"
             context.problems.warn(place, message, "Remove `ports` or `network_mode: host`.")
-    own = (replace(p, published=p.target, mode=PublishMode.HOST, host_ip="") for p in ports)
+    own = (
+        replace(p, published=p.target, mode=PublishMode.HOST, host_ip="", ipv6=False) for p in ports
+    )
     return tuple(dict.fromkeys(own))
 
 

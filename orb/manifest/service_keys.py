@@ -188,7 +188,7 @@ PORT: Final[Table] = table(
         "host_ip",
         "the only address of the node that answers"
         "; services with `mode: host` need different ports even then. `0.0.0.0` and `::` both mean "
-        "all addresses, with `mode: host` all IPv4 addresses",
+        "all addresses, but with `mode: host` only `::` includes those of IPv6",
     ),
     honoured("mode", "`ingress`: on every node; `host`: on the node of the replica"),
     honoured("name", "a name for the port"),

@@ -195,7 +195,7 @@ class ReplicaKey(_message.Message):
     def __init__(self, environment: _Optional[str] = ..., app: _Optional[str] = ..., service: _Optional[str] = ..., number: _Optional[int] = ...) -> None: ...
 
 class Port(_message.Message):
-    __slots__ = ("target", "protocol", "published", "mode", "host_ip", "name", "proxy_protocol", "http2", "application")
+    __slots__ = ("target", "protocol", "published", "mode", "host_ip", "name", "proxy_protocol", "http2", "application", "ipv6")
     TARGET_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
     PUBLISHED_FIELD_NUMBER: _ClassVar[int]
@@ -205,6 +205,7 @@ class Port(_message.Message):
     PROXY_PROTOCOL_FIELD_NUMBER: _ClassVar[int]
     HTTP2_FIELD_NUMBER: _ClassVar[int]
     APPLICATION_FIELD_NUMBER: _ClassVar[int]
+    IPV6_FIELD_NUMBER: _ClassVar[int]
     target: int
     protocol: Protocol
     published: int
@@ -214,7 +215,8 @@ class Port(_message.Message):
     proxy_protocol: bool
     http2: bool
     application: str
-    def __init__(self, target: _Optional[int] = ..., protocol: _Optional[_Union[Protocol, str]] = ..., published: _Optional[int] = ..., mode: _Optional[_Union[PublishMode, str]] = ..., host_ip: _Optional[str] = ..., name: _Optional[str] = ..., proxy_protocol: _Optional[bool] = ..., http2: _Optional[bool] = ..., application: _Optional[str] = ...) -> None: ...
+    ipv6: bool
+    def __init__(self, target: _Optional[int] = ..., protocol: _Optional[_Union[Protocol, str]] = ..., published: _Optional[int] = ..., mode: _Optional[_Union[PublishMode, str]] = ..., host_ip: _Optional[str] = ..., name: _Optional[str] = ..., proxy_protocol: _Optional[bool] = ..., http2: _Optional[bool] = ..., application: _Optional[str] = ..., ipv6: _Optional[bool] = ...) -> None: ...
 
 class Mount(_message.Message):
     __slots__ = ("kind", "target", "source", "read_only", "size_bytes", "mode", "volume", "no_copy", "subpath", "propagation", "create_host_path", "selinux", "recursive", "content")

@@ -14,6 +14,7 @@ from agent.runtime.containers.host_config import (
     bindings,
     bound_ports,
     by_engine,
+    remark_on_ipv6,
 )
 from agent.runtime.containers.open_ports import PORTS, Opening, Openings, chain_of, ports_in, rules
 from agent.runtime.firewall import Firewall
@@ -286,3 +287,19 @@ def test_ports_that_the_engine_has_not_published_are_reached_in_the_container_or
     assert zones.reached(inspected, reached) == reached
     ended = replace(running, running=False, ports=())
     assert zones.reached(inspected, ended) == ended
+
+
+def test_a_port_that_the_engine_has_not_published_for_ipv6_is_remarked_on() -> None:
+    fourth, sixth = ({"HostIp": ip, "HostPort": "8080"} for ip in ("192.0.2.1", "::"))
+
+    def remark(*bound: dict[str, str]) -> str:
+        asked = {"PortBindings": {"80/tcp": [fourth, sixth]}}
+        return remark_on_ipv6(
+            {"HostConfig": asked, "NetworkSettings": {"Ports": {"80/tcp": bound}}}
+        )
+
+    assert remark(fourth, sixth) == ""
+    assert remark(fourth) == (
+        "the port 8080 does not answer on IPv6: set `userland-proxy` to `true` in daemon.json, or "
+        "remove `mode: host`"
+    )

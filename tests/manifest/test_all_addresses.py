@@ -1,9 +1,11 @@
 """Ports whose `host_ip` means all addresses."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from orb.manifest import load
 from orb.spec import Port, PublishMode
 from tests.manifest.loading import loaded
 
@@ -23,27 +25,62 @@ def test_a_port_for_ipv4_and_ipv6_as_compose_prints_it_counts_once(tmp_path: Pat
     assert found.app.services[0].task.ports == (Port(target=80, published=8080),)
 
 
+HOST = Port(target=80, published=8080, mode=PublishMode.HOST)
+
+
+def on(address: str, more: str = "published: 8080, mode: host") -> str:
+    return f"{{target: 80, host_ip: {address}, {more}}}"
+
+
+def merged(folder: Path, *lists: str) -> tuple[tuple[Port, ...], list[str]]:
+    """The ports of files with these lists, and the warnings."""
+    paths = [folder / f"{number}.yaml" for number in range(len(lists))]
+    for path, ports in zip(paths, lists, strict=True):
+        path.write_text(f"name: a\nservices: {{web: {{image: i, ports: [{ports}]}}}}")
+    found = load(paths, environment={})
+    return found.app.services[0].task.ports, [each.message for each in found.warnings]
+
+
 @pytest.mark.parametrize(
-    ("address", "mode", "is_warned"),
+    ("lists", "expected"),
     [
-        ("::", "host", True),
-        ("::", "ingress", False),
-        ("0.0.0.0", "host", False),  # noqa: S104 - nothing is bound
-        ("2001:db8::1", "host", False),
+        ([on("'::'")], replace(HOST, ipv6=True)),
+        ([on("0.0.0.0")], HOST),  # noqa: S104 - nothing is bound
+        ([on("'2001:db8::1'")], replace(HOST, host_ip="2001:db8::1")),
+        ([on("'::'", "published: 8080")], Port(target=80, published=8080)),
+        ([on("'::'") + "," + on("'0.0.0.0'")], replace(HOST, ipv6=True)),
+        ([on("'0.0.0.0'") + "," + on("'::'")], replace(HOST, ipv6=True)),
+        ([on("'::'"), on("'0.0.0.0'")], replace(HOST, ipv6=True)),
+        ([on("'::'"), "'8080:80'"], Port(target=80, published=8080)),
+        (["'8080:80'", on("null")], HOST),
     ],
 )
-def test_a_port_in_host_mode_that_misses_ipv6_addresses_is_warned_of(
-    tmp_path: Path, address: str, mode: str, *, is_warned: bool
+def test_a_port_in_host_mode_includes_ipv6_if_an_entry_asks_for_it(
+    tmp_path: Path, lists: list[str], expected: Port
 ) -> None:
-    port = f"{{target: 80, published: 8080, host_ip: '{address}', mode: {mode}}}"
+    assert merged(tmp_path, *lists) == ((expected,), [])
 
-    found = loaded(tmp_path, f"services: {{web: {{image: i, ports: [{port}]}}}}")
 
+def test_a_random_port_in_host_mode_that_misses_ipv6_is_warned_of(tmp_path: Path) -> None:
     warning = (
-        "with `mode: host`, `::` means all IPv4 addresses of the node: "
+        "without `published`, `::` means only the node's `address`: "
         "clients that use IPv6 may not reach the port"
     )
-    assert [each.message for each in found.warnings] == [warning] * is_warned
+    assert merged(tmp_path, on("'::'", "mode: host")) == ((replace(HOST, published=0),), [warning])
+
+
+@pytest.mark.parametrize(
+    ("lists", "first"),
+    [
+        (["'8080-8081:80-81'", "'8080:80'"], Port(target=80, published=8080)),
+        (["'8080:80'", "'8080-8081:80-81'"], Port(target=80, published=8080)),
+        (["'8080-8081:80-81'", on("null")], HOST),
+    ],
+)
+def test_a_port_of_a_range_is_merged_like_a_single_one(
+    tmp_path: Path, lists: list[str], first: Port
+) -> None:
+    assert merged(tmp_path, *lists) == ((first, Port(target=81, published=8081)), [])
 
 
 def test_ports_without_a_published_number_stay_apart(tmp_path: Path) -> None:

@@ -253,6 +253,7 @@ def tasks(draw: st.DrawFn, number: int, volume: VolumeSpec) -> TaskSpec:
         how = {draw(st.sampled_from(("proxy_protocol", "http2", "name"))): draw(st.booleans())}
         how.pop("name", None)
         published.append(Port(target=80, published=8000 + number, **how))
+        published.append(Port(target=81, published=8100 + number, mode=PublishMode.HOST, ipv6=True))
     exposed = [Port(target=70, protocol=draw(st.sampled_from(Protocol)))]
     taken = {(port.target, port.protocol) for port in published}
     kept = [port for port in exposed if (port.target, port.protocol) not in taken]

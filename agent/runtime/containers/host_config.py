@@ -336,6 +336,20 @@ def bound_ports(inspected: Mapping[str, Any], address: str) -> tuple[BoundPort, 
     )
 
 
+def remark_on_ipv6(inspected: Mapping[str, Any]) -> str:
+    """A remark if the engine has not published a port of a running container at the IPv6 address
+    that was requested. It reports no error."""
+    bound = inspected["NetworkSettings"].get("Ports") or {}
+    for key, places in (inspected["HostConfig"].get("PortBindings") or {}).items():
+        asked = [one for one in places or () if ":" in one.get("HostIp", "") and one["HostPort"]]
+        if asked and not any(":" in one.get("HostIp", "") for one in bound.get(key) or ()):
+            return (
+                f"the port {asked[0]['HostPort']} does not answer on IPv6: set `userland-proxy` to "
+                "`true` in daemon.json, or remove `mode: host`"
+            )
+    return ""
+
+
 def _requested(inspected: Mapping[str, Any]) -> dict[tuple[int, str, str], int]:
     """The position of each address in the request for a port."""
     found = inspected["HostConfig"].get("PortBindings") or {}

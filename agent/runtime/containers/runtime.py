@@ -22,7 +22,12 @@ from agent.runtime.containers.former_networks import FormerNetworks
 from agent.runtime.containers.health import ask, check_runs, listens, of_engine
 from agent.runtime.containers.hidden_reach import HiddenReach
 from agent.runtime.containers.hooks import CONFLICT, after_start, check_ended
-from agent.runtime.containers.host_config import at_all_addresses, by_engine, known_ports
+from agent.runtime.containers.host_config import (
+    at_all_addresses,
+    by_engine,
+    known_ports,
+    remark_on_ipv6,
+)
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.joined import destinations, joined_containers, with_joined
 from agent.runtime.containers.logs import files_of, lines_of
@@ -364,5 +369,6 @@ class DockerRuntime:
         running = reached(inspected, openings.look(near, running)) if openings else running
         if not running.running:
             return running
-        remarks = (running.remark, remark_on_networks(inspected["Config"].get("Labels")))
+        differing = remark_on_networks(inspected["Config"].get("Labels"))
+        remarks = (running.remark or remark_on_ipv6(inspected), differing)
         return replace(running, remark="; ".join(filter(None, remarks)))

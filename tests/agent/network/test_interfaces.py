@@ -66,6 +66,32 @@ def test_a_port_in_host_mode_includes_later_addresses_unless_others_need_it() ->
     ]
 
 
+FREE_WITH_IPV6 = """
+import socket
+from agent.network.addresses import free_at
+from orb.spec import Port
+
+other = socket.create_server(("::1", 53), family=socket.AF_INET6)
+for number, may in ((80, True), (53, True), (80, False)):
+    print(*free_at(Port(target=80, published=number, ipv6=True), may_take_all=may))
+"""
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="a network of its own needs root")
+def test_a_port_that_asks_for_ipv6_gets_its_free_addresses_too() -> None:
+    ip = required("ip")
+    script = f'{ip} link set lo up && {ip} address add 2001:db8::1 dev lo nodad && "$0" -c "$1"'
+    command = [required("unshare"), "--net", "sh", "-c", script, sys.executable, FREE_WITH_IPV6]
+
+    done = subprocess.run(command, capture_output=True, text=True, check=True)
+
+    assert done.stdout.splitlines() == [
+        "0.0.0.0 ::",
+        "0.0.0.0 2001:db8::1",
+        "127.0.0.1 2001:db8::1 ::1",
+    ]
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason="a network of its own needs root")
 def test_addresses_that_other_nodes_may_not_reach_come_last() -> None:
     """Proxies use the first one of an IPv6 node whose engine forwards no IPv6. Each machine has its
