@@ -42,6 +42,11 @@ def on(constraint: str) -> str:
         (on("node.name == n1"), f"{JOINS}, {on('node.name == n2')}", [APART]),
         (on("node.name != n1"), f"{JOINS}, {on('node.name != n1')}", [APART]),
         (on("node.name == n1"), f"{JOINS}, {on('node.hostname==N1')}", []),
+        (on("node.name == n1"), f"{JOINS}, {on('node.name in (n1)')}", []),
+        (on("'node.name in (n1, n2)'"), f"{JOINS}, {on('node.name == n1')}", [APART]),
+        ("scale: 0", JOINS, []),
+        ("", f"{JOINS}, scale: 0", []),
+        ("x-orb: {autoscale: {min: 1, max: 1, cpu: 50%}}, cpus: 1", JOINS, [APART]),
         ("deploy: {mode: global}", JOINS, []),
         ("pre_start: [{command: migrate}]", "", []),
         ("", "network_mode: 'service:db'", []),
@@ -65,3 +70,42 @@ def test_on_the_only_node_all_services_reach_the_address(tmp_path: Path) -> None
     path = tmp_path / "compose.yaml"
     path.write_text(manifest("", JOINS))
     assert load([path], environment={}, here=True).warnings == ()
+
+
+LAN = f"driver: macvlan, driver_opts: {{parent: eth0}}, {OWN}"
+ON_THE_LAN = (
+    "compose.yaml:2:29: warning: all replicas of db have the address 10.7.0.5: those on different "
+    "nodes disturb each other on the LAN\n"
+    "  Run one replica, or use an external network that has another `--ip-range` on each node."
+)
+CHOSEN_TWICE = (
+    "compose.yaml:4:12: warning: containers on different nodes may get the same address in the "
+    "network back: each node assigns them by itself\n"
+    "  Give each an `ipv4_address`, keep them on one node, or use an external network that has "
+    "another `--ip-range` on each node."
+)
+
+
+@pytest.mark.parametrize(
+    ("db", "web", "expected"),
+    [
+        ("", JOINS, []),
+        ("deploy: {mode: global}", "", [ON_THE_LAN]),
+        ("deploy: {replicas: 2, placement: {max_replicas_per_node: 1}}", "", [ON_THE_LAN]),
+        ("deploy: {mode: global, placement: {constraints: [node.name == n1]}}", "", []),
+        (f"scale: 2, {on('node.name == n1')}", "", [SHARED]),
+        ("", f"{JOINS}, scale: 2", [CHOSEN_TWICE]),
+        ("", f"{JOINS}, deploy: {{mode: global}}", [CHOSEN_TWICE]),
+        ("", f"{JOINS}, scale: 2, {on('node.name == n1')}", []),
+        ("", f"{JOINS}, pre_start: [{{command: migrate}}]", []),
+    ],
+)
+def test_an_address_that_two_nodes_may_use_on_their_lan_gets_a_warning(
+    tmp_path: Path, db: str, web: str, expected: list[str]
+) -> None:
+    assert warnings_of(tmp_path, manifest(db, web, LAN)) == expected
+
+
+def test_two_services_without_addresses_on_a_lan_get_one_warning(tmp_path: Path) -> None:
+    text = manifest("", JOINS, LAN).replace("ipv4_address: 10.7.0.5", "")
+    assert warnings_of(tmp_path, text) == [CHOSEN_TWICE]
