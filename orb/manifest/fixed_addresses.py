@@ -1,4 +1,4 @@
-"""Warns of fixed addresses that work on one machine, but not on several: each node has its own
+"""Warns of addresses that work on one machine, but not on several: each node has its own
 bridge with the subnet of a network, and assigns the addresses of a LAN by itself."""
 
 from collections.abc import Sequence
@@ -64,6 +64,20 @@ def _warn_of_assigned_addresses(app: AppSpec, context: Context) -> None:
                 f"containers on different nodes may get the same address in the network {name}: "
                 "each node assigns them by itself",
                 f"Give each an `ipv4_address`, keep them on one node, or {_OWN_RANGES}.",
+            )
+
+
+def warn_of_ports_without_bridge(app: AppSpec, context: Context) -> None:
+    """Warn of services whose ports nothing leads to: a node reaches containers only on bridges."""
+    for service in app.services:
+        drivers = {spec.driver for name, spec in context.networks.items() if _is_on(service, name)}
+        is_asked = service.ingress or any(one.published is not None for one in service.task.ports)
+        if is_asked and drivers and drivers <= _TO_THE_LAN:
+            context.problems.warn(
+                context.place(("services", service.name, "networks")),
+                f"published ports and `ingress` do not reach {service.name}: it has only "
+                "`macvlan` or `ipvlan` networks",
+                "Add the network `default`, or let clients use its address on the LAN.",
             )
 
 

@@ -48,7 +48,7 @@ from orb.manifest.files import (
     overrides,
     overrides_of_others,
 )
-from orb.manifest.fixed_addresses import warn_of_fixed_addresses
+from orb.manifest.fixed_addresses import warn_of_fixed_addresses, warn_of_ports_without_bridge
 from orb.manifest.merge import once, without_directives
 from orb.manifest.nodes import MapNode, Node
 from orb.manifest.pre_start import with_jobs
@@ -370,6 +370,7 @@ def _checked(app: AppSpec, context: Context) -> AppSpec:
     warn_of_shared_addresses(app, context)
     warn_of_fixed_addresses(app, context)
     warn_of_unreachable(app, context)
+    warn_of_ports_without_bridge(app, context)
     before = context.problems.of(Severity.NOTE)
     note_defaults(app, context)
     notes = context.problems.of(Severity.NOTE)

@@ -14,6 +14,7 @@ from agent.runtime.containers.cluster_networks import ClusterNetworks
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.network_names import fingerprint
 from agent.runtime.containers.networks import Networks
+from agent.runtime.containers.subnets import explained
 from agent.runtime.firewall import Firewall
 from orb.container import Ipam, IpamPool, Networking, NetworkSpec
 from orb.spec import ContainerSpec, TaskSpec
@@ -56,7 +57,7 @@ class Shared(Engine):
         return docker.APIClient(base_url="unix:///nowhere", version="1.41")
 
     async def read(self, _: Callable[..., Any], *__: Any, **___: Any) -> Any:
-        return [{"Id": "9f", "Labels": {}}]
+        return [{"Id": "9f", "Driver": "bridge", "Labels": {}}]
 
     async def change(self, order: Callable[..., Any], *given: Any, **_: Any) -> Any:
         self.changed.append(f"{order.__name__} {given[0]}")
@@ -260,3 +261,14 @@ def test_a_closed_network_sorts_after_a_lan_unless_an_older_agent_has_created_it
 
     assert names(Named("vlan")) == ["vlan", f"zz-{older}"]
     assert names(Named("vlan", older)) == [older, "vlan"]
+
+
+def test_a_parent_interface_that_another_network_has_is_explained() -> None:
+    failure = RuntimeFailure("network dm-83969d26002e is already using parent interface eth0")
+    spec = NetworkSpec(name="lan", driver="macvlan", driver_opts={"parent": "eth0"})
+
+    assert explained(failure, spec) == (
+        "the network lan needs the parent interface eth0, which another network of this node has: "
+        "to change its settings, run `orbctl down` first; to share it, give it the same `name` in "
+        "all apps"
+    )

@@ -109,3 +109,23 @@ def test_an_address_that_two_nodes_may_use_on_their_lan_gets_a_warning(
 def test_two_services_without_addresses_on_a_lan_get_one_warning(tmp_path: Path) -> None:
     text = manifest("", JOINS, LAN).replace("ipv4_address: 10.7.0.5", "")
     assert warnings_of(tmp_path, text) == [CHOSEN_TWICE]
+
+
+@pytest.mark.parametrize(
+    ("web", "is_warned"),
+    [
+        (f"{JOINS}, ports: ['80:80']", True),
+        (f"{JOINS}, x-orb: {{ingress: {{host: a.example, port: 80}}}}", True),
+        (f"{JOINS}, expose: [80]", False),
+        ("networks: [back, default], ports: ['80:80']", False),
+    ],
+)
+def test_ports_of_a_service_that_is_only_on_a_lan_get_a_warning(
+    tmp_path: Path, web: str, *, is_warned: bool
+) -> None:
+    warning = (
+        "compose.yaml:3:19: warning: published ports and `ingress` do not reach web: it has only "
+        "`macvlan` or `ipvlan` networks\n"
+        "  Add the network `default`, or let clients use its address on the LAN."
+    )
+    assert warnings_of(tmp_path, manifest("", web, LAN)) == [warning] * is_warned

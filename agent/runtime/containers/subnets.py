@@ -117,6 +117,13 @@ def room_of(network: Mapping[str, Any]) -> int | None:
 
 def explained(failure: RuntimeFailure, spec: NetworkSpec) -> str:
     """Why a network was not created. The engine names neither it nor a subnet that is taken."""
+    if "already using parent interface" in str(failure):
+        parent = spec.driver_opts.get("parent")
+        needs = f"the network {spec.name} needs the parent interface {parent}"
+        return (
+            f"{needs}, which another network of this node has: to change its settings, run "
+            "`orbctl down` first; to share it, give it the same `name` in all apps"
+        )
     subnets = " and ".join(pool.subnet for pool in spec.ipam.pools if pool.subnet)
     if not subnets or "Pool overlaps" not in str(failure):
         return str(failure)
