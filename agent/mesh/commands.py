@@ -69,9 +69,19 @@ class SystemCommands:
             await kill_program(process)
             raise MeshFailure(f"`{words[0]}` did not end within {SECONDS:g} s") from None
         if process.returncode:
-            why = " ".join(complaint.decode(errors="replace").split())[:SAID_MAX]
+            why = " ".join(_reason(said, complaint).split())[:SAID_MAX]
             raise MeshFailure(f"`{' '.join(words[:3])}` failed: {why or process.returncode}")
         return said.decode(errors="replace")
 
     def _path(self, program: str) -> str | None:
         return shutil.which(program, path=f"{os.environ.get('PATH', '')}:{PATHS}")
+
+
+def _reason(said: bytes, complaint: bytes) -> str:
+    """The error of a program. `wireguard-go` always draws a box with advice where errors belong,
+    and writes those as its output."""
+    lines = complaint.decode(errors="replace").splitlines()
+    plain = [line for line in lines if not line.startswith(("┌", "│", "└"))]
+    if lines and not plain:
+        return said.decode(errors="replace")
+    return "\n".join(plain)
