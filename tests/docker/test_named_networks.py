@@ -1,5 +1,6 @@
-"""A network with a `name` keeps its settings while it is used. Operators are told."""
+"""Networks with a `name`: they keep their settings while they are used, and may be `internal`."""
 
+import os
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,8 +11,10 @@ from agent.runtime.containers.body import Owner
 from agent.runtime.containers.runtime import DockerRuntime
 from orb.ids import TaskId
 from orb.work import Assignment
+from tests.cluster.harness import patiently
 from tests.docker.engines import HOST
 from tests.docker.test_compose_keys import assignment
+from tests.docker.test_networks import NETWORK, a_lab
 from tests.manifest.loading import loaded
 
 pytestmark = pytest.mark.docker
@@ -95,3 +98,57 @@ async def test_the_remedy_for_a_network_of_somebody_else_is_another_one(
         f"the network {cluster} differs from the file (it is not `internal`): Orb has not created "
         "it, so give it another `name`, or declare it as `external`"
     )
+
+
+CLOSED = """
+name: shop
+x-here: &here
+  image: orb-example:1
+  command: [sh, -c, "echo ok > /tmp/index.html; exec httpd -f -p 5432 -h /tmp"]
+  networks: [back]
+  stop_grace_period: 0s
+  deploy: {placement: {constraints: [node.name == n1]}, update_config: {monitor: 0s}}
+services:
+  web: {<<: *here, environment: {RELEASE: first}}
+  db: {<<: *here}
+networks: {back: {name: back, internal: true}}
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.skipif(os.geteuid() != 0, reason="addresses of services need root")
+@pytest.mark.parametrize("mesh", ["vxlan", "off"])
+async def test_services_find_each_other_on_an_internal_one_also_if_it_is_older_than_the_mesh(
+    tmp_path: Path, engine: docker.DockerClient, monkeypatch: pytest.MonkeyPatch, mesh: str
+) -> None:
+    monkeypatch.setenv("ORB_SERVER_SERVICE_NETWORK", NETWORK)
+    monkeypatch.setenv("ORB_SERVER_MESH", mesh)
+    path = tmp_path / "compose.yaml"
+    async with a_lab(tmp_path, engine) as lab:
+
+        async def reached() -> bool:
+            calls = (("web/1", "db:5432"), ("db/1", "web:5432"))
+            return [await lab.get(*call) for call in calls] == ["ok", "ok"]
+
+        async def apply(text: str) -> None:
+            path.write_text(text)
+            code, said = await lab.cluster.orbctl("apply", "-f", str(path), "--timeout=90")
+            assert code == 0, said
+
+            async def is_replaced() -> bool:
+                return len(lab.engine.running()) == 2
+
+            await patiently(is_replaced)
+            await patiently(reached)
+
+        async def has_mesh() -> bool:
+            return "vxlan" in (await lab.cluster.orbctl("describe", "node", "n1"))[1]
+
+        await apply(CLOSED)
+        if mesh == "off":
+            monkeypatch.setenv("ORB_SERVER_MESH", "vxlan")
+            assert lab.cluster.terminate("s1") == 0
+            lab.cluster.start("s1")
+            await patiently(has_mesh)
+            await apply(CLOSED.replace("first", "second"))

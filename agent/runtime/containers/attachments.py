@@ -25,6 +25,8 @@ class Attachment:
     aliases: tuple[str, ...]
     difference: str = ""
     """How the network differs from the manifest; empty: it does not."""
+    is_routed: bool = False
+    """Whether the container reaches its node through it."""
 
     def reference(self, api_version: str) -> str:
         """The name or ID for the engine: old versions assign addresses to interfaces by name
@@ -73,6 +75,14 @@ def wanted(container: ContainerSpec) -> tuple[tuple[NetworkSpec, Endpoint], ...]
         for name in container.networks or (DEFAULT_NETWORK,)
     ]
     return tuple(sorted(found, key=lambda each: (-each[1].priority, each[0].name)))
+
+
+def lead_to_node(container: ContainerSpec, attachments: tuple[Attachment, ...]) -> bool:
+    """Whether a container can use the DNS of its node: it has a route there and its own
+    `resolv.conf`."""
+    if mode := container.networking.mode:
+        return mode == "bridge"
+    return any(each.is_routed for each in attachments)
 
 
 def main_address(networking: Networking, attachments: tuple[Attachment, ...]) -> str:

@@ -47,7 +47,6 @@ from orb.container import Endpoint, Ipam, NetworkSpec
 from orb.ids import TaskId
 from orb.logs import Logger
 from orb.routes import CONTAINER_RANGES
-from orb.spec import ContainerSpec
 from orb.work import Assignment
 
 log = Logger("networks")
@@ -136,7 +135,7 @@ class Networks:
         names = aliases(assignment)
         found: list[Attachment] = []
         app, said = (replica.environment, replica.app), wanted(container)
-        specs = [with_origin(*app, in_zone(self.zones, *app, spec)) for spec, _ in said]
+        specs = [with_origin(*app, await self._in_zone(*app, spec)) for spec, _ in said]
         for spec, (_, endpoint) in zip(specs, said, strict=True):
             name = before_declared(await self._name_on_engine(*app, spec), spec, specs)
             if any(map(self._is_closed_by_firewall, specs)):
@@ -150,7 +149,7 @@ class Networks:
             if (by_node or (is_led and self._resolving())) and self._is_routed(spec):
                 both = (replica_alias(assignment),)
             differs = await self._difference(identity, spec)
-            found.append(Attachment(identity, name, endpoint, both, differs))
+            found.append(Attachment(identity, name, endpoint, both, differs, self._is_routed(spec)))
         may_add = self._firewall and len(said) > 1 and not any(one.gw_priority for _, one in said)
         if may_add and (way := way_out(replica.service, await self._known.with_ids(identities))):
             spec = in_zone(self.zones, *app, way)
@@ -158,6 +157,16 @@ class Networks:
             identities.append(await self._prepared(name, spec, ()))
             found.append(Attachment(identities[-1], name, Endpoint(network=spec.name), ()))
         return tuple(found)
+
+    async def _in_zone(self, environment: str, app: str, spec: NetworkSpec) -> NetworkSpec:
+        """An internal network with a `name` stays outside of the container network while the engine
+        has it from before: its containers reach only each other."""
+        zoned = in_zone(self.zones, environment, app, spec)
+        may_stay = spec.internal and spec.outside and LABEL_ZONE in zoned.labels
+        older = await self._known.find(spec.outside, ours=True) if may_stay else None
+        if older and older.get("Internal"):
+            return in_zone(Zones(), environment, app, spec)
+        return zoned
 
     async def _difference(self, identity: str, spec: NetworkSpec) -> str:
         """Only a network with a `name` can differ: the settings of others are in their names."""
@@ -254,13 +263,6 @@ class Networks:
                 return found
             await asyncio.sleep(LOOK_SECONDS)
         return None
-
-    def lead_to_node(self, container: ContainerSpec) -> bool:
-        """Whether a container can use the DNS of its node: it has a route there and its own
-        `resolv.conf`."""
-        if mode := container.networking.mode:
-            return mode == "bridge"
-        return any(self._is_routed(spec) for spec, _ in wanted(container))
 
     def _is_routed(self, spec: NetworkSpec) -> bool:
         """Whether containers on such a network reach their node, and with it all services."""

@@ -11,7 +11,7 @@ import docker.errors
 
 from agent.runtime.base import ImageStore, LogFile, OutputLine, Running, RuntimeFailure, Terminal
 from agent.runtime.containers.announcements import announce
-from agent.runtime.containers.attachments import Attachment
+from agent.runtime.containers.attachments import Attachment, lead_to_node
 from agent.runtime.containers.body import Owner, as_made, container_body
 from agent.runtime.containers.differing_networks import remark_on_networks, trouble_of
 from agent.runtime.containers.engine import Engine
@@ -122,8 +122,12 @@ class DockerRuntime:
             return await self._inspect(found["Id"], assignment.task)
         if found and found["State"] != "created":
             return check_ended(await self._inspect(found["Id"], assignment.task), assignment)
-        assignment, by_node = await self._connected(as_made(self._owner, assignment))
+        assignment = await self._with_ports(as_made(self._owner, assignment))
+        resolver = self._resolving()
+        by_node = resolver is not None and bool(assignment.spec.ports)  # its DNS knows the name
         async with self._networks.attached(assignment, by_node=by_node) as networks:
+            if resolver and lead_to_node(assignment.spec.container, networks):
+                assignment = asking(assignment, resolver, await asyncio.to_thread(inherited_dns))
             identity = found["Id"] if found else await self._create(assignment, networks)
             await self._check_image(identity, assignment)
             if found:  # another writer may have started since it was created
@@ -270,15 +274,11 @@ class DockerRuntime:
         await self._containers.close()
         await self._engine.close()
 
-    async def _connected(self, assignment: Assignment) -> tuple[Assignment, bool]:
-        """The task with its ports and DNS settings, and whether the node's DNS knows its name."""
+    async def _with_ports(self, assignment: Assignment) -> Assignment:
+        """The task with the ports that its image exposes."""
         exposed = await self._images.exposed(assignment.spec.container)
         ports = known_ports(assignment.spec.ports, exposed)
-        resolver = self._resolving()
-        if resolver is not None and self._networks.lead_to_node(assignment.spec.container):
-            assignment = asking(assignment, resolver, await asyncio.to_thread(inherited_dns))
-        by_node = resolver is not None and bool(ports)
-        return replace(assignment, spec=replace(assignment.spec, ports=ports)), by_node
+        return replace(assignment, spec=replace(assignment.spec, ports=ports))
 
     async def _create(self, assignment: Assignment, networks: tuple[Attachment, ...]) -> str:
         await self._reach.refuse(assignment)
