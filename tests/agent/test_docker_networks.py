@@ -57,7 +57,7 @@ class Shared(Engine):
         return docker.APIClient(base_url="unix:///nowhere", version="1.41")
 
     async def read(self, _: Callable[..., Any], *__: Any, **___: Any) -> Any:
-        return [{"Id": "9f", "Driver": "bridge", "Labels": {}}]
+        return [{"Id": "9f", "Labels": {}}]
 
     async def change(self, order: Callable[..., Any], *given: Any, **_: Any) -> Any:
         self.changed.append(f"{order.__name__} {given[0]}")

@@ -52,7 +52,7 @@ def difference(network: Network, spec: NetworkSpec, cluster: str) -> str:
 
 
 def _of_kind(network: Network, spec: NetworkSpec, *, is_own: bool) -> Iterator[str]:
-    driver = network["Driver"].removesuffix(":latest")
+    driver = network.get("Driver", "bridge").removesuffix(":latest")
     if (spec.driver or is_own) and driver != (spec.driver or "bridge").removesuffix(":latest"):
         yield f"its driver is {driver}"
     if spec.enable_ipv6 and not network.get("EnableIPv6"):
