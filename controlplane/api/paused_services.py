@@ -37,17 +37,15 @@ def why_down_in_pause(look: Look, service: Service) -> str:
     return f"it is down until `{resume}`: it waits for {held.key.service}, which the pause holds"
 
 
-def why_no_return(look: Look, service: Service) -> str:
+def why_no_return(survey: Survey, service: Service) -> str:
     """Why replicas that are down with the new version do not get the old one, although their
     release is paused or has failed, and what a person can do; empty if there are none."""
-    state, app = look.state, look.state.apps.get(service.key.owner)
-    release = None if app is None else state.releases[app.key][app.release]
-    if app is None or release is None or release.status not in HELD or release.automatic:
+    state, app, release = survey.state, service.key.owner, survey.release_of(service)
+    if release is None or release.status not in HELD or release.automatic:
         return ""
-    survey, good = survey_of(View(state=state), look.now), last_done(state, app.key, app.release)
-    old = survey.returnable_revision(service)
-    if good is None or old is None:
-        return ""
+    good, old = last_done(state, app, release.number), survey.returnable_revision(service)
+    if good is None or old is None or state.specs[service.key, old].runs_as(service.spec.task):
+        return ""  # after a restart or an undo, an older revision is the same version
     names = [
         one.key.name
         for one in state.replicas_in(service.key)
@@ -57,8 +55,8 @@ def why_no_return(look: Look, service: Service) -> str:
     if not names:
         return ""
     secrets = " --with-secrets" if before_new_secrets(state, release) else ""
-    option = option_for(state, app.key.environment)
-    undo = f"orbctl undo {app.key.app} {good.number}{secrets}{option}"
+    option = option_for(state, app.environment)
+    undo = f"orbctl undo {app.app} {good.number}{secrets}{option}"
     return (
         f"{listed(names)} {'is' if len(names) == 1 else 'are'} down, and the old version does not "
         "return by itself, because the new one may have upgraded the data: apply a corrected "

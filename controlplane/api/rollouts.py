@@ -58,7 +58,7 @@ def rollouts(look: Look, wanted: Filter) -> Iterator[RolloutView]:
             release = look.state.releases[app.key][app.release]
             health, why = health_of(survey, service)
             held = _held_by_brake(survey, service, release)
-            view = _view(look, service, release, _ALL_UPDATED if held else AS_IT_SHOULD_BE)
+            view = _view(look, survey, service, release, _ALL_UPDATED if held else AS_IT_SHOULD_BE)
             stays = "" if view.message else held or _why_it_stays(survey, service, release)
             if stays:
                 view = replace(view, message=stays, cause=stays)
@@ -218,13 +218,15 @@ def _listed(look: Look, survey: Survey, release: Release) -> str:
     return "; ".join(phases[:PHASES_MAX]) + more or AS_IT_SHOULD_BE
 
 
-def _view(look: Look, service: Service, release: Release, last_phase: str) -> RolloutView:
+def _view(
+    look: Look, survey: Survey, service: Service, release: Release, last_phase: str
+) -> RolloutView:
     count, rollout, at_step = count_of(look, service), service.rollout, is_in_steps(service)
     why = StateReason(release.message, release.message)
     why = why if release.message else _obstacle(look, service, release)
     down = "" if count.ready else why_down_in_pause(look, service)
     if count.ready < count.desired:
-        down = down or why_no_return(look, service)
+        down = down or why_no_return(survey, service)
     return RolloutView(
         environment=service.key.environment,
         app=service.key.app,

@@ -18,8 +18,11 @@ from controlplane.api.traffic import problems, refusal, unanswered
 from controlplane.dispatcher.cloned_machines import CLONE_WAITS_S, Twins
 from controlplane.raft.log import FIRST_RELEASE
 from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
+from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.survey import look as survey_of
 from controlplane.state.forgotten import how_to_return
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.view import View
 from orb.cluster import ServerView, ServiceView, StatusView
 from orb.ids import AppKey, Millis, NodeName, ServiceKey
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
@@ -103,6 +106,7 @@ def _service_counts(views: tuple[ServiceView, ...]) -> dict[str, int]:
 
 def _problems(look: Look, views: tuple[ServiceView, ...]) -> Iterator[str]:
     """The problems, worst first. If one check fails, the others still report."""
+    survey = survey_of(View(state=look.state), look.now)
     looks: tuple[Callable[[], Iterator[str]], ...] = (
         lambda: agreement.problems(look.agreement),
         lambda: _of_decisions(look),
@@ -115,7 +119,7 @@ def _problems(look: Look, views: tuple[ServiceView, ...]) -> Iterator[str]:
         lambda: mesh.problems(look),
         lambda: registries.problems(look.state, look.refusals),
         lambda: capacity.problems(look),
-        *(partial(_of_service, look, view) for view in views),
+        *(partial(_of_service, look, survey, view) for view in views),
         lambda: _of_majorities(look, views),
         lambda: _of_drains(look),
         lambda: certificates.problems(look),
@@ -217,7 +221,7 @@ def _of_brake(look: Look) -> str:
     )
 
 
-def _of_service(look: Look, view: ServiceView) -> Iterator[str]:
+def _of_service(look: Look, survey: Survey, view: ServiceView) -> Iterator[str]:
     key = ServiceKey(view.environment, view.app, view.name)
     if refused := refusal(look.state, look.proxies, key):
         yield f"{_name(view)}: {refused}"
@@ -225,7 +229,7 @@ def _of_service(look: Look, view: ServiceView) -> Iterator[str]:
         yield f"{_name(view)}: {unknown}"
     if is_in_trouble(view):
         yield f"{_name(view)}: {view.message}"
-        if key in look.state.services and (why := why_no_return(look, look.state.services[key])):
+        if key in look.state.services and (why := why_no_return(survey, look.state.services[key])):
             yield f"{_name(view)}: {why}"
     elif again := _fails_repeatedly(look, view):
         yield f"{_name(view)}: {again}"

@@ -1,18 +1,23 @@
 """`status` and `rollout status` say why an updated database stays down in a paused release."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.rollouts import rollouts
 from controlplane.api.status import status
-from controlplane.state.commands import UndoRelease
+from controlplane.reconcilers.paused_exchange import exchanges
+from controlplane.state.commands import RestartServices, UndoRelease
 from controlplane.state.tables import Task
 from orb.lifecycle import ReleaseStatus, TaskState
+from orb.spec import FailureAction, UpdateConfig
 from orb.work import Report
 from tests.api.looks import a_look
+from tests.factories import a_service_spec, a_task_spec
 from tests.reconcilers.settling import failed
+from tests.reconcilers.test_indirect_dependencies import a_cluster, member
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_paused_with_others import database
 from tests.reconcilers.test_updated_replicas import SHOP, Paused
@@ -73,3 +78,40 @@ def test_nothing_is_said_of_one_that_returns_to_the_old_version() -> None:
     app = Paused(hanging={1})
     app.release()
     assert is_told(app.toy) == (False, False)
+
+
+def test_an_undo_is_no_advice_for_one_that_the_release_does_not_change() -> None:
+    web = a_service_spec(replicas=1, update=UpdateConfig(failure_action=FailureAction.PAUSE))
+    toy = a_cluster(member(1), web)
+    toy.do(RestartServices(app=SHOP, services=("db1",)))
+    toy.run(60, step_ms=2_000)
+    toy.behaviour = lambda task: failed(task) if task.revision == 3 else None
+    toy.apply_app(member(1), replace(web, task=a_task_spec(image="web:broken")))
+    toy.run(100, step_ms=4_000)
+    toy.behaviour = lambda task: failed(task) if task.replica.service == "db1" else None
+    toy.run(30, step_ms=2_000)
+    problems = status(replace(a_look(toy.state), now=toy.now), Filter()).problems
+    assert (toy.release()[:2], [line for line in problems if "db1" in line]) == (
+        (3, ReleaseStatus.PAUSED),
+        ["shop.db1: 1 of 1 not ready: exit code 1"],
+    )
+
+
+def test_the_app_is_not_examined_again_for_each_service_that_is_down(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def surveys_with(count: int) -> int:
+        numbers = range(1, count + 1)
+        old, new = ([replace(member(n, v), depends_on=()) for n in numbers] for v in (1, 2))
+        toy = a_cluster(*old)
+        toy.behaviour = failed
+        toy.apply_app(*new)
+        toy.run(30, step_ms=5_000)
+        look = replace(a_look(toy.state), now=toy.now)
+        with monkeypatch.context() as patch:
+            patch.setattr("controlplane.reconcilers.survey.exchanges", spy := Mock(wraps=exchanges))
+            status(look, Filter())
+            list(rollouts(look, Filter()))
+        return spy.call_count
+
+    assert surveys_with(6) == surveys_with(2)
