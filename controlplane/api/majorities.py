@@ -7,9 +7,10 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from controlplane.api.nodes import listed
+from controlplane.api.services import has_done_its_work
 from controlplane.reconcilers.cluster_members import links_of
-from controlplane.reconcilers.member_likeness import MAJORITY_FROM, clusters
-from controlplane.state.tables import State
+from controlplane.reconcilers.member_likeness import MAJORITY_FROM, clusters, look_like_an_app
+from controlplane.state.tables import Service, State
 from orb.ids import AppKey, ReplicaKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
 
@@ -78,13 +79,21 @@ def warnings_of(risks: Risks, after: State) -> tuple[str, ...]:
 def _weakened(state: State, app: AppKey) -> Iterator[_Cluster]:
     """The clusters that cannot spare another member, because some are down."""
     for members in clusters(links_of(state, app)):
-        one = _Cluster(members, [], [])
-        for name in members:
-            service = state.services.get(ServiceKey(*app, name))
-            count = 0 if service is None or service.spec.is_global else service.spec.replicas
-            for key in (ReplicaKey(*app, name, number) for number in range(1, count + 1)):
-                is_ready = any(task.wanted and task.ready for task in state.tasks_in(key))
-                (one.ready if is_ready else one.down).append(key)
-        is_enough = len({key.service for key in (*one.ready, *one.down)}) >= MAJORITY_FROM
-        if is_enough and not one.has_majority(without=1):
+        services = (state.services.get(ServiceKey(*app, name)) for name in members)
+        voters = [service for service in services if service and _has_a_vote(state, service)]
+        if len(voters) < MAJORITY_FROM or look_like_an_app([each.spec.task for each in voters]):
+            continue
+        one = _Cluster([service.key.service for service in voters], [], [])
+        for key in (ReplicaKey(*service.key, 1) for service in voters):
+            is_ready = any(task.wanted and task.ready for task in state.tasks_in(key))
+            (one.ready if is_ready else one.down).append(key)
+        if not one.has_majority(without=1):
             yield one
+
+
+def _has_a_vote(state: State, service: Service) -> bool:
+    """A member has one replica and keeps running, unlike workers and steps that set it up."""
+    if service.spec.is_global or service.spec.is_job or service.spec.replicas != 1:
+        return False
+    tasks = state.tasks_in(ReplicaKey(*service.key, 1))
+    return not any(has_done_its_work(service, task) for task in tasks)

@@ -7,7 +7,7 @@ that is taken for one only delays a release.
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
 from typing import Final
 
@@ -65,6 +65,12 @@ def clusters(links: Links) -> list[list[str]]:
         apart = [one for one in found if one.isdisjoint(names)]
         found = [*apart, names.union(*(one for one in found if not one.isdisjoint(names)))]
     return sorted(map(sorted, found))
+
+
+def look_like_an_app(specs: Sequence[TaskSpec]) -> bool:
+    """Whether each has another command and no health check, as an app and its workers may. That
+    is enough to let them take turns, but not to tell a person of a majority."""
+    return not any(map(_check, specs)) and len({*map(_program, specs)}) == len(specs)
 
 
 def data_by_path(spec: TaskSpec) -> dict[str, str]:

@@ -4,13 +4,22 @@ from dataclasses import dataclass, replace
 
 from controlplane.api.changes import Changes
 from controlplane.api.look import Filter, Look
+from controlplane.api.majorities import risks_of_change
 from controlplane.api.plan import Plans
 from controlplane.api.rollouts import rollouts
 from controlplane.api.status import status
 from controlplane.state.commands import Answer, Command
 from orb.clock import SystemClock
+from orb.ids import AppKey
 from orb.lifecycle import TaskState
-from orb.spec import FailureAction, ServiceSpec, UpdateConfig, VolumeSpec
+from orb.spec import (
+    FailureAction,
+    RestartCondition,
+    RestartPolicy,
+    ServiceSpec,
+    UpdateConfig,
+    VolumeSpec,
+)
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
@@ -18,7 +27,12 @@ from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_spec, an_app_spec
 from tests.reconcilers.settling import failed
-from tests.reconcilers.test_cluster_members import undone_while_the_second_hangs
+from tests.reconcilers.test_cluster_members import (
+    MEMBERS,
+    a_folder,
+    shaped,
+    undone_while_the_second_hangs,
+)
 from tests.reconcilers.test_indirect_dependencies import a_cluster, member
 from tests.reconcilers.test_joiners import Real
 
@@ -113,3 +127,34 @@ def test_the_first_member_says_for_which_one_it_waits_and_for_how_long() -> None
         "db1 waits for db2/1, which is down for its update; after 5 minutes at most it stops "
         "without that"
     )
+
+
+def test_a_step_that_has_finished_is_no_member_that_is_down() -> None:
+    setup = replace(member(3), restart=RestartPolicy(condition=RestartCondition.NONE))
+    toy = a_cluster(member(1), member(2), setup)
+    done = next(task.id for task in toy.state.tasks.values() if task.replica.service == "db3")
+    report = Report(task=done, state=TaskState.STOPPED, exit_code=0)
+    toy.behaviour = lambda task: report if task.id == done else None
+    toy.run(5)
+    assert risks_of_change(toy.state, AppKey("default", "shop")) == {}
+
+
+def test_workers_that_are_scaled_up_have_not_lost_a_majority() -> None:
+    first, second, worker = shaped(MEMBERS["folders"], 1)
+    toy = a_cluster(first, second, worker)
+    toy.apply_app(first, second, replace(worker, replicas=6))
+    toy.run(3)
+    assert of_the_app(toy) == []
+
+
+def test_an_app_and_its_workers_with_folders_for_logs_have_no_majority() -> None:
+    def shape(number: int) -> dict[str, object]:
+        logs = a_folder(f"/srv/logs{number}", "/logs")
+        command = ("run", ("web", "worker", "beat")[number - 1])
+        return {"mounts": (logs,), "healthcheck": None, "command": command}
+
+    toy = a_cluster(*shaped(shape, 1))
+    toy.behaviour = failed
+    toy.apply_app(*shaped(shape, 2))
+    toy.run(10)
+    assert of_the_app(toy) == []
