@@ -142,12 +142,11 @@ class Handover:
         if not self.leaving:
             self._unplaced.clear()
             return []
-        self._forget()
+        free = self._forget()
         waited_for = [proxy.seen for proxy in self._waited_for(now)]
         oldest = min((seen.version for seen in waited_for), default=None)
         settled = _Settled(waited_for)
         self._served.clear()
-        free: list[Task] = []
         for task_id, leaving in list(self.leaving.items()):
             task = self._state.tasks[task_id]
             version = self._version(task, leaving)
@@ -241,12 +240,17 @@ class Handover:
             leaving.version = max(versions, default=routes.version)
         return leaving.version
 
-    def _forget(self) -> None:
-        """Drop tasks that have begun to stop or are gone."""
+    def _forget(self) -> list[Task]:
+        """Drop tasks that get no requests any more. Returns the sidecars among them that are still
+        to be told: the cause may be a successor without a node, which wakes no session."""
+        untold: list[Task] = []
         for task_id in list(self.leaving):
             task = self._state.tasks.get(task_id)
             if task is None or not _gets_requests(self._state, task):
                 del self.leaving[task_id]
+                if task is not None and task.beside and task.state is TaskState.RUNNING:
+                    untold.append(task)
+        return untold
 
     def _waited_for(self, now: Millis) -> Iterator[Proxy]:
         for name, node in self._state.nodes.items():

@@ -2,8 +2,9 @@
 
 from dataclasses import replace
 
+from controlplane.state import indexes
 from orb.ids import TaskId
-from orb.lifecycle import Desired
+from orb.lifecycle import Desired, TaskState
 from tests.dispatcher.test_handover import GRACE_MS, Scene
 from tests.dispatcher.traffic_scene import move, proxied, serving
 from tests.factories import NOW, a_service, a_state_with, a_task, joining
@@ -62,3 +63,12 @@ def test_it_does_not_keep_the_port_from_a_successor_that_runs_already() -> None:
     scene = with_sidecars(2, (21, 1))
     move(scene.state, 1, ready=False)
     assert not scene.stop(11)
+
+
+def test_it_is_told_to_stop_if_a_successor_waits_for_its_room() -> None:
+    scene = with_sidecars(2)
+    assert scene.stop(11)
+    successor = replace(a_task(21, "side/1", node=None), state=TaskState.NEW, beside=(TaskId(1),))
+    indexes.put_task(scene.state, successor)
+    assert [scene.released(), scene.released()] == [[11], []]
+    assert not scene.handover.holds(scene.state.tasks[TaskId(11)])
