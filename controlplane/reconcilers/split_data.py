@@ -15,6 +15,7 @@ from controlplane.state import colocation, last_uses, own_copies
 from controlplane.state.former_revisions import is_outgoing, own_name
 from controlplane.state.homes import data_home, has_local_data, home_of
 from controlplane.state.tables import Replica, State, Task
+from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import NodeName, ReplicaKey, TaskId
 from orb.spec import Mount, TaskSpec
 
@@ -101,11 +102,19 @@ def why_it_cannot_join(state: State, place: Place, revision: int) -> str:
             data = "its data" if other == key else f"the data of {other.name}"
             first = colocation.firsts(state, key)[0]
             return (
-                f"{key.name} must run on {home}, with {data}, but {leader.name}, which it joins, "
-                f"is on {there[-1]}; a release that also changes {first.service} moves that, "
-                "unless it has data there"
+                f"{key.name} must run on {home}, with {data}, but {leader.name}, "
+                f"{_tie(service.spec.task, leader)}, is on {there[-1]}; a release that also "
+                f"changes {first.service} moves that, unless it has data there"
             )
     return ""
+
+
+def _tie(spec: TaskSpec, leader: ReplicaKey) -> str:
+    """Why a task of *spec* must be on the node of its *leader*."""
+    key = joined_by(spec.container).get(leader.service)
+    if key is None:
+        return "which another service needs on the same node"
+    return "whose volumes it shares" if key == VOLUMES_FROM else "which it joins"
 
 
 def _joins_its_service(state: State, place: Place, spec: TaskSpec, home: NodeName) -> bool:

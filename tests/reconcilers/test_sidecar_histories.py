@@ -47,12 +47,17 @@ def test_the_end_of_a_chain_shares_a_new_volume_while_its_service_is_updated(
     assert len(history.had["a", 1]) == 1
 
 
-def test_sidecars_of_services_on_two_nodes_do_not_each_create_their_volume() -> None:
+@pytest.mark.parametrize(
+    ("joins", "tie"), [("db", "which it joins"), ("+db", "whose volumes it shares")]
+)
+def test_sidecars_of_services_on_two_nodes_do_not_each_create_their_volume(
+    joins: str, tie: str
+) -> None:
     history = apart()
-    history.release(40, db=PLAIN, web=PLAIN, side=Version("a", "db"), log=Version("a", "web"))
+    history.release(40, db=PLAIN, web=PLAIN, side=Version("a", joins), log=Version("a", "web"))
     assert history.had == {("a", 1): {"n2"}}
     why = (
-        "side/1 must run on n2, with its data, but db/1, which it joins, is on n1; a release that "
+        f"side/1 must run on n2, with its data, but db/1, {tie}, is on n1; a release that "
         "also changes db moves that, unless it has data there"
     )
     assert verdict(history, 3) == (ReleaseStatus.FAILED, why)
