@@ -99,7 +99,7 @@ def _have_own_data(one: TaskSpec, other: TaskSpec) -> bool:
 
 def _have_the_same_role(one: TaskSpec, other: TaskSpec) -> bool:
     """The image alone does not tell: an app and its worker may each have a folder for logs."""
-    if _check(one) == _check(other) or _program(one) == _program(other):
+    if (_check(one) and _check(one) == _check(other)) or _program(one) == _program(other):
         return True
     is_shared = {*one.named_volumes} == {*other.named_volumes}
     return _volume_paths(one) == _volume_paths(other) and not is_shared

@@ -25,14 +25,9 @@ from orb.v1 import types_pb2
 from orb.wire import to_message
 from orb.work import Report
 from tests.api.looks import a_look
-from tests.factories import a_service_spec, an_app_spec
+from tests.factories import a_service_spec, a_volume, an_app_spec
 from tests.reconcilers.settling import failed
-from tests.reconcilers.test_cluster_members import (
-    MEMBERS,
-    a_folder,
-    shaped,
-    undone_while_the_second_hangs,
-)
+from tests.reconcilers.test_cluster_members import MEMBERS, shaped, undone_while_the_second_hangs
 from tests.reconcilers.test_indirect_dependencies import a_cluster, member
 from tests.reconcilers.test_joiners import Real
 
@@ -147,9 +142,9 @@ def test_workers_that_are_scaled_up_have_not_lost_a_majority() -> None:
     assert of_the_app(toy) == []
 
 
-def test_an_app_and_its_workers_with_folders_for_logs_have_no_majority() -> None:
+def test_an_app_and_its_workers_with_volumes_for_logs_have_no_majority() -> None:
     def shape(number: int) -> dict[str, object]:
-        logs = a_folder(f"/srv/logs{number}", "/logs")
+        logs = a_volume(f"logs{number}", "/logs")
         command = ("run", ("web", "worker", "beat")[number - 1])
         return {"mounts": (logs,), "healthcheck": None, "command": command}
 

@@ -111,6 +111,14 @@ PAIRS: dict[str, tuple[Shape, bool]] = {
         },
         False,
     ),
+    "a worker with its own logs and the health check of the image": (
+        lambda n: {
+            "mounts": (a_folder(f"/srv/logs{n}", "/logs"),),
+            "command": (("rails", "sidekiq")[n - 1],),
+            "healthcheck": None,
+        },
+        False,
+    ),
     "a worker with the folder of its app": (lambda _: {"mounts": (a_folder("/srv/f"),)}, False),
     "members that are built": (lambda n: {"image": f"shop-db{n}"}, True),
     "members with numbered images": (lambda n: {"image": f"acme/pg{n}"}, True),
