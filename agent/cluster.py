@@ -9,7 +9,7 @@ from typing import Final, Protocol
 
 from orb.errors import Conflict
 from orb.logs import Logger
-from orb.recoveries import is_left_over
+from orb.recoveries import LeftOver, is_left_over
 
 FILE: Final = "cluster"
 """The file with the identity of the cluster, and a line for each of its recoveries."""
@@ -155,7 +155,7 @@ def check_authority(directory: Path, mark: str, *, uses_docker: bool) -> None:
 
 def accept(cluster: Cluster, said: str, recoveries: Sequence[str]) -> None:
     """Remember the cluster that a leader has *said*, with its *recoveries*; empty: not given.
-    Raises Conflict if it is not the known *cluster*, or is left over from before a recovery."""
+    Raises Conflict if it is not the known *cluster*, LeftOver if it is from before a recovery."""
     known, before = cluster.known(), cluster.recoveries()
     if known and known != said:
         other = f"the cluster {said}" if said else "a cluster without an identity"
@@ -164,7 +164,7 @@ def accept(cluster: Cluster, said: str, recoveries: Sequence[str]) -> None:
             f"changed; {REMEDY}"
         )
     if is_left_over(recoveries, before):
-        raise Conflict(
+        raise LeftOver(
             "this server is from before an `orb-server recover` that this machine has followed: "
             "its tasks are not changed; stop the former servers, or to return to them, run "
             "`orb-agent change-cluster` on this machine"

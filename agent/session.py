@@ -28,6 +28,7 @@ from orb.concurrency import run_until_first_ends, run_until_set
 from orb.errors import Conflict, OrbError
 from orb.ids import TaskId
 from orb.logs import Logger
+from orb.recoveries import LeftOver
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
@@ -40,6 +41,8 @@ RETRY_MAX_MS: Final = 8_000
 """Thousands of agents that reconnect at once must not overload a server."""
 RETRY_REFUSED_MS: Final = 500
 """The longest wait while all servers refuse connections: they may be restarting."""
+RETRY_LEFT_OVER_MS: Final = 2_000
+"""The longest wait among former servers: the node must reach its own before it is down."""
 SETTLED_SECONDS: Final = 10.0
 """A session that broke earlier counts as a failure, so that the waits grow."""
 HINTS_FOLLOWED_MAX: Final = 3
@@ -134,6 +137,7 @@ class Session:
         self._turn = 0
         self._failures = 0
         self._refused = False
+        self._wait_max_ms = RETRY_MAX_MS
         self._silences = 0
         """Consecutive servers that did not answer at all."""
         self._failed = ""
@@ -174,7 +178,7 @@ class Session:
         elif self._silences:
             longest = RETRY_BUSY_MS << min(self._silences - 1, PATIENCE_DOUBLINGS_MAX)
         else:
-            longest = min(RETRY_MAX_MS, RETRY_FIRST_MS << min(self._failures, 10))
+            longest = min(self._wait_max_ms, RETRY_FIRST_MS << min(self._failures, 10))
             self._failures += 1
         return longest * (0.25 + 0.75 * self._parts.chance.random()) / 1000
 
@@ -254,11 +258,14 @@ class Session:
         another one or is left over: it must not change the tasks of this machine."""
         try:
             accept(self._parts.cluster, welcome.cluster, welcome.recoveries)
-        except Conflict:
+        except Conflict as refusal:
+            if isinstance(refusal, LeftOver):
+                self._wait_max_ms = RETRY_LEFT_OVER_MS
             if not self._has_warned_of_cluster:  # warn at once, then as often as of other failures
                 self._has_warned_of_cluster = True
                 self._warned_at = -WARN_EVERY_MS / 1000
             raise
+        self._wait_max_ms = RETRY_MAX_MS
         self._told = tuple(welcome.servers) or self._told
         self._parts.former_volumes.add(welcome.lost_volumes)
 

@@ -7,8 +7,14 @@ oldest first, and an agent remembers the list of the last leader that it has obe
 from collections.abc import Sequence
 from typing import Final
 
+from orb.errors import Conflict
+
 RECOVERIES_MAX: Final = 100
 """Recoveries in a list; the oldest is dropped at the limit."""
+
+
+class LeftOver(Conflict):
+    """The agent has obeyed a server that was recovered from this cluster."""
 
 
 def is_left_over(leader: Sequence[str], known: Sequence[str]) -> bool:

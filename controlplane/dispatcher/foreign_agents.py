@@ -8,7 +8,7 @@ from controlplane.state.tables import State
 from orb.clock import Clock
 from orb.errors import Conflict, Denied, OrbError, Unavailable
 from orb.ids import Millis, NodeName
-from orb.recoveries import is_left_over
+from orb.recoveries import LeftOver, is_left_over
 
 REMEMBERED_S: Final = 60.0
 """How long a refused node is listed, in seconds; its agent retries much sooner."""
@@ -23,10 +23,6 @@ class Forgotten(Denied):
     """Whether this server refuses it for the first time."""
 
 
-class LeftOver(Conflict):
-    """The agent has obeyed a server that was recovered from this cluster."""
-
-
 class Belonging:
     """Tracks agents of other clusters or of a later recovery, and those of removed nodes."""
 
@@ -35,6 +31,8 @@ class Belonging:
         self._clock = clock
         self._refused: dict[NodeName, tuple[float, type[OrbError]]] = {}
         self._volumes: dict[NodeName, Sequence[str]] = {}
+        self.own_recovery = ""
+        """The identity of this server's recent recovery, if any."""
 
     @property
     def others(self) -> tuple[NodeName, ...]:
@@ -99,8 +97,11 @@ class Belonging:
             raise refusal
 
     def check_recoveries(self, node: NodeName, recoveries: Sequence[str]) -> None:
-        """Raises LeftOver if the *recoveries* that *node* knows have superseded this cluster."""
+        """Raises LeftOver if the *recoveries* that *node* knows have superseded this cluster, or
+        Unavailable if it only seems so because this server has just begun to lead."""
         if is_left_over(self._state.recoveries, recoveries):
+            if self.own_recovery and self.own_recovery not in self._state.recoveries:
+                raise Unavailable("this server has not recorded its recovery yet")
             self._remember(node, LeftOver)
             raise LeftOver(
                 f"these servers are from before an `orb-server recover` that {node} knows: its "

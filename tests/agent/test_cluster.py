@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from agent.cluster import DiskCluster, check_authority, check_node, forget
+from agent.link import LinkBroken
 from orb.errors import Conflict
 from orb.v1 import agent_pb2 as pb
 from tests.agent.test_session import Bench, whole, with_bench
@@ -74,6 +75,24 @@ def test_only_a_leader_from_before_a_known_recovery_is_refused(
         assert found == (obeys, tuple(said if obeys else known))
 
     with_bench(story)
+
+
+@pytest.mark.parametrize("outage_s", range(10, 70, 10))
+def test_a_former_majority_does_not_keep_the_agent_from_its_restarted_server(outage_s: int) -> None:
+    """After 15 s the node would be down."""
+
+    async def story(bench: Bench) -> None:
+        bench.cluster.remember("one", ["a"])
+        gone, follows = LinkBroken("refused", refused=True), LinkBroken("follower", leader="s5:1")
+        answers = {"s1:1": gone, "s2:1": follows, "s3:1": follows, "s4:1": follows}
+        bench.servers.answers = {**answers, "s5:1": welcome("one")}
+        bench.link.say(gone)
+        await asyncio.sleep(outage_s)
+        bench.servers.answers["s1:1"] = welcome("one", "a")
+        await asyncio.sleep(9)
+        assert bench.session.server == "s1:1"
+
+    with_bench(story, *(f"s{number}:1" for number in range(1, 6)))
 
 
 def test_recoveries_are_remembered_on_disk_and_forgotten_with_the_cluster(tmp_path: Path) -> None:

@@ -45,6 +45,23 @@ def test_an_agent_of_a_later_recovery_is_named_until_this_cluster_is_recovered_t
     run(story())
 
 
+def test_a_recovered_server_is_not_left_over_before_it_has_recorded_its_recovery() -> None:
+    async def story() -> None:
+        state = State(cluster="one")
+        belonging = Belonging(state, LoopClock())
+        belonging.own_recovery = "b"
+        with pytest.raises(Unavailable, match="has not recorded its recovery yet"):
+            belonging.check_recoveries(N1, ["a"])
+        assert belonging.recovered == ()
+
+        state.recoveries = ("b",)
+        belonging.check_recoveries(N1, ["a"])
+        with pytest.raises(Conflict):
+            belonging.check_recoveries(N1, ["b", "c"])
+
+    run(story())
+
+
 def test_a_node_that_changed_its_cluster_is_no_stranger() -> None:
     async def story() -> None:
         belonging = Belonging(State(cluster="two"), LoopClock())
