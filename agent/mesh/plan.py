@@ -73,6 +73,8 @@ class Zone:
     """Its subnets on all nodes."""
     is_internal: bool = False
     """Its containers reach nothing outside of the cluster's ranges."""
+    open_subnets: tuple[IPv4Network, ...] = ()
+    """Its subnets on this machine that are exempt from that."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -128,7 +128,8 @@ def table_of(plan: Plan, before: Mapping[IPv4Address, int] | None = None) -> Tab
 def _fixed_sets(plan: Plan) -> dict[str, Holder]:
     machines = [plan.address, *(peer.address for peer in plan.peers)]
     subnets = [subnet for zone in plan.zones for subnet in zone.subnets]
-    internal = [subnet for zone in plan.zones if zone.is_internal for subnet in zone.subnets]
+    closed = (zone for zone in plan.zones if zone.is_internal)
+    internal = [one for zone in closed for one in zone.subnets if one not in zone.open_subnets]
     balanced = (one for one in plan.services if one.by_kernel)
     held = [one.address for one in balanced if one.is_held and not slots(one.backends)]
     guests = (at for at in plan.mixed if not any(at in each for each in plan.ranges))

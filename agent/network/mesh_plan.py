@@ -307,7 +307,10 @@ def _zones(here: Iterable[Zone], table: MeshTable) -> Iterator[PlannedZone]:
             subnets[network.name].update(dict.fromkeys(network.subnets))
     for zone in here:
         yield PlannedZone(
-            name=zone.name, subnets=_networks(subnets[zone.name]), is_internal=zone.is_internal
+            name=zone.name,
+            subnets=_networks(subnets[zone.name]),
+            is_internal=zone.is_internal,
+            open_subnets=_networks(zone.open_subnets),
         )
 
 

@@ -51,6 +51,9 @@ class Zone:
     subnets: tuple[str, ...]
     is_internal: bool = False
     containers: tuple[OnZone, ...] = ()
+    open_subnets: tuple[str, ...] = ()
+    """The subnets of an internal one whose containers have not asked for that: they belong to
+    another app that shares it, or to another release."""
 
 
 def _hidden_ports(inspected: Mapping[str, Any], running: Running) -> Iterator[BoundPort]:
@@ -104,13 +107,16 @@ class Zones:
     def here(self) -> tuple[Zone, ...]:
         """All networks; the parts of one network are combined."""
         found: dict[str, Zone] = {}
+        internal = {one.name for one in self._networks.values() if one.is_internal}
         for identity, one in self._networks.items():
-            known = found.get(one.name, Zone(one.name, (), one.is_internal))
+            known = found.get(one.name, Zone(one.name, ()))
+            is_open = one.name in internal and not one.is_internal
             found[one.name] = Zone(
                 one.name,
                 (*known.subnets, *one.subnets),
-                one.is_internal,
+                one.name in internal,
                 (*known.containers, *self._containers.get(identity, ())),
+                (*known.open_subnets, *(one.subnets if is_open else ())),
             )
         return tuple(found[name] for name in sorted(found))
 
