@@ -152,3 +152,47 @@ async def test_services_find_each_other_on_an_internal_one_also_if_it_is_older_t
             lab.cluster.start("s1")
             await patiently(has_mesh)
             await apply(CLOSED.replace("first", "second"))
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.skipif(os.geteuid() != 0, reason="addresses of services need root")
+async def test_status_names_the_services_that_stay_behind_after_the_mesh_is_turned_off(
+    tmp_path: Path, engine: docker.DockerClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("ORB_SERVER_SERVICE_NETWORK", NETWORK)
+    monkeypatch.setenv("ORB_SERVER_MESH", "vxlan")
+    path = tmp_path / "compose.yaml"
+    said = (
+        "containers of shop.db are cut off from newer ones on the internal network back: run "
+        "`orbctl restart` for their apps"
+    )
+    async with a_lab(tmp_path, engine) as lab:
+
+        async def run(*words: str) -> str:
+            return " ".join((await lab.cluster.orbctl(*words))[1].split())
+
+        async def is_off() -> bool:
+            return "vxlan" not in await run("describe", "node", "n1")
+
+        async def is_told() -> bool:
+            return said in await run("status")
+
+        async def is_well() -> bool:
+            return "No problems" in await run("status") and len(lab.engine.running()) == 2
+
+        path.write_text(CLOSED)
+        await run("apply", "-f", str(path), "--timeout=90")
+        monkeypatch.setenv("ORB_SERVER_MESH", "off")
+        assert lab.cluster.terminate("s1") == 0
+        lab.cluster.start("s1")
+        await patiently(is_off)
+        await patiently(is_well)
+
+        path.write_text(CLOSED.replace("first", "second"))
+        await run("apply", "-f", str(path), "--timeout=90")
+        await patiently(is_told)
+
+        await run("restart", "shop")
+        await patiently(is_well)
+        assert await lab.get("web/1", "db:5432") == "ok"

@@ -46,6 +46,7 @@ from agent.runtime.containers.observed import (
 from agent.runtime.containers.open_ports import Openings
 from agent.runtime.containers.other_writers import OtherWriters
 from agent.runtime.containers.past_the_node import DefaultRoutes
+from agent.runtime.containers.split_networks import split_of
 from agent.runtime.containers.streams import Relayed
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
 from agent.runtime.containers.volumes import Volumes
@@ -198,7 +199,8 @@ class DockerRuntime:
         self._shown = {key: value for key, value in self._shown.items() if key in known}
         self._images.keep(container["ImageID"] for container in found.values())
         self._former.keep(known)
-        self._differing = trouble_of(found.values())
+        split = await split_of(self._engine, self._owner, found.values())
+        self._differing = split or trouble_of(found.values())
         if self._resolving() is not None:
             await self.callers.refresh()
         await self._networks.sweep()  # first: ports depend on the networks that it finds
