@@ -115,7 +115,11 @@ def build_all(work: Sequence[Job], at: str, given_up: Event | None = None) -> Ma
 def overwritten(work: Sequence[Job], identities: Sequence[str]) -> Iterator[str]:
     """Warnings for the jobs whose image has lost its name to a later, different build."""
     built = list(zip(work, identities, strict=True))
-    last = {with_tag(job.image): (job, identity) for job, identity in built}
+    last = {
+        with_tag(name): (job, identity)
+        for job, identity in built
+        for name in (job.image, *job.build.tags)
+    }
     for job, identity in built:
         other, final = last[with_tag(job.image)]
         if identity != final and replace(job.build, place=other.build.place) != other.build:
@@ -210,6 +214,11 @@ def _build_image(
     for folder in (job.build.context, *job.build.additional_contexts.values()):
         if folder.startswith("/"):
             exclude_clusters(Path(folder), job.build.dockerfile)
+    if job.build.pull and (bases := ", ".join(sorted(_bases(job.build)))):
+        note(
+            f"warning: {where}: {job.service} is built without `pull`, which would take the image "
+            f"of {bases} from a registry; `docker pull` updates its other base images"
+        )
     note(f"{job.service}: builds {job.image}")
     with _dockerfile(job.build) as dockerfile:
         command = [*program, *arguments(job, dockerfile, images, builder)]
@@ -281,7 +290,8 @@ def _values(job: Job) -> Iterator[str]:
             yield f"{option}={word}"
     if build.no_cache:
         yield "--no-cache"
-    if build.pull:
+    # The builder would take the previous build of a service from its registry, or mix the two.
+    if build.pull and not _bases(build):
         yield "--pull"
 
 

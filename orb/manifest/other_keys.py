@@ -233,9 +233,13 @@ BUILD: Final[Table] = table(
     partly("platforms", "only the first: nodes cannot copy images for several platforms"),
     ignored("privileged", "the builder runs no privileged steps", "Use `entitlements`."),
     honoured("provenance", "provenance attestation, off by default; needs BuildKit"),
-    honoured("pull", "pulls the base images again"),
+    honoured("pull", "pulls the base images again, unless `additional_contexts` has a service"),
     honoured("sbom", "a list of the image's content (SBOM); needs BuildKit"),
-    honoured("secrets", "files or variables that steps may read; needs BuildKit"),
+    honoured(
+        "secrets",
+        "files or variables that steps may read; needs BuildKit. As in Compose, a new value "
+        "repeats no step without `no_cache`",
+    ),
     honoured("shm_size", "shared memory of the build's steps"),
     honoured("ssh", "keys that steps may use; needs BuildKit"),
     honoured("tags", "additional names of the image; `--push` pushes them too"),

@@ -44,3 +44,13 @@ def test_a_service_that_gets_the_build_of_another_is_named(
         "each its own `image`"
     )
     assert list(overwritten(work, identities)) == [warning] * is_told
+
+
+def test_a_service_whose_image_is_a_tag_of_a_later_build_is_named(tmp_path: Path) -> None:
+    text = "services: {a: {image: app, build: .}, b: {build: {target: b, tags: ['app:latest']}}}"
+    work = jobs(loaded(tmp_path, text), everything=True)
+    [warning] = overwritten(work, ["1", "2"])
+    assert warning == (
+        f"warning: {work[0].build.place}: a runs the build of b, because both are named app; give "
+        "each its own `image`"
+    )

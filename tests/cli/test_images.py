@@ -475,6 +475,29 @@ def test_a_plan_says_what_is_built_only_by_the_apply(
     assert "`apply` will build web: the plan cannot show the result" in result.stderr
 
 
+def test_the_image_of_a_service_is_not_pulled_as_a_base(
+    orbctl: Orbctl, engine: FakeEngine, home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its registry has the previous build, or none."""
+    notes = program(home, monkeypatch)
+    engine.add("shop-web:latest", ARCHIVE)
+    engine.add("shop-base:latest", ARCHIVE)
+    write(home, "build: {pull: true, additional_contexts: [base=service:base]}")
+    with (home / "project" / "compose.yaml").open("a") as file:
+        file.write("  base: {build: {pull: true, additional_contexts: [os=docker-image://os]}}\n")
+    result = orbctl("apply", "--build", "web")
+    assert result.exit_code == 0, result.stderr
+    assert [line.split("--tag ")[1].split()[:-1] for line in notes.read_text().splitlines()] == [
+        ["shop-base", "--pull", "--build-context", "os=docker-image://os"],
+        ["shop-web", "--build-context", "base=docker-image://shop-base"],
+    ]
+    [warning] = [line for line in result.stderr.splitlines() if "`pull`" in line]
+    assert warning.split(": ", 2)[2] == (
+        "web is built without `pull`, which would take the image of base from a registry; "
+        "`docker pull` updates its other base images"
+    )
+
+
 def test_an_older_program_has_buildkit_in_itself(
     orbctl: Orbctl, engine: FakeEngine, home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
