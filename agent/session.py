@@ -314,9 +314,11 @@ class Session:
             await _send(call, pb.AgentMessage(seen=to_message(seen, types_pb2.Seen)))
         traffic, waiting = self._parts.network.traffic(), self._parts.network.waiting()
         if traffic or waiting:
-            messages = [to_message(one, types_pb2.Traffic) for one in traffic]
             keys = [to_message(one, types_pb2.ServiceKey) for one in waiting]
-            report = pb.TrafficReport(traffic=messages, waiting=keys)
+            report = pb.TrafficReport(waiting=keys)
+            for one in traffic:
+                rows = report.only_dropped if one.has_only_dropped else report.traffic
+                rows.append(to_message(one, types_pb2.Traffic))
             await _send(call, pb.AgentMessage(traffic=report))
         if self._parts.knows_containers() and (part := self._parts.meshing.news()) is not None:
             await _send(call, pb.AgentMessage(mesh=part))

@@ -14,6 +14,7 @@ from controlplane.raft.log import ENTRY_BYTES_MAX, Log, LogStatus, Role
 from controlplane.reconcilers import RECONCILERS, Reconciler, decide_each
 from controlplane.reconcilers.isolation import FailedDecision, Isolation, in_steps, size_of
 from controlplane.routing.outages import Outages
+from controlplane.routing.step_counts import StepCounts
 from controlplane.routing.traffic import Slice, Waiting, Window
 from controlplane.state.codec import encode_entry
 from controlplane.state.commands import Batch, Entry, Single
@@ -114,6 +115,7 @@ class Leader:
         self._gains: Mapping[TaskId, Gain] = {}
         self._heard: dict[NodeName, Millis] = {}
         self._window = Window()
+        self._steps = StepCounts(state)
         self._outages = Outages()
         self._workloads = Workloads()
         self._asked = Waiting()
@@ -142,6 +144,7 @@ class Leader:
             why_data_waits=why,
             data_waited_at=self._data_waited_at,
             traffic=self._measured(),
+            step_traffic=self._steps.sums(),
             used=self._window.used,
             outages=self._outages.known(self._clock.now()),
             gains=self._gains,
@@ -167,6 +170,7 @@ class Leader:
     ) -> None:
         """Record what the proxy of a node has counted since its last report."""
         self._window.add(traffic, now)
+        self._steps.add(traffic, now)
         self._outages.add(traffic, now)
         self._workloads.counted(node, traffic, now)
         self.totals.add(traffic)
@@ -269,6 +273,7 @@ class Leader:
         self._leadership = None
         self._heard.clear()
         self._window.clear()
+        self._steps.clear()
         self._outages.clear()
         self._workloads.clear()
         self._asked.clear()

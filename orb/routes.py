@@ -179,6 +179,19 @@ class Traffic:
     """Counts by the bounds `LATENCY_BOUNDS_MS`; the last count is for all slower requests."""
     sessions: int = 0
     """Open connections and requests."""
+    attempts: int = 0
+    """Requests that were sent to its tasks, also repeated ones. This and the next two are only
+    counted during the steps of a rollout."""
+    dropped: int = 0
+    """Attempts on a new connection that the task closed without an answer, and another answered."""
+    hung: int = 0
+    """Requests that have now waited for their response headers beyond the last latency bound. Each
+    counts once here, and as a request when it ends."""
+
+    @property
+    def has_only_dropped(self) -> bool:
+        """Whether it only tells of dropped requests, which are no sign that it is in use."""
+        return self.dropped > 0 and not (self.requests or self.sessions)
 
 
 NO_REVISION: Final = 0

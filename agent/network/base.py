@@ -2,7 +2,7 @@
 them."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from agent.network.layout import Layout, Place
 from agent.network.route_table import Table
@@ -13,6 +13,33 @@ from orb.v1 import agent_pb2 as pb
 
 class ProxyFailure(Exception):
     """The proxy could not carry out a request; the message is one line for users."""
+
+
+class Attempts(NamedTuple):
+    """A server's counters of the requests that were sent to it."""
+
+    fresh: int = 0
+    """Those on a new connection."""
+    reused: int = 0
+    """Those on a connection that an earlier request has left open."""
+    retried: int = 0
+    moved: int = 0
+    """One that it closed without an answer and that went to another server counts as both. A
+    connection that has failed counts as only one of them."""
+    answered: int = 0
+    is_reachable: bool = True
+    """Its last health check has not failed."""
+
+
+class Progress(NamedTuple):
+    """The state of the requests to some backends at one moment."""
+
+    worker: int
+    """The process that counts; a new one begins at 0."""
+    attempts: Mapping[tuple[str, str], Attempts]
+    """By backend and server."""
+    waiting: Collection[tuple[str, str, str]]
+    """The backend, the server and a unique name of each request without response headers."""
 
 
 class Proxy(Protocol):
@@ -61,6 +88,14 @@ class Proxy(Protocol):
 
     async def sessions(self) -> Mapping[tuple[str, str], int]:
         """The open sessions of each server, by backend and name. Raises ProxyFailure."""
+        ...
+
+    async def progress(self, backends: Collection[str]) -> Progress:
+        """The state of the requests to these HTTP backends. Raises ProxyFailure."""
+        ...
+
+    async def avoid_reuse(self, backends: Collection[str]) -> None:
+        """Send their requests on new connections for a minute. Raises ProxyFailure."""
         ...
 
     async def end(self) -> None:

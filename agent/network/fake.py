@@ -1,8 +1,8 @@
 """A proxy that only stores its layout, for tests and simulated nodes."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
-from agent.network.base import ProxyFailure
+from agent.network.base import Progress, ProxyFailure
 from agent.network.layout import Layout, Place
 from agent.network.route_table import Table
 from orb.ids import Millis, TaskId
@@ -64,6 +64,13 @@ class FakeProxy:
     async def sessions(self) -> Mapping[tuple[str, str], int]:
         """None."""
         return {}
+
+    async def progress(self, backends: Collection[str]) -> Progress:  # noqa: ARG002 - part of the interface
+        """No requests."""
+        return Progress(0, {}, ())
+
+    async def avoid_reuse(self, backends: Collection[str]) -> None:
+        """It has no connections."""
 
     async def end(self) -> None:
         """Mark the proxy as ended."""

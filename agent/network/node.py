@@ -1,7 +1,6 @@
 """Manages the traffic of a node: applies routes and reports the result to the servers."""
 
 import asyncio
-import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -30,11 +29,12 @@ from agent.network.problems import (
     silent_datagrams,
     silent_ports,
 )
-from agent.network.proxy.held_requests import Waiting, may_stop
+from agent.network.proxy.held_requests import Waiting
 from agent.network.route_table import RoutesIntake, Table
 from agent.network.service_network import LOOPBACK_NETWORK
 from agent.network.store import RoutesStore
 from agent.network.traffic_log import Revisions, TrafficLog, listen
+from agent.network.traffic_reports import TrafficReports
 from agent.restarts import restart_on_failure
 from orb.clock import Clock
 from orb.concurrency import run_until_set
@@ -305,25 +305,13 @@ class NodeNetwork:
 
     async def _count(self) -> None:
         """Periodically prepare a report of the traffic."""
-        found: Mapping[tuple[str, str], int] = {}
-        had_sessions = False
+        reports = TrafficReports(self._parts.proxy, self._log, self._revisions.of)
         while True:
             await self._parts.clock.sleep(COUNT_SECONDS)
-            sessions: dict[tuple[ServiceKey, int], int] = {}
-            if self._log.is_empty and not (had_sessions or may_stop(self._layout)):
-                continue
-            with contextlib.suppress(ProxyFailure):  # the last numbers are closer than none
-                found = await self._parts.proxy.sessions()
-            for (backend, server), count in found.items():
-                if (
-                    count
-                    and (revision := self._revisions.of(service_of(backend), server)) is not None
-                ):
-                    key = (service_of(backend), revision)
-                    sessions[key] = sessions.get(key, 0) + count
-            had_sessions = bool(sessions)
-            self._counted = self._log.take(sessions)
-            self._parts.wake()
+            counted = await reports.next(self._layout, self._parts.clock.monotonic())
+            if counted is not None:
+                self._counted = counted
+                self._parts.wake()
 
     def _wanted_binds(self, table: Table) -> Sequence[Place]:
         """The places at which the proxy would listen if none were taken."""

@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import socket
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from itertools import islice
 from time import monotonic
@@ -90,6 +91,8 @@ class TrafficLog:
         """The backends with ended TCP connections: short ones would go unnoticed otherwise."""
         self._counts: dict[tuple[ServiceKey, int], list[int]] = {}
         """Requests, errors and latency histogram."""
+        self._rescued: Counter[str] = Counter()
+        """The requests of each backend that were answered after a failed attempt."""
 
     @property
     def is_empty(self) -> bool:
@@ -131,6 +134,8 @@ class TrafficLog:
         counts[0] += 1
         if not status.isdigit() or int(status) >= 500:
             counts[1] += 1
+        elif retries != b"0":
+            self._rescued[backend.decode()] += 1
         is_own = took.isdigit() and retries == b"0"  # else it includes the wait for another
         if is_own and key[1] != NO_REVISION and self._is_warm(server.decode()):
             counts[2 + bisect_left(_BOUNDS_US, int(took))] += 1
@@ -164,6 +169,16 @@ class TrafficLog:
             )
             for key in sorted({*counts, *sessions, *ended})[:COUNTED_MAX]
         )
+
+    def take_rescued(self) -> Counter[str]:
+        """The requests of each backend that were answered after a failed attempt, since the last
+        call."""
+        rescued, self._rescued = self._rescued, Counter()
+        return rescued
+
+    def has_warmed_up(self, server: str) -> bool:
+        """Whether the latency of a server counts by now."""
+        return server in self._first and self._is_warm(server)
 
     def _is_warm(self, server: str) -> bool:
         now = self._now()

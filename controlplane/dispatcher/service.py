@@ -215,7 +215,7 @@ class _SessionStream:
             seen = checked_seen(to_record(message.seen, Seen, kind), newest)
             dispatcher.traffic.seen(session.node, seen, is_first_release=session.is_first_release)
         elif kind == "traffic":
-            rows = checked_size(message.traffic.traffic)
+            rows = checked_size([*message.traffic.traffic, *message.traffic.only_dropped])
             counts = [checked_counts(to_record(row, Traffic, kind)) for row in rows]
             dispatcher.measured(session, counts)
             waiting = checked_size(message.traffic.waiting)

@@ -2,14 +2,16 @@
 
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import exp, lgamma, log, log1p
 from typing import Final
 
+from controlplane.state.former_revisions import good_revisions
+from controlplane.state.shares import is_in_steps, weight_of
 from controlplane.state.tables import Service, SpecKey
-from controlplane.state.view import Measured
+from controlplane.state.view import Measured, View
 from orb.routes import LATENCY_BOUNDS_MS
-from orb.traffic import Gate
+from orb.traffic import WHOLE, Gate
 
 SURE: Final = 1e-4
 """The significance level for a worse revision. The test is repeated, so one in 1,000 releases of
@@ -27,6 +29,9 @@ TAIL_PRECISION: Final = 1e-6
 """A sum ends when its next term is smaller than this share of it."""
 SLOW_SHARE: Final = 0.01
 """The share of requests that may be slower than the p99 of the gate."""
+UNANSWERED_FACTOR: Final = 5
+"""Unanswered requests count only if they are this many times as frequent as with the old revision.
+They may be normal, like long polls, and these can all begin at one moment."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,6 +46,19 @@ class Verdict:
     """The data on which the verdict is based."""
 
 
+def judge_view(view: View, service: Service) -> Verdict:
+    """Judge the last minute, which shows a sudden change, and the whole step if it has more
+    requests."""
+    good = good_revisions(view.state, service)
+    lately = judge(service, view.traffic, good)
+    both = (_new(service, traffic) for traffic in (view.step_traffic, view.traffic))
+    in_step, in_window = (_begun(one) + one.unanswered.dropped for one in both)
+    if lately.worse or in_step <= in_window:
+        return lately
+    whole = judge(service, view.step_traffic, good)
+    return replace(whole, is_doubtful=whole.is_doubtful or lately.is_doubtful)
+
+
 def judge(service: Service, traffic: Mapping[SpecKey, Measured], good: Collection[int]) -> Verdict:
     """Compare the newest revision of a service with the *good* older ones in the same period.
 
@@ -51,22 +69,31 @@ def judge(service: Service, traffic: Mapping[SpecKey, Measured], good: Collectio
     if rollout is None or (rollout.gate.errors is None and rollout.gate.p99_ms is None):
         return Verdict()
     gate, new, old = rollout.gate, _new(service, traffic), _old(service, traffic, good)
-    if new.requests < max(1, gate.min_requests):
-        few = f"{new.requests} of the {gate.min_requests} requests that the gate needs"
-        return Verdict(basis=f"by health checks only: there were {few}")
     if old.requests < max(1, gate.min_requests):
         old = Measured()
-    found = [*_errors(gate, new, old), *_slowness(gate, new, old)]
-    beside = f"{old.requests} of the old one" if old.requests else "none of the old one"
+    found: list[Finding] = []
+    if new.requests < max(1, gate.min_requests):
+        few = f"{new.requests} of the {gate.min_requests} requests that the gate needs"
+        basis = f"by health checks only: there were {few}"
+    else:
+        found += [*_errors(gate, new, old), *_slowness(gate, new, old)]
+        beside = f"{old.requests} of the old one" if old.requests else "none of the old one"
+        basis = f"by {new.requests} requests beside {beside}"
+    if is_in_steps(service):
+        found += [*_dropped(gate, new, old), *_hung(gate, new, old, weight_of(service))]
     return Verdict(
         worse=next((what for odds, what in found if odds < SURE), ""),
         is_doubtful=any(SURE <= odds < DOUBTFUL for odds, _ in found),
-        basis=f"by {new.requests} requests beside {beside}",
+        basis=basis,
     )
 
 
 def _new(service: Service, traffic: Mapping[SpecKey, Measured]) -> Measured:
     return traffic.get((service.key, service.revision), Measured())
+
+
+def _begun(seen: Measured) -> int:
+    return seen.requests + seen.unanswered.hung
 
 
 def _old(service: Service, traffic: Mapping[SpecKey, Measured], good: Collection[int]) -> Measured:
@@ -82,6 +109,7 @@ def _sum(parts: Iterable[Measured]) -> Measured:
             requests=whole.requests + part.requests,
             errors=whole.errors + part.errors,
             latency_ms=tuple(one + other for one, other in counts),
+            unanswered=whole.unanswered.plus(part.unanswered),
         )
     return whole
 
@@ -101,7 +129,8 @@ def _errors(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:
     beside = f", of the old version {_percent(theirs)}" if old.requests else ""
     limit = f"{100 * gate.errors:g} % are allowed"
     what = f"{_percent(mine)} of {new.requests} requests failed{beside}; {limit}"
-    yield _persistent(odds(mine, theirs, gate.errors), mine, new.spread[:1]), what
+    if not _is_past_incident(mine, new.peaks[:1]):
+        yield _persistent(odds(mine, theirs, gate.errors), mine, new.spread[:1]), what
 
 
 def _slowness(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:
@@ -113,8 +142,58 @@ def _slowness(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:
         f"{_percent(mine)} of {mine.total} requests took longer than {gate.p99_ms} ms{beside}; "
         f"{100 * SLOW_SHARE:g} % may"
     )
-    spread = new.spread[1 + _first_slower(gate.p99_ms) :]
-    yield _persistent(odds(mine, theirs, SLOW_SHARE), mine, spread), what
+    first = 1 + _first_slower(gate.p99_ms)
+    if not _is_past_incident(mine, new.peaks[first:]):
+        yield _persistent(odds(mine, theirs, SLOW_SHARE), mine, new.spread[first:]), what
+
+
+def _dropped(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:
+    mine, theirs = (Sample(one.unanswered.dropped, one.unanswered.attempts) for one in (new, old))
+    if gate.errors is not None and _stands_out(gate, mine, theirs):
+        what = (
+            f"{_percent(mine)} of {mine.total} requests were closed without an answer, of the old "
+            f"version {_percent(theirs)}; {100 * gate.errors:g} % are allowed"
+        )
+        yield _lasting(odds(mine, theirs, gate.errors), new, new.unanswered.dropped_slices), what
+
+
+def _hung(gate: Gate, new: Measured, old: Measured, weight: int) -> Iterator[Finding]:
+    """Those of the old revision count again when they end: they may have begun before anybody
+    looked. They are also compared by *weight*: with sticky sessions the new revision has only new
+    visitors, each of whom may open a request that waits for events."""
+    mine = Sample(new.unanswered.hung, _begun(new))
+    theirs = Sample(old.unanswered.hung + _slower(old, LATENCY_BOUNDS_MS[-1]).bad, _begun(old))
+    is_limited = gate.p99_ms is not None and gate.p99_ms <= LATENCY_BOUNDS_MS[-1]
+    is_more = (
+        weight == WHOLE or mine.bad * (WHOLE - weight) > UNANSWERED_FACTOR * theirs.bad * weight
+    )
+    if is_limited and is_more and _stands_out(gate, mine, theirs):
+        what = (
+            f"{_percent(mine)} of {mine.total} requests had no answer after "
+            f"{LATENCY_BOUNDS_MS[-1] // 1000} s, of the old version {_percent(theirs)}; "
+            f"{100 * SLOW_SHARE:g} % may take longer than {gate.p99_ms} ms"
+        )
+        yield _lasting(odds(mine, theirs, SLOW_SHARE), new, new.unanswered.hung_slices), what
+
+
+def _stands_out(gate: Gate, new: "Sample", old: "Sample") -> bool:
+    """Whether both revisions had enough requests, and the new one far more unanswered ones."""
+    is_enough = min(new.total, old.total) >= max(1, gate.min_requests)
+    return is_enough and new.share > UNANSWERED_FACTOR * old.share
+
+
+def _lasting(found: float, new: Measured, slices: int) -> float:
+    """The probability, but for a short incident of any size at most a doubt, and only in its
+    minute: the counts of a whole step have `peaks`."""
+    if slices >= SLICES_MIN:
+        return found
+    return 1.0 if new.peaks else max(found, SURE)
+
+
+def _is_past_incident(new: "Sample", peaks: Sequence[int]) -> bool:
+    """Whether the bad requests of a whole step are mostly from a single incident. That was judged
+    in its minute, and a few stray ones in other slices must not make it look persistent."""
+    return bool(peaks) and new.bad < SLICES_MIN * peaks[0] and new.share < SEVERE
 
 
 def _persistent(found: float, new: "Sample", spread: Sequence[int]) -> float:

@@ -18,7 +18,7 @@ from controlplane.reconcilers.failing import (
     why_failed,
 )
 from controlplane.reconcilers.fitting import finds_data
-from controlplane.reconcilers.gate import judge
+from controlplane.reconcilers.gate import judge_view
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.replica_tasks import (
     Place,
@@ -41,7 +41,7 @@ from controlplane.reconcilers.unreachable import judge_reach
 from controlplane.reconcilers.updated import watch_ms
 from controlplane.state.commands import RollBack, SetReleaseStatus
 from controlplane.state.counts import introduced_by
-from controlplane.state.former_revisions import good_revisions, last_done
+from controlplane.state.former_revisions import last_done
 from controlplane.state.releases import ENDS_STEPS_RULES
 from controlplane.state.restored import is_restored
 from controlplane.state.shares import is_in_steps, steps_of, weight_of
@@ -315,7 +315,7 @@ def _failures(
         ):
             yield service, Failure(f"{service.key.service}: {why}")
         elif _is_measured(survey, release, service):
-            worse = judge(service, survey.view.traffic, good_revisions(survey.state, service)).worse
+            worse = judge_view(survey.view, service).worse
             if worse:
                 yield service, Failure(f"{service.key.service}: {worse}")
 
@@ -383,8 +383,7 @@ def _leaves_a_doubt(survey: Survey, service: Service) -> bool:
     most = newest_ready(survey.state, service) + BAKES_MAX * settling_ms(service)
     if service.spec.rollout is None or survey.now >= most:
         return False
-    good = good_revisions(survey.state, service)
-    return judge(service, survey.view.traffic, good).is_doubtful
+    return judge_view(survey.view, service).is_doubtful
 
 
 def watched_until(state: State, service: Service) -> Millis:

@@ -4,13 +4,12 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from controlplane.reconcilers.failing import has_failed_with_newest, is_watched
-from controlplane.reconcilers.gate import judge
+from controlplane.reconcilers.gate import judge_view
 from controlplane.reconcilers.replica_tasks import Place, has_completed
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unreachable import judge_reach
 from controlplane.state.commands import AdvanceRollout
-from controlplane.state.former_revisions import good_revisions
 from controlplane.state.shares import is_at_last_step, is_in_steps, steps_of
 from controlplane.state.sidecars import missing_sidecar
 from controlplane.state.tables import Service, State
@@ -97,7 +96,7 @@ def _why_observed(survey: Survey, service: Service, spec: RolloutSpec, reached_a
     reach = judge_reach(survey, service)
     if (reach.is_doubtful or reach.worse) and _is_watched(survey, service):
         return ""
-    verdict = judge(service, survey.view.traffic, good_revisions(survey.state, service))
+    verdict = judge_view(survey.view, service)
     has_doubts = verdict.is_doubtful or not _has_been_seen(survey, service)
     if has_doubts and survey.now < reached_at + BAKES_MAX * spec.bake_ms:
         return ""

@@ -5,11 +5,12 @@ this data.
 """
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from itertools import accumulate
 from typing import Final
 
 from controlplane.state.tables import SpecKey, State
-from controlplane.state.view import Measured
+from controlplane.state.view import Measured, Unanswered
 from orb.ids import Millis, ServiceKey
 from orb.routes import BEYOND_MS, LATENCY_BOUNDS_MS, NO_REVISION, Traffic
 
@@ -39,12 +40,31 @@ class _Row:
     """In a sum over slices: in how many there are errors, and responses of each latency."""
     parts: int = 0
     """In a sum over slices: the number of slices that contain this key. The last one removes it."""
+    unanswered: Unanswered = field(default_factory=Unanswered)
+    is_used: bool = False
+    """In a slice: the revision had requests or open connections."""
 
     def add(self, requests: int, errors: int, latency: Iterable[int], sign: int = 1) -> None:
         self.requests += sign * requests
         self.errors += sign * errors
         for bucket, count in enumerate(latency):
             self.latency[bucket] += sign * count
+
+    def add_report(self, part: "_Row", one: Traffic) -> None:
+        """Add a report to this sum and to its current slice *part*."""
+        self.spread_by(part, one.errors, one.latency_ms)
+        for row in (part, self):
+            row.add(one.requests, one.errors, one.latency_ms)
+        if one.attempts or one.hung:
+            more = Unanswered(
+                attempts=one.attempts,
+                dropped=one.dropped,
+                hung=one.hung,
+                dropped_slices=int(one.dropped > 0 and not part.unanswered.dropped),
+                hung_slices=int(one.hung > 0 and not part.unanswered.hung),
+            )
+            for row in (part, self):
+                row.unanswered = row.unanswered.plus(more)
 
     def spread_by(self, part: "_Row", errors: int, latency: Iterable[int]) -> None:
         """Count the errors and latencies that the slice *part* did not have yet."""
@@ -56,6 +76,8 @@ class _Row:
     def forget(self, part: "_Row") -> None:
         """Remove the slice *part* from the sum."""
         self.add(part.requests, part.errors, part.latency, -1)
+        if part.unanswered.attempts or part.unanswered.hung:
+            self.unanswered = self.unanswered.plus(part.unanswered, -1)
         for place, count in enumerate((part.errors, *part.latency)):
             self.spread[place] -= count > 0
 
@@ -67,7 +89,32 @@ class _Row:
             errors=self.errors,
             latency_ms=tuple(self.latency),
             spread=tuple(self.spread),
+            unanswered=self.unanswered,
         )
+
+
+class Total:
+    """The sum for one revision over any number of slices, in constant space."""
+
+    def __init__(self) -> None:
+        self._whole = _Row(spread=[0] * (1 + BUCKETS))
+        self._part, self._number = _Row(), 0
+        self._peaks = (0,) * (1 + BUCKETS)
+
+    def add(self, one: Traffic, now: Millis) -> None:
+        """Add what a proxy has counted since its last report."""
+        if self._number != now // SLICE_MS:
+            self._part, self._number, self._peaks = _Row(), now // SLICE_MS, self._peaks_so_far()
+        self._whole.add_report(self._part, one)
+
+    @property
+    def measured(self) -> Measured:
+        """The current counts."""
+        return replace(self._whole.measured, peaks=self._peaks_so_far())
+
+    def _peaks_so_far(self) -> tuple[int, ...]:
+        slower = reversed([*accumulate(reversed(self._part.latency))])
+        return tuple(map(max, self._peaks, (self._part.errors, *slower)))
 
 
 Slice = Mapping[SpecKey, _Row]
@@ -80,6 +127,8 @@ class Window:
     def __init__(self) -> None:
         self._slices: dict[int, dict[SpecKey, _Row]] = {}
         self._sums: dict[SpecKey, _Row] = {}
+        self._used: dict[SpecKey, int] = {}
+        """In how many slices each revision was used."""
         self._changed: dict[SpecKey, None] = {}
         self._measured: dict[SpecKey, Measured] = {}
 
@@ -89,15 +138,14 @@ class Window:
         for one in traffic:
             key = (one.service, one.revision)
             if key in rows or len(rows) < ROWS_MAX:
-                counts = (one.requests, one.errors, one.latency_ms)
                 whole = self._sums.setdefault(key, _Row(spread=[0] * (1 + BUCKETS)))
                 if key not in rows:
                     rows[key] = _Row()
                     whole.parts += 1
-                row = rows[key]
-                whole.spread_by(row, one.errors, one.latency_ms)
-                row.add(*counts)
-                whole.add(*counts)
+                whole.add_report(rows[key], one)
+                if not (rows[key].is_used or one.has_only_dropped):
+                    rows[key].is_used = True
+                    self._used[key] = self._used.get(key, 0) + 1
                 self._changed[key] = None
 
     def sums(self, now: Millis) -> Mapping[SpecKey, Measured]:
@@ -109,7 +157,7 @@ class Window:
             self._forget(self._slices.pop(number))
         for key in self._changed:
             whole = self._sums.get(key)
-            if whole is not None and whole.requests:
+            if whole is not None and (whole.requests or whole.unanswered != Unanswered()):
                 self._measured[key] = whole.measured
             else:
                 self._measured.pop(key, None)
@@ -119,7 +167,7 @@ class Window:
     @property
     def used(self) -> Collection[SpecKey]:
         """The revisions with requests or open connections in the window."""
-        return self._sums.keys()
+        return self._used.keys()
 
     def slices_before(self, now: Millis, count: int) -> list[Slice]:
         """The last *count* completed slices, which no longer change."""
@@ -133,7 +181,7 @@ class Window:
 
     def clear(self) -> None:
         """Drop all data when this server no longer leads."""
-        for table in (self._slices, self._sums, self._changed, self._measured):
+        for table in (self._slices, self._sums, self._used, self._changed, self._measured):
             table.clear()
 
     def _forget(self, rows: Mapping[SpecKey, _Row]) -> None:
@@ -143,6 +191,10 @@ class Window:
             whole.parts -= 1
             if not whole.parts:
                 del self._sums[key]
+            if row.is_used:
+                self._used[key] -= 1
+                if not self._used[key]:
+                    del self._used[key]
             self._changed[key] = None
 
 

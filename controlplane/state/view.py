@@ -10,6 +10,29 @@ from orb.metrics import TaskMetrics
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Unanswered:
+    """Requests to a revision that got no answer from it, and are no errors: see
+    `orb.routes.Traffic`."""
+
+    attempts: int = 0
+    dropped: int = 0
+    hung: int = 0
+    dropped_slices: int = 0
+    hung_slices: int = 0
+    """The numbers of time slices with such requests."""
+
+    def plus(self, other: "Unanswered", sign: int = 1) -> "Unanswered":
+        """The sum; the difference with a *sign* of -1."""
+        return Unanswered(
+            attempts=self.attempts + sign * other.attempts,
+            dropped=self.dropped + sign * other.dropped,
+            hung=self.hung + sign * other.hung,
+            dropped_slices=self.dropped_slices + sign * other.dropped_slices,
+            hung_slices=self.hung_slices + sign * other.hung_slices,
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Measured:
     """The request counts of one revision of a service, from all proxies. All revisions have the
     same period, so that they can be compared."""
@@ -20,6 +43,10 @@ class Measured:
     """Counts by `orb.routes.LATENCY_BOUNDS_MS`; the last one is for everything slower."""
     spread: tuple[int, ...] = field(default=(), compare=False)
     """The number of time slices with errors, and with responses of each latency, if known."""
+    peaks: tuple[int, ...] = field(default=(), compare=False)
+    """For a whole step: the most errors in one time slice, and the most responses of each latency
+    or a higher one."""
+    unanswered: Unanswered = Unanswered()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,6 +89,8 @@ class View:
     """When that was last so."""
     traffic: Mapping[SpecKey, Measured] = field(default_factory=dict)
     """The request counts by service and revision; unmeasured revisions are missing."""
+    step_traffic: Mapping[SpecKey, Measured] = field(default_factory=dict)
+    """The same since the current step of a rollout was reached, as far as this server has led."""
     used: Collection[SpecKey] = ()
     """The revisions with requests or open connections in the period of *traffic*."""
     outages: Mapping[ServiceKey, Outage] = field(default_factory=dict)

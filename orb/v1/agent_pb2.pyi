@@ -60,12 +60,14 @@ class Needs(_message.Message):
     def __init__(self, digests: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TrafficReport(_message.Message):
-    __slots__ = ("traffic", "waiting")
+    __slots__ = ("traffic", "waiting", "only_dropped")
     TRAFFIC_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
+    ONLY_DROPPED_FIELD_NUMBER: _ClassVar[int]
     traffic: _containers.RepeatedCompositeFieldContainer[_types_pb2.Traffic]
     waiting: _containers.RepeatedCompositeFieldContainer[_types_pb2.ServiceKey]
-    def __init__(self, traffic: _Optional[_Iterable[_Union[_types_pb2.Traffic, _Mapping]]] = ..., waiting: _Optional[_Iterable[_Union[_types_pb2.ServiceKey, _Mapping]]] = ...) -> None: ...
+    only_dropped: _containers.RepeatedCompositeFieldContainer[_types_pb2.Traffic]
+    def __init__(self, traffic: _Optional[_Iterable[_Union[_types_pb2.Traffic, _Mapping]]] = ..., waiting: _Optional[_Iterable[_Union[_types_pb2.ServiceKey, _Mapping]]] = ..., only_dropped: _Optional[_Iterable[_Union[_types_pb2.Traffic, _Mapping]]] = ...) -> None: ...
 
 class Heartbeat(_message.Message):
     __slots__ = ("usage", "version", "sent_at")

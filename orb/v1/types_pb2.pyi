@@ -1214,20 +1214,26 @@ class Trouble(_message.Message):
     def __init__(self, service: _Optional[_Union[ServiceKey, _Mapping]] = ..., message: _Optional[str] = ..., elsewhere: _Optional[bool] = ...) -> None: ...
 
 class Traffic(_message.Message):
-    __slots__ = ("service", "revision", "requests", "errors", "latency_ms", "sessions")
+    __slots__ = ("service", "revision", "requests", "errors", "latency_ms", "sessions", "attempts", "dropped", "hung")
     SERVICE_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     REQUESTS_FIELD_NUMBER: _ClassVar[int]
     ERRORS_FIELD_NUMBER: _ClassVar[int]
     LATENCY_MS_FIELD_NUMBER: _ClassVar[int]
     SESSIONS_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    DROPPED_FIELD_NUMBER: _ClassVar[int]
+    HUNG_FIELD_NUMBER: _ClassVar[int]
     service: ServiceKey
     revision: int
     requests: int
     errors: int
     latency_ms: _containers.RepeatedScalarFieldContainer[int]
     sessions: int
-    def __init__(self, service: _Optional[_Union[ServiceKey, _Mapping]] = ..., revision: _Optional[int] = ..., requests: _Optional[int] = ..., errors: _Optional[int] = ..., latency_ms: _Optional[_Iterable[int]] = ..., sessions: _Optional[int] = ...) -> None: ...
+    attempts: int
+    dropped: int
+    hung: int
+    def __init__(self, service: _Optional[_Union[ServiceKey, _Mapping]] = ..., revision: _Optional[int] = ..., requests: _Optional[int] = ..., errors: _Optional[int] = ..., latency_ms: _Optional[_Iterable[int]] = ..., sessions: _Optional[int] = ..., attempts: _Optional[int] = ..., dropped: _Optional[int] = ..., hung: _Optional[int] = ...) -> None: ...
 
 class Seen(_message.Message):
     __slots__ = ("version", "settled", "troubles", "busy", "requests")

@@ -8,7 +8,7 @@ from agent.network.layout import IN_END, Backend, Frontend, Kind, Layout, Place
 from agent.network.parts import NOBODY
 from agent.network.proxy import entrance as entering
 from agent.network.proxy import forwarded_headers as forwarded
-from agent.network.proxy import half_closed, late_requests
+from agent.network.proxy import half_closed, late_requests, open_requests
 from agent.network.proxy import held_requests as hold
 from agent.network.proxy import protocol_detection as sniffing
 from agent.network.proxy import sticky_sessions as sticky
@@ -286,6 +286,7 @@ def _backend(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str
         yield f"    http-request disable-l7-retry {_ASKED_ONCE}"
         remembered = f"size {FAILED_MAX} expire {FAILED_FOR}"
         yield f"    stick-table type integer {remembered} store http_fail_cnt"
+        yield open_requests.reuse_rule(backend.name)
         yield "    http-request track-sc0 base32"
         yield "    http-request disable-l7-retry if { sc0_http_fail_cnt gt 0 }"
         if backend.is_sticky:

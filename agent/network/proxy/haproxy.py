@@ -6,15 +6,16 @@ always matches the current state, for a restart.
 
 import asyncio
 import contextlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from agent.network.addresses import Holders, objection
-from agent.network.base import ProxyFailure
+from agent.network.base import Progress, ProxyFailure
 from agent.network.layout import Layout, Place
 from agent.network.proxy import config as texts
+from agent.network.proxy import open_requests
 from agent.network.proxy.busy_servers import BusyServers
 from agent.network.proxy.config import NO_BALANCERS, Balancers, Setting
 from agent.network.proxy.left_proxies import end_moved
@@ -141,6 +142,16 @@ class Haproxy:
                 for key, count in (await self._process.socket.sessions(pid)).items():
                     found[key] = found.get(key, 0) + count
             return found
+
+    async def progress(self, backends: Collection[str]) -> Progress:
+        """The state of the requests to these HTTP backends. Raises ProxyFailure."""
+        async with self._lock:
+            return await open_requests.progress(self._process.socket, backends)
+
+    async def avoid_reuse(self, backends: Collection[str]) -> None:
+        """Send their requests on new connections for a minute. Raises ProxyFailure."""
+        async with self._lock:
+            await open_requests.avoid_reuse(self._process.socket, backends)
 
     async def end(self) -> None:
         """End the proxy and all its connections."""
