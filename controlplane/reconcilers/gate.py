@@ -14,8 +14,8 @@ from orb.routes import LATENCY_BOUNDS_MS
 from orb.traffic import WHOLE, Gate
 
 SURE: Final = 1e-4
-"""The significance level for a worse revision. The test is repeated, so one in 1,000 releases of
-equal revisions is rolled back."""
+"""The significance level for a worse revision. The test is repeated, so equal revisions above the
+limit fail more often than that: the longer a step lasts, and far more if errors come in bursts."""
 DOUBTFUL: Final = 0.02
 """The level for a doubt: a step is observed until the difference disappears or is certain."""
 SLICES_MIN: Final = 3
@@ -29,6 +29,9 @@ TAIL_PRECISION: Final = 1e-6
 """A sum ends when its next term is smaller than this share of it."""
 SLOW_SHARE: Final = 0.01
 """The share of requests that may be slower than the p99 of the gate."""
+STEP_FACTOR: Final = 1.5
+"""The bad requests of a whole step count only if they are this many times as frequent as with the
+old revision, or without one as the limit. In hours, even a slower machine becomes significant."""
 UNANSWERED_FACTOR: Final = 5
 """Unanswered requests count only if they are this many times as frequent as with the old revision.
 They may be normal, like long polls, and these can all begin at one moment."""
@@ -69,7 +72,9 @@ def judge(service: Service, traffic: Mapping[SpecKey, Measured], good: Collectio
     if rollout is None or (rollout.gate.errors is None and rollout.gate.p99_ms is None):
         return Verdict()
     gate, new, old = rollout.gate, _new(service, traffic), _old(service, traffic, good)
-    if old.requests < max(1, gate.min_requests):
+    # In a slow step the new revision may have enough requests first. The test allows for few.
+    is_shared_step = bool(new.peaks) and weight_of(service) < WHOLE
+    if old.requests < max(1, gate.min_requests) and not is_shared_step:
         old = Measured()
     found: list[Finding] = []
     if new.requests < max(1, gate.min_requests):
@@ -129,7 +134,7 @@ def _errors(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:
     beside = f", of the old version {_percent(theirs)}" if old.requests else ""
     limit = f"{100 * gate.errors:g} % are allowed"
     what = f"{_percent(mine)} of {new.requests} requests failed{beside}; {limit}"
-    if not _is_past_incident(mine, new.peaks[:1]):
+    if not new.peaks or _counts_in_step(mine, theirs, gate.errors, new.peaks[:1]):
         yield _persistent(odds(mine, theirs, gate.errors), mine, new.spread[:1]), what
 
 
@@ -143,7 +148,7 @@ def _slowness(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:
         f"{100 * SLOW_SHARE:g} % may"
     )
     first = 1 + _first_slower(gate.p99_ms)
-    if not _is_past_incident(mine, new.peaks[first:]):
+    if not new.peaks or _counts_in_step(mine, theirs, SLOW_SHARE, new.peaks[first:]):
         yield _persistent(odds(mine, theirs, SLOW_SHARE), mine, new.spread[first:]), what
 
 
@@ -188,6 +193,12 @@ def _lasting(found: float, new: Measured, slices: int) -> float:
     if slices >= SLICES_MIN:
         return found
     return 1.0 if new.peaks else max(found, SURE)
+
+
+def _counts_in_step(new: "Sample", old: "Sample", allowed: float, peaks: Sequence[int]) -> bool:
+    """Whether the bad requests of a whole step are clearly more, and not from a single incident."""
+    usual = old.share if old.total else allowed
+    return new.share > STEP_FACTOR * usual and not _is_past_incident(new, peaks)
 
 
 def _is_past_incident(new: "Sample", peaks: Sequence[int]) -> bool:
@@ -257,4 +268,7 @@ def _at_least(hits: int, tries: int, chance: float) -> float:
 
 
 def _percent(sample: Sample) -> str:
-    return f"{round(100 * sample.share, 1):g} %"
+    """With one decimal; below 1 % with two significant digits."""
+    percent = 100 * sample.share
+    rounded = round(percent, 1) if percent >= 1 else float(f"{percent:.2g}")
+    return f"{rounded:g} %"

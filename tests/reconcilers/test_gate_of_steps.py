@@ -152,3 +152,47 @@ def test_unanswered_requests_of_one_moment_are_only_a_doubt_for_a_minute() -> No
 def test_hung_requests_need_a_limit_that_they_exceed(limit: Millis | None) -> None:
     canary = Canary(replace(GATE, p99_ms=limit))
     assert canary.verdict(6, lambda _: [report(1, 400), report(2, 70, hung=30)]).worse == ""
+
+
+def test_a_shared_outage_is_no_fault_if_the_new_version_has_enough_requests_first() -> None:
+    def traffic(number: int) -> list[Traffic]:
+        is_down = 5 <= number < 11
+        return [report(1, 9, 9 * is_down), report(2, 10, 10 * is_down)]
+
+    assert Canary().verdict(25, traffic) == Verdict(
+        basis="by 250 requests beside 225 of the old one"
+    )
+
+
+def test_a_few_late_requests_to_the_old_version_excuse_nothing_at_the_last_step() -> None:
+    canary = Canary()
+    steer(canary.toy, Steering.PROMOTE)
+    canary.toy.run(5)
+    canary.verdict(1, lambda _: [report(1, 2)])
+    assert canary.verdict(30, lambda _: [report(2, 10, 3)]).worse == (
+        "30 % of 300 requests failed; 1 % are allowed"
+    )
+
+
+@pytest.mark.parametrize("kind", ["errors", "slow"])
+@pytest.mark.parametrize(
+    ("old", "new", "is_worse"),
+    [(20, 22, False), (10, 16, True), (None, 11, False), (None, 16, True)],
+)
+def test_a_long_step_does_not_turn_a_small_difference_into_a_failure(
+    kind: str, old: int | None, new: int, *, is_worse: bool
+) -> None:
+    rows = [report(2, 1_000, **{kind: new})]
+    rows += [] if old is None else [report(1, 1_000, **{kind: old})]
+    verdict = Canary().verdict(720, lambda _: rows)
+    assert (bool(verdict.worse), verdict.is_doubtful) == (is_worse, False)
+
+
+def test_the_message_shows_shares_that_are_below_a_tenth_of_a_percent() -> None:
+    canary = Canary(replace(GATE, errors=0.0001))
+    verdict = canary.verdict(
+        120, lambda n: [report(1, 2_500, int(n % 8 == 0)), report(2, 2_500, 1)]
+    )
+    assert verdict.worse == (
+        "0.04 % of 300000 requests failed, of the old version 0.005 %; 0.01 % are allowed"
+    )
