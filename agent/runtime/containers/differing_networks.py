@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from ipaddress import ip_network
 from typing import Any, Final
+from urllib.parse import quote, unquote
 
 from agent.runtime.containers.body import LABEL_CLUSTER, LABEL_DIFFERING, LABEL_REPLICA
 from agent.runtime.containers.cluster_networks import Network
@@ -21,7 +22,7 @@ from orb.ids import ServiceKey
 LABEL_MADE_FOR: Final = "orb.made-for"
 """On a network with a `name`: the environment and the app whose settings it has."""
 LABEL_OPTIONS: Final = "orb.options"
-"""On such a network: the names of its `driver_opts`. The agent and the engine add others."""
+"""On such a network: the quoted names of its `driver_opts`. The agent and the engine add others."""
 _OF_OURS: Final = (
     "give it another `name`, or the same settings in all apps that use it, run `orbctl down` for "
     "them and apply them again"
@@ -33,7 +34,8 @@ def with_origin(environment: str, app: str, spec: NetworkSpec) -> NetworkSpec:
     """A network with a `name` gets labels that reveal settings which the app removes later."""
     if spec.external or not spec.outside:
         return spec
-    origin = {LABEL_MADE_FOR: f"{environment}/{app}", LABEL_OPTIONS: " ".join(spec.driver_opts)}
+    options = " ".join(map(quote, spec.driver_opts))
+    origin = {LABEL_MADE_FOR: f"{environment}/{app}", LABEL_OPTIONS: options}
     return replace(spec, labels={**spec.labels, **origin})
 
 
@@ -70,7 +72,7 @@ def _of_options(network: Network, spec: NetworkSpec, *, is_own: bool) -> Iterato
     there = network.get("Options") or {}
     former = network["Labels"].get(LABEL_OPTIONS, "").split() if is_own else ()
     names = {name for name, value in spec.driver_opts.items() if there.get(name) != value}
-    names.update(name for name in former if name not in spec.driver_opts)
+    names.update(name for name in map(unquote, former) if name not in spec.driver_opts)
     names.difference_update(options_in_zone(spec, mtu=1))  # the agent sets these itself
     return (f"its option {name} differs" for name in sorted(names))
 
