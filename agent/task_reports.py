@@ -11,7 +11,6 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import compress
 from pathlib import Path
 from typing import Final
 
@@ -36,6 +35,8 @@ LINES: Final = 10
 LINE_CHARACTERS_MAX: Final = 2_000
 """A longer line is not a known error, and slow to search."""
 READ_SECONDS: Final = 2.0
+PATHS_AT_ONCE: Final = 32
+"""The bound paths of a task that are looked at together: each that hangs keeps a thread."""
 UNEXPECTED_TRIES_MAX: Final = 5
 """Consecutive unexpected errors after which a preparation or a start has failed."""
 EXIT_NOT_EXECUTABLE: Final = 126
@@ -221,15 +222,17 @@ class Lacks:
     async def _those(
         self, test: Callable[[str], bool], paths: tuple[str, ...], *, if_silent: bool = False
     ) -> tuple[str, ...]:
-        """The paths that pass the *test*. One that does not answer hides no other."""
+        """The paths that pass the *test*. One that does not answer hides no other; after
+        PATHS_AT_ONCE of those, the rest count as silent too."""
+        left, passes = iter(paths), dict.fromkeys(paths, if_silent)
 
-        async def passes(path: str) -> bool:
-            try:
-                return await self._lookups.result((test, path), partial(test, path))
-            except TimeoutError:
-                return if_silent
+        async def look_until_one_hangs() -> None:
+            with contextlib.suppress(TimeoutError):
+                for path in left:
+                    passes[path] = await self._lookups.result((test, path), partial(test, path))
 
-        return tuple(compress(paths, await asyncio.gather(*map(passes, paths))))
+        await asyncio.gather(*(look_until_one_hangs() for _ in paths[:PATHS_AT_ONCE]))
+        return tuple(path for path in paths if passes[path])
 
     async def _has_paths(self, made: Assignment) -> bool:
         mounts = with_placeholders(made, OF_EACH_NODE).spec.container.mounts

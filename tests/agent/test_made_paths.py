@@ -103,6 +103,29 @@ def test_a_path_that_does_not_answer_may_have_content_and_hides_no_other(
     )
 
 
+@pytest.mark.parametrize(("hanging", "is_hidden"), [(31, False), (500, True)])
+def test_only_so_many_paths_of_a_task_are_left_hanging(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, hanging: int, *, is_hidden: bool
+) -> None:
+    """A path that was not looked at may have content, and is not called missing."""
+    logs, silent = str(tmp_path / "z"), [str(tmp_path / f"nfs{n:03}") for n in range(hanging)]
+    answering, threads = Lookups.result, set()
+
+    async def result(self, key, look):
+        if logs not in key:
+            threads.add(key)
+            raise TimeoutError
+        return await answering(self, key, look)
+
+    monkeypatch.setattr(Lookups, "result", result)
+    made = binding(*silent, logs, allowed="/none")
+    failed = Report(task=made.task, state=TaskState.FAILED)
+    told = asyncio.run(Lacks().told(failed, missing_path(logs), made))
+    assert (told.missing_paths, told.found_paths, len(threads)) == (
+        ((), (*silent, logs), 64) if is_hidden else ((logs,), tuple(silent), 62)
+    )
+
+
 @pytest.mark.parametrize("make_paths", [True, False])
 def test_only_the_named_paths_are_created(*, make_paths: bool) -> None:
     logs = "/srv/logs-{{.Task.Slot}}"
