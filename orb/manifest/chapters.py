@@ -42,7 +42,7 @@ DIFFERENCES: Final = (
     "* The braces in the default of a variable must be balanced: `${A:-{}` is an error.",
     "* A line end of Windows in a quoted value of an env file becomes a plain line end.",
     "* A volume with `:ro,rw` is read-only.",
-    "* An override cannot repeat single ports of a range. Replace the list with `!override`.",
+    "* A range of `ports` is refused after an entry with other settings for one of its ports.",
     "* If you entered the folder by a symbolic link, `..` is the parent of the real folder.",
 )
 BINDS: Final = (

@@ -90,13 +90,21 @@ def _published(text: str, targets: range, whole: str) -> list[int]:
 
 def read_ports(node: Node, context: Context, service: str) -> tuple[Port, ...]:
     """The ports in `ports`; of two for the same place the later one. Only ranges still overlap
-    here: `merge` has joined the others."""
+    here: `merge` has joined the others. A range must not drop settings: an override takes the
+    position of the entry that it replaces, so it may stand before a range of the base."""
     found: list[Port] = []
     numbers: dict[tuple[object, ...], int] = {}
     for item in context.values.items(node, "`ports`"):
-        for port in _one(item, context):
+        ports = list(_one(item, context))
+        for port in ports:
             place = (port.host_ip, port.published, port.target, port.protocol)
             number = numbers.setdefault(place, len(found)) if port.published else len(found)
+            if len(ports) > 1 and number < len(found) and found[number] != port:
+                context.problems.error(
+                    item.place,
+                    f"this range would drop the settings that another entry gives {show(port)}",
+                    "Put the range first in the list, or leave that port out of it.",
+                )
             context.mark(item.place, "services", service, "ports", number)
             found[number : number + 1] = [port]
     return tuple(found)

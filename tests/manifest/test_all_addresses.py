@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from orb.manifest import load
+from orb.manifest import ManifestError, load
 from orb.spec import Port, PublishMode
 from tests.manifest.loading import loaded
 
@@ -81,6 +81,25 @@ def test_a_port_of_a_range_is_merged_like_a_single_one(
     tmp_path: Path, lists: list[str], first: Port
 ) -> None:
     assert merged(tmp_path, *lists) == ((first, Port(target=81, published=8081)), [])
+
+
+@pytest.mark.parametrize(
+    "lists",
+    [
+        [on("'::'") + ", '8080-8081:80-81'"],
+        ["'8080:80', '8080-8081:80-81'", on("null")],
+    ],
+)
+def test_a_range_that_would_drop_the_settings_of_a_port_is_refused(
+    tmp_path: Path, lists: list[str]
+) -> None:
+    with pytest.raises(ManifestError) as caught:
+        merged(tmp_path, *lists)
+
+    assert str(caught.value).partition(": ")[2] == (
+        "this range would drop the settings that another entry gives the port 8080/tcp\n"
+        "  Put the range first in the list, or leave that port out of it."
+    )
 
 
 def test_ports_without_a_published_number_stay_apart(tmp_path: Path) -> None:
