@@ -33,7 +33,7 @@ class _Cluster(NamedTuple):
 
     @property
     def condition(self) -> str:
-        return f"if {listed(self.members)} form a cluster"
+        return f"if {listed(self.members)} form a cluster that needs a quorum"
 
 
 def majority_problems(state: State, app: AppKey) -> dict[str, str]:
@@ -96,4 +96,6 @@ def _has_a_vote(state: State, service: Service) -> bool:
     if service.spec.is_global or service.spec.is_job or service.spec.replicas != 1:
         return False
     tasks = state.tasks_in(ReplicaKey(*service.key, 1))
-    return not any(has_done_its_work(service, task) for task in tasks)
+    finished = (task for task in tasks if has_done_its_work(service, task))
+    # A database that is shut down ends with exit code 0 too, but it has passed its health check.
+    return all(service.spec.task.healthcheck and task.served_since for task in finished)

@@ -11,7 +11,7 @@ from controlplane.reconcilers.braked import (
 )
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import is_opening, unmet, waits_for
-from controlplane.reconcilers.failing import Failure
+from controlplane.reconcilers.failing import Failure, has_failed_with_newest, why_failed
 from controlplane.reconcilers.first_data import awaited_services
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
 from controlplane.reconcilers.recovery_wait import would_wait
@@ -206,6 +206,16 @@ def _stopping_first(survey: Survey, service: Service) -> Iterator[Task]:
 def _tasks(survey: Survey, service: Service) -> Iterator[Task]:
     for replica in survey.state.replicas_in(service.key):
         yield from survey.state.tasks_in(replica.key)
+
+
+def why_late(survey: Survey, release: Release, service: Service) -> Failure:
+    """Why a service has missed its deadline, with the failure of one that it waits for."""
+    fault = stuck_at(survey, service, survey.kept.get(service.key, ()))
+    awaited = () if service.opened == service.revision else unmet(survey, service)
+    places = (place for key, _ in awaited for place in survey.unsettled.get(key, ()))
+    failed = next((one for one in places if has_failed_with_newest(survey, release, one)), None)
+    cause = "" if failed is None else f"; {why_failed(release, failed).why}"
+    return Failure(f"{fault.why}: no progress within the deadline{cause}", fault.replica)
 
 
 def stuck_at(survey: Survey, service: Service, places: Sequence[Place]) -> Failure:

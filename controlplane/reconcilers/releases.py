@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from controlplane.reconcilers.deadlines import is_at_work, may_end, overdue, stuck_at
+from controlplane.reconcilers.deadlines import is_at_work, may_end, overdue, why_late
 from controlplane.reconcilers.dependencies import unmet
 from controlplane.reconcilers.failing import (
     NO_FAILURE,
@@ -81,7 +81,7 @@ def _judge(survey: Survey, release: Release) -> Iterator[Ruling]:
         stuck = overdue(survey, release, services, late)
         if stuck is not None:
             cause = _held_up_by(survey, stuck, late)
-            yield _consequence(survey, release, cause, _why_late(survey, stuck))
+            yield _consequence(survey, release, cause, why_late(survey, release, stuck))
     elif (taken := taken_room(survey, release)) is not None:
         cause, why = taken
         if overdue(survey, release, [*services, cause], [cause]) is not None:
@@ -136,11 +136,6 @@ def _consequence(survey: Survey, release: Release, service: Service, fault: Fail
     if action is FailureAction.CONTINUE and not is_back:
         return _ruling(release, ReleaseStatus.FAILED, fault)
     return _back(release, service, fault)
-
-
-def _why_late(survey: Survey, service: Service) -> Failure:
-    fault = stuck_at(survey, service, survey.kept.get(service.key, ()))
-    return Failure(f"{fault.why}: no progress within the deadline", fault.replica)
 
 
 def _held_up_by(survey: Survey, stuck: Service, late: Sequence[Service]) -> Service:

@@ -31,7 +31,7 @@ from tests.reconcilers.test_cluster_members import MEMBERS, shaped, undone_while
 from tests.reconcilers.test_indirect_dependencies import a_cluster, member
 from tests.reconcilers.test_joiners import Real
 
-IF = "if db1, db2, db3 form a cluster"
+IF = "if db1, db2, db3 form a cluster that needs a quorum"
 WARNING = f"warning: db2/1 is down: {IF}, this release can cost its majority"
 LOST = f"db1/1, db2/1 are down: {IF}, it has no majority until enough of them are back"
 
@@ -153,3 +153,32 @@ def test_an_app_and_its_workers_with_volumes_for_logs_have_no_majority() -> None
     toy.apply_app(*shaped(shape, 2))
     toy.run(10)
     assert of_the_app(toy) == []
+
+
+def test_a_member_that_was_healthy_and_has_ended_cleanly_is_down() -> None:
+    policy = RestartPolicy(condition=RestartCondition.ON_FAILURE)
+    toy = a_cluster(*(replace(one, restart=policy) for one in shaped(MEMBERS["folders"], 1)))
+    ended = next(task.id for task in toy.state.tasks.values() if task.replica.service == "db2")
+    report = Report(task=ended, state=TaskState.STOPPED, exit_code=0)
+    toy.behaviour = lambda task: report if task.id == ended else None
+    toy.run(5)
+    risks = risks_of_change(toy.state, AppKey("default", "shop"))
+    assert {key.service: f"warning: {why}" for key, (_, why) in risks.items()} == {
+        "db1": WARNING,
+        "db3": WARNING,
+    }
+
+
+def test_a_release_that_is_late_behind_a_crashing_member_names_the_crash() -> None:
+    first, _, third = members(2)
+    toy = a_cluster(*members(1))
+    starts = toy.behaviour
+    toy.behaviour = lambda task: (
+        failed(task) if (task.replica.service, task.revision) == ("db1", 2) else starts(task)
+    )
+    toy.apply_app(first, members(1)[1], third)
+    toy.run(700, step_ms=10_000)
+    assert toy.release()[2] == (
+        "db3 waits for db1 to be healthy: no progress within the deadline; "
+        "db1/1 failed 15 times, last on n1: exit code 1"
+    )
