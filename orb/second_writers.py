@@ -4,21 +4,15 @@ After a rename, one version has the old name and the other the new one. Together
 services that share the data, but two databases on the same files destroy them.
 """
 
-import re
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from orb.images import repository_of
 from orb.spec import AppSpec, Condition, Mount, MountKind, ServiceSpec
-from orb.volumes import OF_THE_SYSTEM, keeps_data
+from orb.volumes import DATABASE, binds_data, is_for_database, keeps_data
 
 _Data = tuple[str, str]
 """A volume or a path of the node, and the folder in it."""
-_DATABASE: Final = re.compile(
-    "postgres|postgis|pgvector|timescale|mysql|mariadb|percona|mssql|mongo|redis|valkey|etcd|"
-    "elasticsearch|opensearch|clickhouse|cassandra|cockroach|couchdb|influxdb|neo4j|rabbitmq|kafka"
-)
-"""Parts of the names of images and folders of programs that must have their files alone."""
 
 
 class SecondWriter(NamedTuple):
@@ -48,7 +42,7 @@ def at_same_path(found: SecondWriter) -> bool:
 def are_databases(found: SecondWriter) -> bool:
     """Whether both are known databases, by their images or by the paths of the data."""
     return all(
-        any(map(_DATABASE.search, (_program(one)[0], *_paths(one, found.data))))
+        any(map(DATABASE.search, (_program(one)[0], *_paths(one, found.data))))
         for one in (found.coming, found.staying)
     )
 
@@ -57,7 +51,7 @@ def have_own_databases(found: SecondWriter) -> bool:
     """Whether each has its database elsewhere, so that they share only a folder such as that for
     backups. A new service that has only that folder needs no database."""
     new, old = (
-        {_data(mount) for mount in _written(one) if _is_for_database(mount.target)}
+        {_data(mount) for mount in _written(one) if is_for_database(mount.target)}
         for one in (found.coming, found.staying)
     )
     is_extra = all(source != found.data for source, _ in new | old)
@@ -82,13 +76,6 @@ def is_likely_renamed(found: SecondWriter) -> bool:
     if are_databases(found):
         return may_be_renamed(found) and not have_own_databases(found)
     return _program(found.coming) == _program(found.staying)
-
-
-def _is_for_database(path: str) -> bool:
-    """Whether the path is like `/data/db`, `/var/lib/mysql` or `/var/lib/postgresql/data`."""
-    *above, name = path.split("/")
-    is_named = name == "db" or name.endswith("data") or bool(_DATABASE.search(name))
-    return is_named and "etc" not in above and keeps_data(path)
 
 
 def _paths(service: ServiceSpec, data: str) -> set[str]:
@@ -124,8 +111,7 @@ def _writers(spec: AppSpec) -> dict[_Data, dict[str, ServiceSpec]]:
 
 def _written(service: ServiceSpec) -> Iterator[Mount]:
     for mount in service.task.container.mounts:
-        is_path = mount.kind is MountKind.BIND
-        is_data = is_path and not f"{mount.source}/".startswith(OF_THE_SYSTEM)
+        is_data = mount.kind is MountKind.BIND and binds_data(mount.source, mount.target)
         if (is_data or mount.kind is MountKind.VOLUME) and not mount.read_only:
             yield mount
 

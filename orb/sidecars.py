@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.spec import MountKind, RestartCondition, ServiceSpec
-from orb.volumes import OF_THE_SYSTEM
+from orb.volumes import binds_data
 
 
 def inside_of(sidecar: ServiceSpec) -> Iterator[tuple[str, str]]:
@@ -81,7 +81,7 @@ def why_confining(sidecar: ServiceSpec, services: Mapping[str, ServiceSpec]) -> 
 def _written(sidecar: ServiceSpec) -> Iterator[str]:
     container = sidecar.task.container
     for mount in container.mounts:
-        is_data = mount.kind is MountKind.BIND and not f"{mount.source}/".startswith(OF_THE_SYSTEM)
+        is_data = mount.kind is MountKind.BIND and binds_data(mount.source, mount.target)
         if not mount.read_only and (is_data or mount.kind is MountKind.VOLUME):
             yield mount.target
     yield from (f"the volumes of {text}" for text in container.volumes_from if ":" not in text)

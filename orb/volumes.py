@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from hashlib import sha256
 from typing import TYPE_CHECKING, Final
 
+from orb.host_paths import is_a_file
 from orb.ids import ReplicaKey
 
 if TYPE_CHECKING:
@@ -16,6 +17,12 @@ if TYPE_CHECKING:
 
 OF_THE_SYSTEM: Final = ("/dev/", "/etc/", "/proc/", "/run/", "/sys/", "/tmp/", "/var/run/")  # noqa: S108 - compared
 """System paths with clocks, sockets and devices, which many services mount without writing."""
+_OF_THE_KERNEL: Final = ("/dev/", "/proc/", "/sys/")
+DATABASE: Final = re.compile(
+    "postgres|postgis|pgvector|timescale|mysql|mariadb|percona|mssql|mongo|redis|valkey|etcd|"
+    "elasticsearch|opensearch|clickhouse|cassandra|cockroach|couchdb|influxdb|neo4j|rabbitmq|kafka"
+)
+"""Parts of the names of images and folders of programs that must have their files alone."""
 _SCRATCH: Final = ("/tmp", "/var/tmp", "/run", "/var/run", "/var/cache", "/var/log", "/dev")  # noqa: S108 - of containers
 """Folders for temporary files, by the Filesystem Hierarchy Standard."""
 _SCRATCH_PARTS: Final = frozenset({"cache", ".cache", "tmp", "node_modules"})
@@ -46,6 +53,22 @@ def keeps_data(folder: str) -> bool:
     """Whether the content of an anonymous volume at this path must be kept."""
     is_scratch = any(folder == each or folder.startswith(f"{each}/") for each in _SCRATCH)
     return not is_scratch and _SCRATCH_PARTS.isdisjoint(folder.split("/"))
+
+
+def is_for_database(path: str) -> bool:
+    """Whether the path is like `/data/db`, `/var/lib/mysql` or `/var/lib/postgresql/data`."""
+    *above, name = path.split("/")
+    is_named = name == "db" or name.endswith("data") or bool(DATABASE.search(name))
+    return is_named and "etc" not in above and keeps_data(path)
+
+
+def binds_data(source: str, target: str) -> bool:
+    """Whether a writable bind may have data. Projects also lie below `/tmp`, `/etc` and
+    `/run/media`: there, the path in the container decides."""
+    if not f"{source}/".startswith(OF_THE_SYSTEM):
+        return True
+    is_folder = not (f"{source}/".startswith(_OF_THE_KERNEL) or is_a_file(source))
+    return is_folder and is_for_database(target)
 
 
 def is_nameless(volume: str) -> bool:

@@ -9,7 +9,7 @@ from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.resources import Resources
 from orb.spec import MountKind, Port, TaskSpec
-from orb.volumes import OF_THE_SYSTEM
+from orb.volumes import binds_data
 
 HEARTBEAT_EVERY_MS: Final = 1_000
 MESSAGE_CHARACTERS_MAX: Final = 1_000
@@ -108,7 +108,7 @@ def written_paths(spec: TaskSpec) -> tuple[str, ...]:
         for mount in spec.container.mounts
         if mount.kind is MountKind.BIND
         and not mount.read_only
-        and not f"{mount.source}/".startswith(OF_THE_SYSTEM)
+        and binds_data(mount.source, mount.target)
     )
 
 

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from controlplane.scheduler import schedule
 from controlplane.state import invariants
 from controlplane.state.claims import CHOSEN_PORTS
@@ -163,6 +165,30 @@ def test_a_folder_of_the_node_is_data_unless_its_service_starts_beside_itself() 
         state.rules = rules
         do(state, declare(an_app_spec(replace(old, name="pg"))))
         assert state.apps[SHOP].outgoing == outgoing
+
+
+@pytest.mark.parametrize(
+    ("source", "target", "outgoing"),
+    [
+        ("/tmp/shop/data", "/data", ()),  # noqa: S108 - compared
+        ("/etc/stacks/shop/db", "/var/lib/postgresql/data", ()),
+        ("/run/media/ann/disk/shop", "/var/lib/mysql", ()),
+        ("/run/mysqld/mysqld.sock", "/var/lib/mysql/mysql.sock", ("db",)),
+        ("/run/postgresql", "/var/run/postgresql", ("db",)),
+        ("/etc/redis", "/usr/local/etc/redis", ("db",)),
+        ("/etc/ssl/certs", "/certs", ("db",)),
+        ("/dev/sdb", "/data", ("db",)),
+    ],
+)
+def test_a_renamed_database_stops_first_also_if_its_folder_is_among_those_of_the_system(
+    source: str, target: str, outgoing: tuple[str, ...]
+) -> None:
+    folder = Mount(kind=MountKind.BIND, source=source, target=target)
+    update = UpdateConfig(order=UpdateOrder.STOP_FIRST)
+    old = a_service_spec("db", mounts=(folder,), replicas=1, update=update)
+    state = good(old)
+    do(state, declare(an_app_spec(replace(old, name="pg"))))
+    assert state.apps[SHOP].outgoing == outgoing
 
 
 def test_data_that_was_shared_before_sends_nobody_away() -> None:
