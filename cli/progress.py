@@ -117,12 +117,13 @@ def troubles(known: ReleaseState) -> list[Trouble]:
         for key, named in names.items()
     ]
     told = {service for service, _ in names}
+    of_rollouts: dict[str, Trouble] = {}  # members of a database cluster can have the same line
     for service in (view.name for view in known.services or () if view.name not in told):
         rollout = known.rollout(service)
         if rollout is not None and rollout.message:
-            cause = plain(cause_of_rollout(rollout))
-            found.append(Trouble(service, plain(rollout.message), cause))
-    return found
+            line, cause = plain(rollout.message), plain(cause_of_rollout(rollout))
+            of_rollouts.setdefault(line, Trouble(service, line, cause))
+    return [*found, *of_rollouts.values()]
 
 
 def _coloured(trouble: str) -> str:
