@@ -39,7 +39,7 @@ class Progress(NamedTuple):
     attempts: Mapping[tuple[str, str], Attempts]
     """By backend and server."""
     waiting: Collection[tuple[str, str, str]]
-    """The backend, the server and a unique name of each request without response headers."""
+    """The backend, the server and a unique name of each whole request without response headers."""
 
 
 class Proxy(Protocol):

@@ -14,11 +14,16 @@ STREAMS_MAX: Final = 10_000
 """A proxy with more open requests and connections is not asked for their list, which has 300 bytes
 for each."""
 _STREAM: Final = re.compile(
-    r"^(0x\w+): .*? be=(\S+) srv=(\S+) .*?epoch=(\w+) .*? rp\[[^\]]*?an=([0-9a-f]+)h", re.MULTILINE
+    r"^(0x\w+): .*? be=(\S+) srv=(\S+) .*?epoch=(\w+) .*? rp\[[^\]]*?an=([0-9a-f]+)h"
+    r".*? scb=\[\d+,([0-9a-f]+)h",
+    re.MULTILINE,
 )
 """A line of `show sess`. The address is soon used again, but each such command begins an epoch."""
 _AWAITS_HEADERS: Final = 0x400000
 """The analyser `AN_RES_WAIT_HTTP`."""
+_IS_SENT: Final = 0x10
+"""`SC_FL_NOHALF`, which the server's side gets at the end of the request. The flag for the end of
+the input has different places in versions 2.6 and 3.0."""
 _ANSWERS: Final = ("hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx")
 _FAILED_CHECKS: Final = ("L4TOUT", "L4CON")
 _MARK: Final = 0
@@ -84,9 +89,11 @@ def read_attempts(answer: str, backends: Collection[str]) -> Mapping[tuple[str, 
 def read_waiting(
     answer: str, worker: int, backends: Collection[str]
 ) -> Iterator[tuple[str, str, str]]:
-    """Parse the answer to `show sess`: the requests that await their response headers."""
-    for address, backend, server, epoch, analysers in _STREAM.findall(answer):
-        if backend in backends and server != NOBODY and int(analysers, 16) & _AWAITS_HEADERS:
+    """Parse the answer to `show sess`: the requests that await their response headers. While a
+    client still sends, as in an upload or a stream of gRPC messages, no answer is due."""
+    for address, backend, server, epoch, analysers, flags in _STREAM.findall(answer):
+        is_due = int(analysers, 16) & _AWAITS_HEADERS and int(flags, 16) & _IS_SENT
+        if is_due and backend in backends and server != NOBODY:
             yield backend, server, f"{worker}/{address}/{epoch}"
 
 

@@ -176,3 +176,42 @@ def test_an_open_request_counts_only_while_its_headers_are_missing(
             writer.close()
 
     assert with_pair(tmp_path, mode, story) == blamed
+
+
+@pytest.mark.slow
+@needs_haproxy
+@pytest.mark.parametrize(
+    ("header", "begun", "rest"),
+    [
+        (b"Content-Length: 2", b"a", b"b"),
+        (b"Content-Length: 2\r\nExpect: 100-continue", b"", b"ab"),
+        (b"Transfer-Encoding: chunked", b"1\r\na\r\n", b"0\r\n\r\n"),
+    ],
+    ids=["length", "continue", "chunks"],
+)
+def test_an_upload_waits_for_its_answer_only_when_the_client_has_sent_all(
+    tmp_path: Path, header: bytes, begun: bytes, rest: bytes
+) -> None:
+    async def story(bench: Bench) -> None:
+        has_arrived = asyncio.Event()
+
+        async def take(reader: asyncio.StreamReader, _: asyncio.StreamWriter) -> None:
+            with contextlib.suppress(OSError):
+                while await reader.read(1_024):
+                    has_arrived.set()
+
+        async def is_waiting() -> bool:
+            return bool((await bench.proxy.progress([BACKEND])).waiting)
+
+        server = await start_server(take, HERE, 0)
+        await bench.proxy.put(replace(bench, target=server.sockets[0].getsockname()[1]).layout(1))
+        _, writer = await asyncio.open_connection(HERE, bench.port)
+        writer.write(b"POST / HTTP/1.1\r\nHost: x\r\n%s\r\n\r\n%s" % (header, begun))
+        await has_arrived.wait()
+        assert not await is_waiting()
+        writer.write(rest)
+        await patiently(is_waiting, 20, pause=0.02)
+        writer.close()
+        server.close()
+
+    with_bench(tmp_path, story)
