@@ -32,10 +32,12 @@ removes it after a minute, also if the agent has ended."""
 
 
 def reuse_rule(backend: str) -> str:
-    """The rule for `avoid_reuse`. With very many requests, new connections would cost too much."""
+    """The rule for `avoid_reuse`. With very many requests, new connections would cost too much.
+    A login by NTLM takes several requests on one connection."""
     is_marked = f"{{ int({_MARK}),in_table({backend}) }}"
     is_cheap = "{ be_sess_rate lt 500 } !{ req.hdr(Upgrade) -m found }"
-    return f"    http-request set-header Connection close if {is_marked} {is_cheap}"
+    is_login = "{ req.hdr(Authorization) -i -m beg NTLM Negotiate }"
+    return f"    http-request set-header Connection close if {is_marked} {is_cheap} !{is_login}"
 
 
 async def avoid_reuse(master: MasterSocket, backends: Collection[str]) -> None:

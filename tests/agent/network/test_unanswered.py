@@ -215,3 +215,30 @@ def test_an_upload_waits_for_its_answer_only_when_the_client_has_sent_all(
         server.close()
 
     with_bench(tmp_path, story)
+
+
+@pytest.mark.slow
+@needs_haproxy
+def test_a_login_that_needs_its_connection_keeps_it_while_reuse_is_avoided(tmp_path: Path) -> None:
+    closes: dict[str, bool] = {}
+
+    async def note(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.suppress(OSError, EOFError):
+            said = (await reader.readuntil(b"\r\n\r\n")).decode()
+            closes[said.split()[1]] = "connection: close" in said
+            writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+
+    async def story(bench: Bench) -> None:
+        server = await start_server(note, HERE, 0)
+        noting = replace(bench, target=server.sockets[0].getsockname()[1])
+        await bench.proxy.put(noting.layout(1, 2))
+        await bench.proxy.avoid_reuse([BACKEND])
+        reader, writer = await asyncio.open_connection(HERE, bench.port)
+        for kind in (b"NTLM", b"Negotiate", b"Bearer"):
+            writer.write(b"GET /%s HTTP/1.1\r\nHost: x\r\nAuthorization: %s a\r\n\r\n" % (kind, kind))
+            await reader.readuntil(b"\r\n\r\n")
+        writer.close()
+        server.close()
+
+    with_bench(tmp_path, story)
+    assert closes == {"/NTLM": False, "/Negotiate": False, "/Bearer": True}
