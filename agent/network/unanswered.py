@@ -13,6 +13,9 @@ HUNG_S: Final = LATENCY_BOUNDS_MS[-1] / 1000
 """A request that waits this long is slower than any limit. The log counts those that end sooner."""
 HUNG_COLD_S: Final = 45.0
 """The same for the first requests of a task, which may wait until it has filled its caches."""
+HUNG_BEFORE_S: Final = 1.0
+"""The same for a request that was there at the first look, and may have waited long already. After
+a first step to 100 %, only these show that the old version also sends some headers late."""
 
 Key = tuple[str, str]
 """A backend and a server."""
@@ -79,9 +82,12 @@ class Unanswered:
     def _hung(self, progress: Progress, now: float) -> Counter[Key]:
         hung: Counter[Key] = Counter()
         known: dict[tuple[str, str, str], float | None] = {}
+        watched = {backend for backend, _ in self._last.attempts}
         for request in progress.waiting:
             backend, server, _ = request
-            patience = HUNG_S if self._has_warmed_up(server) else HUNG_COLD_S
+            patience = HUNG_S if backend in watched else HUNG_BEFORE_S
+            if not self._has_warmed_up(server):
+                patience = HUNG_COLD_S
             due = known[request] = self._due.get(request, now + patience)
             if due is not None and now >= due:
                 hung[backend, server] += 1

@@ -57,13 +57,26 @@ def test_a_reload_of_the_proxy_loses_no_dropped_requests() -> None:
     assert [unanswered.look(one, {BACKEND: 3}, 0).dropped[KEY] for one in looks] == [0, 0, 3, 3]
 
 
-@pytest.mark.parametrize(("is_warm", "counted"), [(True, 10), (False, 46)])
+def hung_at(seconds: range, *, is_warm: bool) -> Counter[int]:
+    """When a request counts that waits during these *seconds* of the steps."""
+    unanswered, found = Unanswered(lambda _: is_warm), Counter[int]()
+    for now in range(0, 100, 2):
+        progress = Progress(1, {KEY: Attempts()}, [(*KEY, "a")] * (now in seconds))
+        found[now] = unanswered.look(progress, {}, now).hung[KEY]
+    return +found
+
+
+@pytest.mark.parametrize(("is_warm", "counted"), [(True, 12), (False, 48)])
 def test_a_waiting_request_counts_once_and_later_if_the_task_is_new(
     *, is_warm: bool, counted: int
 ) -> None:
-    unanswered, progress = Unanswered(lambda _: is_warm), Progress(1, {}, [(*KEY, "a")])
-    found = {now: unanswered.look(progress, {}, now).hung[KEY] for now in range(0, 100, 2)}
-    assert +Counter(found) == {counted: 1}
+    assert hung_at(range(2, 100), is_warm=is_warm) == {counted: 1}
+
+
+def test_a_request_from_before_the_steps_counts_if_it_still_waits_at_the_second_look() -> None:
+    assert hung_at(range(3), is_warm=True) == {2: 1}
+    assert hung_at(range(1), is_warm=True) == {}
+    assert hung_at(range(40), is_warm=False) == {}
 
 
 async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, mode: str) -> None:
@@ -235,7 +248,9 @@ def test_a_login_that_needs_its_connection_keeps_it_while_reuse_is_avoided(tmp_p
         await bench.proxy.avoid_reuse([BACKEND])
         reader, writer = await asyncio.open_connection(HERE, bench.port)
         for kind in (b"NTLM", b"Negotiate", b"Bearer"):
-            writer.write(b"GET /%s HTTP/1.1\r\nHost: x\r\nAuthorization: %s a\r\n\r\n" % (kind, kind))
+            writer.write(
+                b"GET /%s HTTP/1.1\r\nHost: x\r\nAuthorization: %s a\r\n\r\n" % (kind, kind)
+            )
             await reader.readuntil(b"\r\n\r\n")
         writer.close()
         server.close()
