@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 OF_THE_SYSTEM: Final = ("/dev/", "/etc/", "/proc/", "/run/", "/sys/", "/tmp/", "/var/run/")  # noqa: S108 - compared
 """System paths with clocks, sockets and devices, which many services mount without writing."""
 _OF_THE_KERNEL: Final = ("/dev/", "/proc/", "/sys/")
+_SOCKETS: Final = re.compile("(/var)?/run/(postgresql|mysqld|mariadb|mongodb|redis|valkey)")
+"""The folders in which databases have their sockets. Clients mount them at any path."""
 DATABASE: Final = re.compile(
     "postgres|postgis|pgvector|timescale|mysql|mariadb|percona|mssql|mongo|redis|valkey|etcd|"
     "elasticsearch|opensearch|clickhouse|cassandra|cockroach|couchdb|influxdb|neo4j|rabbitmq|kafka"
@@ -67,6 +69,8 @@ def binds_data(source: str, target: str) -> bool:
     `/run/media`: there, the path in the container decides."""
     if not f"{source}/".startswith(OF_THE_SYSTEM):
         return True
+    if _SOCKETS.fullmatch(source) and not target.startswith(("/data", "/var/lib/")):
+        return False
     is_folder = not (f"{source}/".startswith(_OF_THE_KERNEL) or is_a_file(source))
     return is_folder and is_for_database(target)
 
