@@ -10,6 +10,7 @@ from controlplane.api.nodes import listed
 from controlplane.api.services import has_done_its_work
 from controlplane.reconcilers.cluster_members import links_of
 from controlplane.reconcilers.member_likeness import MAJORITY_FROM, clusters, look_like_an_app
+from controlplane.state.lost_work import is_awaited
 from controlplane.state.tables import Service, State
 from orb.ids import AppKey, ReplicaKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
@@ -98,4 +99,5 @@ def _has_a_vote(state: State, service: Service) -> bool:
     tasks = state.tasks_in(ReplicaKey(*service.key, 1))
     finished = (task for task in tasks if has_done_its_work(service, task))
     # A database that is shut down ends with exit code 0 too, but it has passed its health check.
-    return all(service.spec.task.healthcheck and task.served_since for task in finished)
+    may_serve = service.spec.task.healthcheck and not is_awaited(state, service)
+    return all(may_serve and task.served_since for task in finished)

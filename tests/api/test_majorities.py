@@ -13,6 +13,8 @@ from orb.clock import SystemClock
 from orb.ids import AppKey
 from orb.lifecycle import TaskState
 from orb.spec import (
+    Condition,
+    Dependency,
     FailureAction,
     RestartCondition,
     RestartPolicy,
@@ -167,6 +169,18 @@ def test_a_member_that_was_healthy_and_has_ended_cleanly_is_down() -> None:
         "db1": WARNING,
         "db3": WARNING,
     }
+
+
+def test_an_awaited_step_that_passed_the_check_of_the_members_is_not_down() -> None:
+    first, second, step = shaped(MEMBERS["folders"], 1)
+    step = replace(step, restart=RestartPolicy(condition=RestartCondition.NONE))
+    web = a_service_spec(depends_on=(Dependency(service="db3", condition=Condition.COMPLETED),))
+    toy = a_cluster(first, second, step, web)
+    done = next(task.id for task in toy.state.tasks.values() if task.replica.service == "db3")
+    report = Report(task=done, state=TaskState.STOPPED, exit_code=0)
+    toy.behaviour = lambda task: report if task.id == done else None
+    toy.run(5)
+    assert risks_of_change(toy.state, AppKey("default", "shop")) == {}
 
 
 def test_a_release_that_is_late_behind_a_crashing_member_names_the_crash() -> None:
