@@ -72,7 +72,7 @@ def weights(state: State, service: Service) -> Mapping[int, int]:
     Empty if all ready tasks have the same weight: without steps, and while only old or only new
     tasks are ready. A revision with 0 gets none.
     """
-    if not is_in_steps(service):
+    if not is_in_steps(service) and not _hands_over(state, service):
         return {}
     ready: dict[int, int] = {}
     for number in state.replicas_of_service.get(service.key, ()):
@@ -82,8 +82,20 @@ def weights(state: State, service: Service) -> Mapping[int, int]:
     old = {revision: n for revision, n in sorted(ready.items()) if revision != service.revision}
     if not old or service.revision not in ready:
         return {}
-    new = max(weight_of(service), _share_of_replaced(state, service))
+    new = weight_of(service)
+    if new < WHOLE:
+        new = max(new, _share_of_replaced(state, service))
     return {**_shared(WHOLE - new, old), service.revision: new}
+
+
+def _hands_over(state: State, service: Service) -> bool:
+    """Whether the last step was accepted, and each ready old task has a ready successor. The old
+    ones stop a moment later, and must not get requests again until then."""
+    if not (service.rollout.judged and steps_of(service)):
+        return False
+    tasks = (state.tasks_in(replica.key) for replica in state.replicas_in(service.key))
+    ready = ({task.revision for task in one if task.ready and task.wanted} for one in tasks)
+    return all(service.revision in revisions for revisions in ready if revisions)
 
 
 def _share_of_replaced(state: State, service: Service) -> int:
