@@ -85,7 +85,11 @@ def judge(service: Service, traffic: Mapping[SpecKey, Measured], good: Collectio
         beside = f"{old.requests} of the old one" if old.requests else "none of the old one"
         basis = f"by {new.requests} requests beside {beside}"
     if is_in_steps(service):
-        found += [*_dropped(gate, new, old), *_hung(gate, new, old, weight_of(service))]
+        weight = weight_of(service)
+        # A whole step at 100 % has only the last seconds of the old revision, and these may lie
+        # between two waves of long polls.
+        least = SEVERE if new.peaks and weight == WHOLE else 0.0
+        found += [*_dropped(gate, new, old, least), *_hung(gate, new, old, weight, least)]
     return Verdict(
         worse=next((what for odds, what in found if odds < SURE), ""),
         is_doubtful=any(SURE <= odds < DOUBTFUL for odds, _ in found),
@@ -152,9 +156,9 @@ def _slowness(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:
         yield _persistent(odds(mine, theirs, SLOW_SHARE), mine, new.spread[first:]), what
 
 
-def _dropped(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:
+def _dropped(gate: Gate, new: Measured, old: Measured, least: float) -> Iterator[Finding]:
     mine, theirs = (Sample(one.unanswered.dropped, one.unanswered.attempts) for one in (new, old))
-    if gate.errors is not None and _stands_out(gate, mine, theirs):
+    if gate.errors is not None and _stands_out(gate, mine, theirs, least):
         what = (
             f"{_percent(mine)} of {mine.total} requests were closed without an answer, of the old "
             f"version {_percent(theirs)}; {100 * gate.errors:g} % are allowed"
@@ -162,7 +166,7 @@ def _dropped(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:
         yield _lasting(odds(mine, theirs, gate.errors), new, new.unanswered.dropped_slices), what
 
 
-def _hung(gate: Gate, new: Measured, old: Measured, weight: int) -> Iterator[Finding]:
+def _hung(gate: Gate, new: Measured, old: Measured, weight: int, least: float) -> Iterator[Finding]:
     """Those of the old revision count again when they end: they may have begun before anybody
     looked. They are also compared by *weight*: with sticky sessions the new revision has only new
     visitors, each of whom may open a request that waits for events."""
@@ -172,7 +176,7 @@ def _hung(gate: Gate, new: Measured, old: Measured, weight: int) -> Iterator[Fin
     is_more = (
         weight == WHOLE or mine.bad * (WHOLE - weight) > UNANSWERED_FACTOR * theirs.bad * weight
     )
-    if is_limited and is_more and _stands_out(gate, mine, theirs):
+    if is_limited and is_more and _stands_out(gate, mine, theirs, least):
         what = (
             f"{_percent(mine)} of {mine.total} requests had no answer after "
             f"{LATENCY_BOUNDS_MS[-1] // 1000} s, of the old version {_percent(theirs)}; "
@@ -181,10 +185,11 @@ def _hung(gate: Gate, new: Measured, old: Measured, weight: int) -> Iterator[Fin
         yield _lasting(odds(mine, theirs, SLOW_SHARE), new, new.unanswered.hung_slices), what
 
 
-def _stands_out(gate: Gate, new: "Sample", old: "Sample") -> bool:
-    """Whether both revisions had enough requests, and the new one far more unanswered ones."""
+def _stands_out(gate: Gate, new: "Sample", old: "Sample", least: float) -> bool:
+    """Whether both revisions had enough requests, and the new one far more unanswered ones, and
+    more than the share *least*."""
     is_enough = min(new.total, old.total) >= max(1, gate.min_requests)
-    return is_enough and new.share > UNANSWERED_FACTOR * old.share
+    return is_enough and new.share > max(least, UNANSWERED_FACTOR * old.share)
 
 
 def _lasting(found: float, new: Measured, slices: int) -> float:

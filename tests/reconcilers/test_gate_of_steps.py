@@ -196,3 +196,16 @@ def test_the_message_shows_shares_that_are_below_a_tenth_of_a_percent() -> None:
     assert verdict.worse == (
         "0.04 % of 300000 requests failed, of the old version 0.005 %; 0.01 % are allowed"
     )
+
+
+@pytest.mark.parametrize("kind", ["hung", "dropped"])
+@pytest.mark.parametrize(("in_wave", "is_worse"), [(500, False), (2_500, True)])
+def test_waves_of_unanswered_requests_are_not_compared_with_the_last_moment_of_the_old_version(
+    kind: str, in_wave: int, *, is_worse: bool
+) -> None:
+    canary = Canary()
+    steer(canary.toy, Steering.PROMOTE)
+    canary.toy.run(5)
+    canary.verdict(1, lambda _: [report(1, 1_000)])
+    verdict = canary.verdict(36, lambda n: [report(2, 2_500, **{kind: in_wave * (n % 3 == 0)})])
+    assert (bool(verdict.worse), verdict.is_doubtful) == (is_worse, False)
