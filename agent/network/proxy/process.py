@@ -30,6 +30,8 @@ FOLDER_MODE: Final = 0o711
 LOG_FILE: Final = "haproxy.log"
 PID_FILE: Final = "haproxy.pid"
 SOCKET: Final = "master.sock"
+SPARE_FILES: Final = tuple(f"spare-{number}" for number in range(6))
+"""Empty files that reserve inodes for the next start, which has some sockets twice for a moment."""
 CHECK_SECONDS: Final = 60.0
 USER: Final = "haproxy"
 """The user of the workers if the agent runs as root and this user exists."""
@@ -102,6 +104,7 @@ class HaproxyProcess:
 
     def is_good(self, text: str) -> None:
         """Record that the configuration works, and delete lists that it does not refer to."""
+        self._reserve_inodes()  # it may have been started by an earlier release
         write(self.folder / GOOD_FILE, text)
         for path in self.folder.glob(LISTS):
             if path.name not in text:
@@ -118,17 +121,26 @@ class HaproxyProcess:
         """Start HAProxy. Raises ProxyFailure and then leaves no process behind."""
         self.kill()
         self._make_room()
-        if not self.held:
-            return await self._start()
-        async with self.held.given():
-            return await self._start("-x", GIVEN)
+        try:
+            if not self.held:
+                return await self._start()
+            async with self.held.given():
+                return await self._start("-x", GIVEN)
+        finally:
+            self._reserve_inodes()
 
     def _make_room(self) -> None:
-        """Delete what the ended process has left. HAProxy creates its sockets before it deletes the
-        former ones, which fails if the disk has no inodes left."""
-        for path in (*self.folder.glob("*.sock"), self.folder / CANDIDATE_FILE):
+        """Delete the spare files and what the ended process has left. HAProxy creates its sockets
+        before it deletes the former ones, which fails if the disk has no inodes left."""
+        files = (self.folder / name for name in (CANDIDATE_FILE, *SPARE_FILES))
+        for path in (*self.folder.glob("*.sock"), *files):
             with contextlib.suppress(OSError):
                 path.unlink()
+
+    def _reserve_inodes(self) -> None:
+        with contextlib.suppress(OSError):
+            for name in SPARE_FILES:
+                (self.folder / name).touch(mode=0o600)
 
     async def _start(self, *more: str) -> Processes:
         place = f"unix@{SOCKET},mode,600,level,admin"

@@ -9,6 +9,7 @@ import socket
 import subprocess
 import sys
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -111,17 +112,26 @@ def test_it_is_back_also_while_none_of_its_files_can_be_written(tmp_path: Path) 
     with_bench(tmp_path, story)
 
 
-def test_it_is_back_also_on_a_disk_without_inodes(tmp_path: Path) -> None:
+def test_it_is_back_also_on_a_disk_without_inodes(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     needs_root()
+    caplog.set_level("INFO", "orb.proxy")
+
+    async def starts_have_ended(count: int) -> bool:
+        return caplog.messages.count("HAProxy runs") == count
 
     async def story(bench: Bench) -> None:
         await bench.proxy.put(bench.layout(1))
         await patiently(bench.answers)
-        with contextlib.suppress(OSError):
-            for number in range(INODES):
-                (tmp_path / str(number)).touch()
-        os.killpg(bench.process.running(), signal.SIGKILL)
-        await patiently(bench.answers)
+        for turn in range(2):
+            with contextlib.suppress(OSError):
+                for number in range(INODES):
+                    (tmp_path / f"{turn}-{number}").touch()
+            os.killpg(bench.process.running(), signal.SIGKILL)
+            # A worker also answers for a moment if its master fails right after the start.
+            await patiently(partial(starts_have_ended, turn + 2))
+            await patiently(bench.answers)
 
     mounted = ("mount", "-t", "tmpfs", "-o", f"nr_inodes={INODES}", "tmpfs", str(tmp_path))
     subprocess.run(mounted, check=True)
