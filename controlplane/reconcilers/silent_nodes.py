@@ -18,6 +18,7 @@ from controlplane.reconcilers.replica_tasks import (
     runs_once,
     stops_first,
 )
+from controlplane.reconcilers.surplus_tasks import lasting_parts
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
 from controlplane.state.commands import COPIES_MAX, CreateTasks, LoseTasks, SetNodeStatus
@@ -175,7 +176,8 @@ def stand_ins(survey: Survey) -> Iterator[CreateTasks]:
 
 
 def _stand_ins(survey: Survey) -> Iterator[CreateTasks]:
-    for place in survey.kept_places():
+    kept = (place for places in survey.kept.values() for place in places)
+    for place in (part for whole in kept for part in lasting_parts(survey, whole)):
         nodes = (task.node for task in place.wanted)
         silent = tuple(name for name in nodes if name is not None and name in survey.silent)
         out = (*silent, *_out_with_engine(survey, place))
