@@ -180,8 +180,9 @@ def _tasks(state: State, service: Service) -> Iterator[Task]:
 
 def _targets(state: State, service: Service, moved: MovedEntryPoints) -> tuple[Target, ...]:
     tasks = serving(state, service, moved)
-    weighed = target_weights(weights(state, service), [task.revision for task in tasks])
     revisions = dict.fromkeys(task.revision for task in tasks)
+    shares = weights(state, service) if len(revisions) > 1 or is_in_steps(service) else {}
+    weighed = target_weights(shares, [task.revision for task in tasks])
     numbers = {revision: renumbered(state, service, revision) for revision in revisions}
     return tuple(
         _target(
