@@ -97,7 +97,9 @@ def _has_a_vote(state: State, service: Service) -> bool:
     if service.spec.is_global or service.spec.is_job or service.spec.replicas != 1:
         return False
     tasks = state.tasks_in(ReplicaKey(*service.key, 1))
-    finished = (task for task in tasks if has_done_its_work(service, task))
+    finished = [task for task in tasks if has_done_its_work(service, task)]
+    if not finished:
+        return True
     # A database that is shut down ends with exit code 0 too, but it has passed its health check.
     may_serve = service.spec.task.healthcheck and not is_awaited(state, service)
     return all(may_serve and task.served_since for task in finished)
