@@ -69,7 +69,8 @@ def binds_data(source: str, target: str) -> bool:
     `/run/media`: there, the path in the container decides."""
     if not f"{source}/".startswith(OF_THE_SYSTEM):
         return True
-    if _SOCKETS.fullmatch(source) and not target.startswith(("/data", "/var/lib/")):
+    is_for_data = "data" in target or target.startswith(("/bitnami/", "/var/lib/"))
+    if _SOCKETS.fullmatch(source) and not is_for_data:
         return False
     is_folder = not (f"{source}/".startswith(_OF_THE_KERNEL) or is_a_file(source))
     return is_folder and is_for_database(target)
