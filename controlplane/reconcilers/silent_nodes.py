@@ -175,9 +175,17 @@ def stand_ins(survey: Survey) -> Iterator[CreateTasks]:
         yield from merged(_stand_ins(survey))
 
 
+def _lasting_places(survey: Survey) -> Iterator[Place]:
+    """The `lasting_parts` of all replicas. Most services have one revision, and so no parts."""
+    for key, places in survey.kept.items():
+        if survey.retained_revision(survey.state.services[key]) is None:
+            yield from places
+        else:
+            yield from (part for place in places for part in lasting_parts(survey, place))
+
+
 def _stand_ins(survey: Survey) -> Iterator[CreateTasks]:
-    kept = (place for places in survey.kept.values() for place in places)
-    for place in (part for whole in kept for part in lasting_parts(survey, whole)):
+    for place in _lasting_places(survey):
         nodes = (task.node for task in place.wanted)
         silent = tuple(name for name in nodes if name is not None and name in survey.silent)
         out = (*silent, *_out_with_engine(survey, place))
