@@ -94,8 +94,12 @@ def test_a_bound_path_that_answers_with_an_error_may_have_files(tmp_path: Path) 
     assert told == replace(BEGAN, path_missing=True, has_paths=True)
 
 
-def test_a_bound_path_that_does_not_answer_stops_neither_the_agent_nor_the_report() -> None:
+def test_a_bound_path_that_does_not_answer_stops_neither_the_agent_nor_the_report(
+    tmp_path: Path,
+) -> None:
+    # With content it is found, whether its real lookup ends before the virtual time limit or not.
+    (tmp_path / "file").touch()
     answers = Event()
-    told = run(Lacks(lambda _: not answers.wait()).told(BEGAN, FULL, binding(Path("/nfs"))))
+    told = run(Lacks(lambda _: not answers.wait()).told(BEGAN, FULL, binding(tmp_path)))
     answers.set()
-    assert told == replace(BEGAN, path_missing=True, has_paths=True)
+    assert told == replace(BEGAN, path_missing=True, has_paths=True, found_paths=(str(tmp_path),))
