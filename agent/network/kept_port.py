@@ -23,9 +23,9 @@ END_MS: Final = 1_000
 """The time limit for its end after SIGKILL."""
 MARK: Final = "ORB_NAMES_AT"
 """The environment variable of the process that says where the sockets listen."""
-_SCRIPT: Final = f"read -r _; exec sleep {KEPT_SECONDS}"
-"""The program of the helper process. Its standard input closes when the agent ends, for any
-reason."""
+_SCRIPT: Final = f"echo; read -r _; exec sleep {KEPT_SECONDS}"
+"""The program of the helper process. Its line says that it runs: until then, /proc does not show
+its environment. Its standard input closes when the agent ends, for any reason."""
 _PIDFD_OPEN: Final = 434
 _PIDFD_GETFD: Final = 438
 """System calls that Python lacks, or lacks in some builds, such as those of uv. The numbers are the
@@ -54,12 +54,14 @@ class KeptPort:
         self._keeper = subprocess.Popen(  # noqa: S603 - all words are ours
             ["/bin/sh", "-c", _SCRIPT],
             stdin=subprocess.PIPE,
-            stdout=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
             pass_fds=[one.fileno() for one in self.sockets],
             env={MARK: mark, "PATH": os.defpath},
             start_new_session=True,
         )
+        if output := self._keeper.stdout:
+            output.readline()
 
     def end(self) -> None:
         """Close the port for good."""
@@ -85,10 +87,11 @@ def let_go(address: str) -> None:
 
 
 def _end(process: int) -> None:
+    """Kill a process. Wait for its end if the kernel has pidfds."""
     with contextlib.suppress(OSError):
+        os.kill(process, signal.SIGKILL)
         descriptor = _opened(process)
         try:
-            os.kill(process, signal.SIGKILL)
             ended = select.poll()
             ended.register(descriptor, select.POLLIN)
             ended.poll(END_MS)
@@ -133,8 +136,7 @@ def _left(mark: str, place: tuple[str, int]) -> Sequence[socket.socket]:
                         found.append(one)
                     else:
                         one.close()
-            with contextlib.suppress(ProcessLookupError, PermissionError):
-                os.kill(int(process.name), signal.SIGKILL)
+            _end(int(process.name))  # a socket that was not duplicated is free only after that
     return found
 
 
@@ -150,7 +152,7 @@ def _sockets_of(process: Path) -> Iterator[socket.socket]:
     descriptor = _opened(int(process.name))
     try:
         for file in (process / "fd").iterdir():
-            if str(file.readlink()).startswith("socket:"):
+            if file.is_socket():
                 number = ctypes.CDLL(None).syscall(_PIDFD_GETFD, descriptor, int(file.name), 0)
                 if number >= 0:
                     yield socket.socket(fileno=number)

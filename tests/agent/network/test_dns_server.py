@@ -2,12 +2,14 @@
 
 import asyncio
 import os
+from pathlib import Path
 from random import Random
 
 import pytest
 
 from agent.network.dns_packet import Code, refusal
 from agent.network.dns_server import PORT, Dns
+from agent.network.kept_port import MARK, KeptPort
 from agent.runtime.names import Caller, NoCallers
 from orb.clock import SystemClock
 from orb.ids import ServiceKey
@@ -15,7 +17,10 @@ from orb.ids import ServiceKey
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="port 53 needs root")
 
 QUESTION = b"\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x04wiki\x04corp\x00\x00\x01\x00\x01"
-RESOLVERS = ("127.0.0.61", "127.0.0.62")
+OWN = f"127.{os.getpid() // 250 % 250 + 1}.{os.getpid() % 250}"
+"""The addresses of this process: other processes run these tests at the same time."""
+RESOLVERS = (f"{OWN}.61", f"{OWN}.62")
+ADDRESS = f"{OWN}.63"
 
 
 class OneContainer(NoCallers):
@@ -67,13 +72,13 @@ def test_a_resolver_that_does_not_say_leaves_it_to_the_next(
                 lambda code=code: Resolver(code), local_addr=(address, PORT)
             )
             opened.append(transport)
-        dns = Dns("127.0.0.63", SystemClock(), OneContainer(), Random(1))
+        dns = Dns(ADDRESS, SystemClock(), OneContainer(), Random(1))
         await dns.start()
         async with asyncio.TaskGroup() as group:
             group.create_task(dns.run())
             await asyncio.sleep(0)
             asking, asker = await loop.create_datagram_endpoint(
-                Asker, local_addr=("127.0.0.1", 0), remote_addr=("127.0.0.63", PORT)
+                Asker, local_addr=("127.0.0.1", 0), remote_addr=(ADDRESS, PORT)
             )
             opened.append(asking)
             asking.sendto(QUESTION)
@@ -92,7 +97,7 @@ def test_questions_wait_while_the_agent_is_started_again() -> None:
     question = QUESTION.replace(b"\x04wiki\x04corp", b"\x05store\x03orb")
 
     def a_dns() -> Dns:
-        return Dns("127.0.0.63", SystemClock(), OneContainer(), Random(1), cluster="test")
+        return Dns(ADDRESS, SystemClock(), OneContainer(), Random(1), cluster="test")
 
     async def main() -> None:
         first, second = a_dns(), a_dns()
@@ -102,7 +107,7 @@ def test_questions_wait_while_the_agent_is_started_again() -> None:
             await asyncio.sleep(0)
             running.cancel()
         asking, asker = await asyncio.get_running_loop().create_datagram_endpoint(
-            Asker, remote_addr=("127.0.0.63", PORT)
+            Asker, local_addr=("127.0.0.1", 0), remote_addr=(ADDRESS, PORT)
         )
         asking.sendto(question)
         await asyncio.sleep(0)
@@ -117,3 +122,13 @@ def test_questions_wait_while_the_agent_is_started_again() -> None:
         await asyncio.sleep(0)
 
     asyncio.run(main())
+
+
+def test_the_process_that_keeps_the_port_can_be_found_at_once() -> None:
+    found = []
+    for _ in range(200):  # a program that is still being loaded shows no environment
+        kept = KeptPort("test", ADDRESS, PORT)
+        found.append(MARK in Path(f"/proc/{kept._keeper.pid}/environ").read_text())
+        kept.end()
+
+    assert found == [True] * 200
