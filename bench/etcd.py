@@ -15,7 +15,7 @@ from pathlib import Path
 import grpc
 
 from tests.raft.load import Write, hammer
-from tests.raft.servers import free_ports
+from tests.sharing import free_ports
 
 ETCD = "/usr/bin/etcd"
 ETCDCTL = "/usr/bin/etcdctl"

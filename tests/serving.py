@@ -2,7 +2,6 @@
 
 import asyncio
 import random
-import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -23,8 +22,11 @@ from orb.v1.control_pb2_grpc import ControlStub
 from orb.wire import to_message
 from orb.work import Report
 from tests.factories import some_facts
+from tests.sharing import free_ports
 
 T = TypeVar("T")
+PATIENCE_S = 60.0
+"""Only what hangs takes so long, also on a busy machine."""
 
 
 class Serving:
@@ -90,10 +92,13 @@ async def serving(folder: Path, data: Path | None = None, *options: str) -> Asyn
     """A server of one, with certificates in *folder*, in memory or with a log in *data*."""
     authority = Authority.create("test")
     authority.issue(Identity("server", "s1"), folder / "server")
-    port = free_port()
+    port, peer_port, metrics_port = free_ports(3)
     store = "--in-memory" if data is None else f"--data={data}"
-    arguments = ["--name=s1", store, f"--servers=s1=127.0.0.1:{port}:{port + 1}"]
-    config = read_config([*arguments, *options, f"--certs={folder / 'server'}"], {})
+    arguments = ["--name=s1", store, f"--servers=s1=127.0.0.1:{port}:{peer_port}"]
+    environment = {
+        "ORB_SERVER_METRICS_LISTEN": f"127.0.0.1:{metrics_port}"
+    }  # an option replaces it
+    config = read_config([*arguments, *options, f"--certs={folder / 'server'}"], environment)
     server = Server(config, {}, SystemClock(), random.SystemRandom())
     served = Serving(server, port, authority, folder)
     try:
@@ -102,13 +107,6 @@ async def serving(folder: Path, data: Path | None = None, *options: str) -> Asyn
         await served.close()
         server.stop()
         await served.running
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port: int = probe.getsockname()[1]
-        return port
 
 
 def serve(
@@ -161,7 +159,7 @@ class Agent:
             if message.WhichOneof("message") == kind:
                 self._aside.remove(message)
                 return message
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(PATIENCE_S):
             while True:
                 message = await self.call.read()
                 assert message is not grpc.aio.EOF, "the server has ended the session"
@@ -193,7 +191,9 @@ class Agent:
         )
 
 
-async def until(condition: Callable[[], bool | Awaitable[bool]], seconds: float = 10) -> None:
+async def until(
+    condition: Callable[[], bool | Awaitable[bool]], seconds: float = PATIENCE_S
+) -> None:
     """Wait until something is true."""
     async with asyncio.timeout(seconds):
         while True:

@@ -3,8 +3,11 @@
 import asyncio
 import socket
 import struct
+from collections.abc import Iterator
 from dataclasses import replace
 from ipaddress import IPv4Address
+
+import pytest
 
 from agent.runtime.base import Running
 from agent.runtime.containers.body import Owner
@@ -23,6 +26,14 @@ from orb.ids import TaskId
 from orb.spec import Port, Protocol, PublishMode
 from orb.work import BoundPort
 from tests.agent.builders import an_assignment
+from tests.sharing import alone_with
+
+
+@pytest.fixture(autouse=True)
+def _alone() -> Iterator[None]:
+    """All tests choose the same ports of this machine, and one of them listens there."""
+    with alone_with("openings"):
+        yield
 
 
 def told(port: int, address: str, state: int = 10) -> bytes:

@@ -26,11 +26,9 @@ from orb.spec import AppSpec, ContainerSpec, ServiceSpec, TaskSpec
 from orb.tls import Authority, Identity, cluster_mark
 from orb.v1 import control_pb2 as pb
 from tests.cluster.preloaded import Preloaded, nursery
+from tests.sharing import PORTS
 
 T = TypeVar("T")
-PORTS = range(15_000, 30_000)
-"""Below those that the kernel gives to outgoing connections: one of these could else take the port
-of a server between its death and its start."""
 PAUSE_MAX_SECONDS = 1.0
 PATIENCE_SECONDS = 120.0
 """Only a test that fails waits so long: a busy machine needs more time, not another result."""

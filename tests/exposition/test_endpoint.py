@@ -104,12 +104,7 @@ def test_health_and_discovery(tmp_path: Path) -> None:
     assert (sd[0], json.loads(sd[1])) == (200, [target])
 
 
-def test_several_servers_of_a_machine_find_each_other(tmp_path: Path) -> None:
-    async def story(served: Serving) -> tuple[Address, Address | None]:
-        credentials = Credentials.in_directory(tmp_path / "server")
-        mine = await address_of(served)
-        return mine, await find_with(credentials)(f"127.0.0.1:{served.port}")
-
+async def test_several_servers_of_a_machine_find_each_other(tmp_path: Path) -> None:
     with socket.socket() as taken:  # as the first server of a machine does
         taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -117,7 +112,10 @@ def test_several_servers_of_a_machine_find_each_other(tmp_path: Path) -> None:
             taken.listen()
         except OSError:
             pass  # it is taken already
-        mine, told = serve(tmp_path, story)
+        async with serving(tmp_path, None, "--metrics-listen=127.0.0.1:7402") as served:
+            credentials = Credentials.in_directory(tmp_path / "server")
+            mine = await address_of(served)
+            told = await find_with(credentials)(f"127.0.0.1:{served.port}")
     assert mine.port != 7402
     assert told == mine
 

@@ -5,7 +5,6 @@ import contextlib
 import json
 import shutil
 import signal
-import socket
 import sys
 import tempfile
 import time
@@ -13,17 +12,10 @@ from collections import Counter
 from pathlib import Path
 
 from orb.tls import Authority, Identity
+from tests.sharing import free_ports
 
 ROOT = Path(__file__).resolve().parents[2]
 ANSWER_WITHIN_S = 8.0
-
-
-def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        return [one.getsockname()[1] for one in sockets]
 
 
 class Server:

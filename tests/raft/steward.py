@@ -6,7 +6,8 @@ import random
 import shutil
 from collections.abc import Callable, Mapping
 
-from tests.raft.servers import Cluster, History, Server, free_ports
+from tests.raft.servers import Cluster, History, Server
+from tests.sharing import free_ports
 
 ENDS_WITHIN_S = 20.0
 """A removed server that is not told so within this time is killed: it was down or cut off."""

@@ -17,8 +17,8 @@ from controlplane.raft.peer_listener import is_loopback
 from controlplane.raft.snapshots import Configuration, MemberRecord
 from controlplane.raft.transport import PeerTransport
 from tests.raft.lone import Lone
-from tests.raft.servers import free_ports
 from tests.raft.test_transport import Contexts, until
+from tests.sharing import free_ports
 
 S1, NEW, OLD = "1" * 16, "2" * 16, "3" * 16
 

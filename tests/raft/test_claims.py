@@ -6,9 +6,9 @@ from controlplane.raft import wire
 from controlplane.raft.claims import CLAIM_LASTS_S, Claims
 from controlplane.raft.messages import Hello, Removed, encode
 from controlplane.raft.snapshots import MemberRecord
-from tests.raft.servers import free_ports
 from tests.raft.test_addresses import NEW, OLD, S1, Place, at, running
 from tests.raft.test_transport import Contexts, talk, until, until_open
+from tests.sharing import free_ports
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,8 @@ import pytest
 
 from tests.cluster.harness import patiently
 from tests.raft.nemesis import Run, failover
-from tests.raft.servers import Cluster, Server, free_ports
+from tests.raft.servers import Cluster, Server
+from tests.sharing import free_ports
 
 pytestmark = pytest.mark.slow
 

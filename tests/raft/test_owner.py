@@ -29,7 +29,7 @@ from orb.errors import (
 )
 from orb.ids import ServerName
 from tests.raft.ledger import Ledger, Machine
-from tests.raft.servers import free_ports
+from tests.sharing import free_ports
 
 Contexts = dict[str, tuple[ssl.SSLContext, ssl.SSLContext]]
 S1 = ServerName("s1")

@@ -24,8 +24,8 @@ from controlplane.raft.messages import (
 )
 from orb.errors import NoQuorum, NotLeader, OrbError, Unavailable, Unknown
 from tests.raft.lone import Lone, Stock
-from tests.raft.servers import free_ports
 from tests.raft.test_transport import Touch
+from tests.sharing import free_ports
 
 NO_OP = b"\1"
 

@@ -21,9 +21,10 @@ from controlplane.raft.core import RaftState
 from controlplane.raft.messages import Append, AppendReply, SnapshotChunk
 from orb.errors import NotLeader
 from tests.raft.lone import Lone, Stock
-from tests.raft.servers import Cluster, free_ports
+from tests.raft.servers import Cluster
 from tests.raft.test_stock_defects import command, following, leading, stock_command
 from tests.raft.test_stock_far_behind import stock_leader
+from tests.sharing import free_ports
 
 # -- a crash between the dump and what follows it
 

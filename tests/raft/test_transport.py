@@ -20,7 +20,7 @@ from controlplane.raft.peer_listener import HANDSHAKES_MAX
 from controlplane.raft.settings import MESSAGE_BYTES_MAX
 from controlplane.raft.snapshots import MemberRecord
 from controlplane.raft.transport import PeerTransport
-from tests.raft.servers import free_ports
+from tests.sharing import free_ports
 
 Contexts = dict[str, tuple[ssl.SSLContext, ssl.SSLContext]]
 HELLO = Append(3, 7, 2, 6, 0, [(3, b"\0command")])
@@ -61,7 +61,7 @@ async def listening(
 
 
 async def until(true: Callable[[], bool]) -> None:
-    for _ in range(500):
+    for _ in range(6_000):
         if true():
             return
         await asyncio.sleep(0.01)
@@ -69,7 +69,7 @@ async def until(true: Callable[[], bool]) -> None:
 
 
 async def until_open(port: int) -> None:
-    for _ in range(200):
+    for _ in range(6_000):
         with contextlib.suppress(OSError):
             _, writer = await asyncio.open_connection("127.0.0.1", port)
             await drop(writer)

@@ -3,6 +3,7 @@
 Its tasks of shop and news have the addresses 10.234.N.34 and 10.234.N.66.
 """
 
+import secrets
 from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
@@ -15,6 +16,11 @@ SERVICES = IPv4Network("10.235.0.0/16")
 SHOP = IPv4Address("10.235.0.2")
 """A service of the app shop. That of news is the next one."""
 NEWS = IPv4Address("10.235.0.3")
+
+
+def another_cluster() -> str:
+    """One that no other test has: a machine has one `Mesh` for each cluster."""
+    return secrets.token_hex(8)
 
 
 def shop_task(number: int) -> IPv4Address:

@@ -9,7 +9,7 @@ from agent.mesh.mesh import Mesh
 from agent.mesh.plan import Plan
 from agent.mesh.watch import Changed
 from orb.clock import SystemClock
-from tests.agent.mesh.builders import CLUSTER, a_plan
+from tests.agent.mesh.builders import a_plan, another_cluster
 from tests.agent.mesh.test_old_connections import Busy, NoEngine
 
 
@@ -37,7 +37,7 @@ def test_interfaces_that_keep_changing_do_not_put_off_the_complete_check(
             checks.append(clock.seconds)
 
     async def main() -> None:
-        mesh = Counting(tmp_path, CLUSTER, clock, NoEngine(), Busy())
+        mesh = Counting(tmp_path, another_cluster(), clock, NoEngine(), Busy())
         await mesh.put(plan)
         for _ in range(7):
             clock.seconds += 10

@@ -9,7 +9,7 @@ from agent.mesh.commands import MeshFailure
 from agent.mesh.mesh import Mesh
 from agent.mesh.plan import Plan
 from orb.clock import SystemClock
-from tests.agent.mesh.builders import CLUSTER, SHOP, a_plan, a_service, shop_task
+from tests.agent.mesh.builders import SHOP, a_plan, a_service, another_cluster, shop_task
 from tests.agent.mesh.test_state import Programs
 
 
@@ -60,7 +60,7 @@ def test_callers_leave_a_former_task_once_the_firewall_could_be_changed(
         return a_plan(1, version=version, services=(a_service(SHOP, "shop", shop_task(task)),))
 
     async def main() -> None:
-        mesh = OnlyRules(tmp_path, CLUSTER, SystemClock(), NoEngine(), programs)
+        mesh = OnlyRules(tmp_path, another_cluster(), SystemClock(), NoEngine(), programs)
         await mesh.put(plan(1, 1))
         programs.is_held = True
         assert (await mesh.put(plan(2, 2))).failure

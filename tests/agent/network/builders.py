@@ -2,7 +2,6 @@
 
 import subprocess
 from collections.abc import Iterable
-from random import randrange
 
 from agent.network.route_table import RoutesIntake, Table
 from orb.ids import NodeName, ServiceKey, TaskId
@@ -11,6 +10,7 @@ from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
 from orb.work import BoundPort
+from tests.sharing import own_numbers
 
 ANYWHERE = "192.0.2.9"
 
@@ -80,9 +80,12 @@ def a_table(*routes: Route, version: int = 1) -> Table:
     return table
 
 
+_networks = own_numbers(range(256))
+
+
 def a_network() -> str:
     """One that no other test has."""
-    return f"10.250.{randrange(256)}.0/24"
+    return f"10.250.{next(_networks)}.0/24"
 
 
 def has_route(network: str) -> bool:

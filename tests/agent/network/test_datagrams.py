@@ -13,6 +13,7 @@ from agent.network.proxy.neighbours import LEAVE_SECONDS, Neighbours
 from orb.ids import Millis, ServiceKey
 from orb.routes import Listen
 from tests.agent.network.builders import a_route, a_table, a_target
+from tests.sharing import free_ports
 
 DNS = ServiceKey("default", "shop", "dns")
 
@@ -82,8 +83,7 @@ def a_way(*echoes: Echo) -> Way:
 async def relayed(*names: str) -> AsyncIterator[tuple[Datagrams, HandClock, Place, list[Echo]]]:
     """Some targets, and a relay in front of them."""
     echoes = [Echo(name) for name in names]
-    with _a_socket() as probe:
-        place = Place(*probe.getsockname())
+    place = Place("127.0.0.1", *free_ports(1))
     clock = HandClock()
     datagrams = Datagrams(clock)
     assert datagrams.put({place: a_way(*echoes)}) == {}
@@ -178,7 +178,7 @@ def test_datagrams_are_led_from_every_address_to_the_targets_that_have_the_port(
 
 
 async def test_ports_leave_the_agent_files_for_all_else() -> None:
-    places = [Place("127.0.0.1", port) for port in (45_001, 45_002, 45_003)]
+    places = [Place("127.0.0.1", port) for port in free_ports(3)]
     ways = {place: Way(DNS, 53, ()) for place in places}
     datagrams = Datagrams(HandClock(), ports_max=2)
 
@@ -192,7 +192,7 @@ async def test_ports_leave_the_agent_files_for_all_else() -> None:
 async def test_a_dns_server_that_restarts_gets_its_port_back(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    clock, place = HandClock(), Place("127.0.0.1", 45_053)
+    clock, place = HandClock(), Place("127.0.0.1", *free_ports(1))
     monkeypatch.setattr(Neighbours, "_is_neighbour", lambda _, holder: holder is not None)
     datagrams, ways = Datagrams(clock), {place: Way(DNS, 53, ())}
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:

@@ -6,7 +6,7 @@ import secrets
 import shutil
 import socket
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 from random import Random
@@ -31,6 +31,7 @@ from orb.clock import SystemClock
 from orb.ids import ServiceKey
 from orb.routes import Listen
 from tests.agent.network.builders import a_network, a_route, a_table, has_route
+from tests.sharing import alone_with
 
 pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or shutil.which("ip") is None, reason="routes need root, and `ip`"
@@ -38,6 +39,13 @@ pytestmark = pytest.mark.skipif(
 needs_haproxy = pytest.mark.skipif(
     shutil.which("haproxy") is None, reason="HAProxy is not installed"
 )
+
+
+@pytest.fixture(autouse=True)
+def _alone() -> Iterator[None]:
+    """The tests have the same ports, and a machine has one `LOOPBACK_NETWORK` for each cluster."""
+    with alone_with("services"):
+        yield
 
 
 class Containers:
