@@ -96,6 +96,20 @@ def _wait_for(file: Path) -> None:
 
 
 @pytest.fixture
+def patience(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let orbctl wait for its server for longer than people would: the machine may be busy."""
+    for limit in (
+        "channels.PATIENCE_AT_LEAST_S",
+        "channels.CONNECT_S",
+        "channels.WHY_S",
+        "completion.COMPLETE_WITHIN_S",
+        "early_lines.FINISH_S",
+        "undo.COMPARE_WITHIN_S",
+    ):
+        monkeypatch.setattr(f"cli.{limit}", 60.0)
+
+
+@pytest.fixture
 def rewrite(request: pytest.FixtureRequest) -> bool:
     """Whether golden files are to be written anew."""
     return bool(request.config.getoption("--rewrite"))

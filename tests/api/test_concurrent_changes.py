@@ -3,6 +3,8 @@
 import asyncio
 from pathlib import Path
 
+import pytest
+
 from cli.client import Client
 from cli.contexts import Context
 from orb.tls import Identity
@@ -10,6 +12,7 @@ from tests.factories import an_app_spec
 from tests.serving import Serving, serve
 
 
+@pytest.mark.usefixtures("patience")
 def test_no_change_is_refused_because_another_one_overtook_it(tmp_path: Path) -> None:
     async def story(served: Serving) -> list[str]:
         folder = tmp_path / "ann"

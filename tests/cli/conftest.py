@@ -1,17 +1,27 @@
 """A fake cluster on loopback, certificates for it, and orbctl run as a person would."""
 
+import sys
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner, Result
 
-from cli import channels
 from cli.main import main
 from orb.tls import Authority, Credentials, Identity
 from tests.cli.fake_control import FakeCluster, Loopback
+from tests.cli.idle_time import idle_time
 
 Orbctl = Callable[..., Result]
+PATIENT_ORBCTL = (
+    *(sys.executable, "-P", "-c"),
+    (
+        "from cli import channels; channels.PATIENCE_AT_LEAST_S = channels.CONNECT_S = 60.0\n"
+        "from cli.main import main; main(prog_name='orbctl')"
+    ),
+)
+"""The command for a process that talks to the fake cluster; see the fixture `patience`."""
 
 
 @pytest.fixture(scope="session")
@@ -53,13 +63,6 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.fixture
-def patience(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let orbctl wait for its server for longer than people would: the machine may be busy."""
-    monkeypatch.setattr(channels, "PATIENCE_AT_LEAST_S", 60.0)
-    monkeypatch.setattr(channels, "CONNECT_S", 60.0)
-
-
-@pytest.fixture
 def orbctl(
     server: Loopback,
     certificates: dict[str, Credentials],
@@ -72,6 +75,7 @@ def orbctl(
     monkeypatch.setenv("ORB_CERTS", str(certificates["user"].ca.parent))
 
     def run(*arguments: str, given: str | None = None) -> Result:
-        return CliRunner().invoke(main, arguments, input=given, catch_exceptions=False)
+        with idle_time() if "--timeout" in arguments else nullcontext():
+            return CliRunner().invoke(main, arguments, input=given, catch_exceptions=False)
 
     return run

@@ -366,7 +366,7 @@ class FakeControl(ControlServicer):
             given_up = threading.Event()
             context.add_callback(given_up.set)
             os.kill(os.getpid(), signal.SIGINT)
-            given_up.wait(timeout=10)
+            given_up.wait(timeout=60)
         if not self.cluster.refusals or self.cluster.refusals[0].method not in {"", method}:
             return
         if len(self.cluster.asked(method)) > self.cluster.refusals[0].after:

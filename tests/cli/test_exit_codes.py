@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-import sys
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -10,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from orb.cluster import RolloutView
-from tests.cli.conftest import Orbctl
+from tests.cli.conftest import PATIENT_ORBCTL, Orbctl
 from tests.cli.fake_control import FakeCluster, a_release_view, a_replica_view, a_service_view
 
 
@@ -91,7 +90,7 @@ def test_a_reader_that_goes_away_does_not_change_the_result_of_a_release(
     make(cluster)
     reader, writer = os.pipe()
     os.close(reader)
-    command = [sys.executable, "-P", "-m", "cli.main", *words.split()]
+    command = [*PATIENT_ORBCTL, *words.split()]
     environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
     with os.fdopen(writer) as pipe:
         done = subprocess.run(

@@ -89,7 +89,7 @@ def test_nothing_is_pushed_after_an_interrupted_build(
     docker = home / "bin/docker"
     docker.parent.mkdir()
     docker.write_text(
-        f'#!/bin/sh\ncase "$*" in *" build "*) kill -INT {os.getpid()}; echo build >>{calls};'
+        f'#!/bin/sh\ncase "$*" in *" build "*) echo build >>{calls}; kill -INT {os.getpid()};'
         f' exec sleep 20;; *" push "*) echo push >>{calls};; esac\n'
     )
     docker.chmod(0o755)

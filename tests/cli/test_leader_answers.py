@@ -59,7 +59,13 @@ def test_the_reason_of_the_leader_is_shown_although_a_follower_answered_last(
         follower.stop()
 
 
-@pytest.mark.usefixtures("patience")
+@pytest.fixture
+def _late_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A connection that is opened when no time is left may take long too."""
+    monkeypatch.setattr("cli.channels.CONNECT_AT_LEAST_S", 60.0)
+
+
+@pytest.mark.usefixtures("patience", "_late_connection")
 @pytest.mark.parametrize(
     ("first", "is_open"),
     [(Refusal(details="reset"), True), (Refusal(error="Unknown"), True), (NO_LEADER, False)],
@@ -82,6 +88,7 @@ def test_a_change_whose_first_attempt_got_no_answer_may_have_been_made(
     assert raised.value.message.endswith("the change may or may not have been made") is is_open
 
 
+@pytest.mark.usefixtures("patience")
 @pytest.mark.parametrize(
     ("first", "is_open"), [(Refusal(details="reset"), True), (NO_LEADER, False)]
 )

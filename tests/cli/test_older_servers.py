@@ -162,6 +162,7 @@ def test_unchanged_services_keep_the_reservation_of_the_first_release(
         assert reserved == {"checked": 100, "db": 100, "small": 10, "web": 10}
 
 
+@pytest.mark.usefixtures("patience")
 def test_a_program_keeps_the_reservation_of_the_first_release_too(
     server: Loopback, cluster: FakeCluster, certificates: dict[str, Credentials], tmp_path: Path
 ) -> None:

@@ -4,7 +4,6 @@ import json
 import os
 import stat
 import subprocess
-import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,7 +16,7 @@ from orb.spec import AppSpec
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
-from tests.cli.conftest import Orbctl
+from tests.cli.conftest import PATIENT_ORBCTL, Orbctl
 from tests.cli.fake_control import FakeCluster, Refusal
 
 PLAN = PlanView(
@@ -117,7 +116,7 @@ def test_the_exit_code_tells_changes_from_errors(orbctl: Orbctl, cluster: FakeCl
 
 @pytest.mark.usefixtures("orbctl")
 def test_a_plan_that_cannot_be_printed_is_not_taken_for_a_change() -> None:
-    command = [sys.executable, "-m", "cli.main", "plan", "--exit-code"]
+    command = [*PATIENT_ORBCTL, "plan", "--exit-code"]
     with Path("/dev/full").open("w") as full:
         ended = subprocess.run(
             command, stdout=full, env={**os.environ, **python_path()}, check=False

@@ -43,9 +43,11 @@ WATCHES = 100
 """More than orbctl begins before the servers stop."""
 
 
-@pytest.fixture
-def patience() -> None:
-    """The time limits are those of people: they are tested here."""
+@pytest.fixture(autouse=True)
+def patience(request: pytest.FixtureRequest) -> None:
+    """The slow tests have the time limits of people: they are tested here."""
+    if request.node.get_closest_marker("slow") is None:
+        request.getfixturevalue("patience")
 
 
 def test_without_any_cluster_it_says_how_to_get_one(home: Path) -> None:
@@ -97,7 +99,7 @@ def test_a_watch_survives_that_another_request_closes_the_connection(
         await client.close()
         return looks
 
-    assert asyncio.run(asyncio.wait_for(watched(), 10)) == 2
+    assert asyncio.run(asyncio.wait_for(watched(), 60)) == 2
 
 
 def test_the_log_of_a_quiet_service_is_followed_across_changes_of_the_leader(

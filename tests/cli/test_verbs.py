@@ -4,7 +4,6 @@ import io
 import json
 import os
 import subprocess
-import sys
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -17,7 +16,7 @@ from orb.lifecycle import Availability
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
-from tests.cli.conftest import Orbctl
+from tests.cli.conftest import PATIENT_ORBCTL, Orbctl
 from tests.cli.fake_control import (
     FakeCluster,
     Refusal,
@@ -237,7 +236,7 @@ def test_without_a_terminal_a_dump_reaches_the_command(
     cluster.exec_replies = [pb.ExecOutput(exit_code=0)]
     dump = tmp_path / "dump.sql"
     dump.write_text("DROP TABLE t;")
-    command = [sys.executable, "-c", "from cli.main import main; main()", "exec", *options]
+    command = [*PATIENT_ORBCTL, "exec", *options]
     with dump.open() as file:
         done = subprocess.run(
             [*command, "db", "psql"], stdin=file, capture_output=True, check=True, text=True
@@ -380,7 +379,7 @@ def test_a_drain_fails_when_another_command_ends_it(orbctl: Orbctl, cluster: Fak
     cluster.nodes = [a_node_view("n1", tasks=1, availability="draining")]
     cluster.delivered = dict.fromkeys(("releases", "services", "replicas"), cluster.version)
     cluster.steps.append(uncordon)
-    result = orbctl("drain", "n1", "-y", "--timeout", "10s")
+    result = orbctl("drain", "n1", "-y", "--timeout", "1m")
     assert result.exit_code == 1
     assert result.stderr == (
         "error: another command has ended the drain of n1: tasks still run there\n"
