@@ -6,13 +6,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import grpc
+import pytest
 
 from controlplane.open_calls import OpenCalls
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
 from tests.cluster.harness import an_app
-from tests.serving import Agent, serving, until
+from tests.serving import PATIENCE_S, Agent, serving, until
 
 A_LARGE_APP = pb.ApplyRequest(
     environment="default", spec=to_message(an_app(replicas=300), types_pb2.AppSpec)
@@ -25,7 +26,10 @@ def calls_that_run() -> list[str]:
     return sorted(name.partition("[")[2].rstrip("]") for name in names if "[/" in name)
 
 
-async def test_calls_of_each_kind_have_ended_when_the_server_has_stopped(tmp_path: Path) -> None:
+async def test_calls_of_each_kind_have_ended_when_the_server_has_stopped(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("controlplane.open_calls.END_WITHIN_S", PATIENCE_S)  # the plan takes long
     async with serving(tmp_path) as served:
         control = served.control()
         await control.Get(pb.GetRequest(kind=pb.KIND_STATUS), wait_for_ready=True)

@@ -1,9 +1,9 @@
 """Links of a node by which a task would reach more than its manifest says."""
 
 import asyncio
+import threading
 from dataclasses import replace
 from pathlib import Path
-from threading import Event
 
 import pytest
 
@@ -58,7 +58,7 @@ def test_an_older_server_says_nothing_and_nothing_is_refused(link: Path) -> None
 
 
 def test_a_file_system_that_does_not_answer_costs_one_thread_however_often_it_is_tried() -> None:
-    answers, looks = Event(), []
+    answers, looks = threading.Event(), []
 
     def look(assignment: Assignment) -> Found:
         looks.append(assignment.task)
@@ -73,5 +73,8 @@ def test_a_file_system_that_does_not_answer_costs_one_thread_however_often_it_is
             assert caught.value.temporary
         answers.set()
 
+    others = set(threading.enumerate())
     run(main())
+    for thread in set(threading.enumerate()) - others:  # virtual time has not waited for it
+        thread.join()
     assert looks == [1]

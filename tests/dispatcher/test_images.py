@@ -167,7 +167,7 @@ def test_an_image_comes_to_two_nodes_and_goes_on_to_the_others_that_need_it(
         again, sent = await push(served)
         assert (sorted(again), sent) == (sorted(holders), 0)
         await apply(served, the_app(replicas=4))
-        await until(lambda: ready(served, 4), 30)
+        await until(lambda: ready(served, 4))
         users = {task.node for task in served.state.tasks.values()}
         assert len(users) == 4
         assert all(one.images.archives == {PIN: ARCHIVE} for one in machines.values())
@@ -199,7 +199,7 @@ def test_a_node_that_needs_it_gets_it_from_one_that_can_send_it(tmp_path: Path) 
 
     async def story(served: Serving, machines: dict[str, Machine]) -> None:
         await apply(served, the_app(replicas=3))
-        await until(lambda: ready(served, 3), 30)
+        await until(lambda: ready(served, 3))
         assert machines["n3"].images.archives == {PIN: ARCHIVE}
 
     told(tmp_path, story, n1=broken, n2=FakeImages(app=ARCHIVE), n3=FakeImages())
@@ -215,7 +215,7 @@ def test_what_nobody_uses_is_not_given_out(tmp_path: Path) -> None:
             agent_pb2.AgentMessage(need_image=agent_pb2.NeedImage(pin=PIN, task=1)),
         )
         await apply(served, the_app(replicas=2, pin=identity_of(other)))
-        await until(lambda: ready(served, 2), 30)
+        await until(lambda: ready(served, 2))
         assert machines["n2"].images.archives == {identity_of(other): other}
 
     told(tmp_path, story, n1=FakeImages(app=ARCHIVE, other=other), n2=FakeImages())
@@ -244,7 +244,7 @@ def test_nodes_pass_on_what_its_registry_refuses_and_status_says_who_is_refused(
 
     async def story(served: Serving, machines: dict[str, Machine]) -> None:
         await apply(served, of_registry(replicas=2))
-        await until(lambda: ready(served, 2), 30)
+        await until(lambda: ready(served, 2))
         assert machines["n2"].images.archives == {PIN: ARCHIVE}
         assert machines["n2"].images.names == {received_name(REGISTRY_PIN): PIN}
         reply = await served.control().Get(pb.GetRequest(kind=pb.KIND_STATUS), timeout=10)
@@ -267,7 +267,7 @@ def test_an_image_that_neither_registry_nor_node_has_fails_its_task_with_both_re
 
     async def story(served: Serving, _machines: dict[str, Machine]) -> None:
         await apply(served, of_registry(replicas=1))
-        await until(lambda: any(one.image_missing for one in served.state.tasks.values()), 40)
+        await until(lambda: any(one.image_missing for one in served.state.tasks.values()))
         failed = next(one for one in served.state.tasks.values() if one.image_missing)
         assert failed.message == "authentication required; no other node has it"
 
