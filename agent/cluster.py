@@ -127,7 +127,8 @@ def check_node(directory: Path, name: str) -> None:
                 f"{name} would not know",
                 remedy=(
                     f"keep the name {line.strip()}, or end its tasks with `orb-agent leave --name "
-                    f"{line.strip()}` and start again"
+                    f"{line.strip()}` and start again; if it has data, first see `Add and remove "
+                    "nodes` in docs/install.md"
                 ),
             )
 

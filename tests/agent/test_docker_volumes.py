@@ -316,3 +316,44 @@ def test_an_engine_that_cannot_protect_a_volume_still_gets_it(tmp_path: Path) ->
     engine = WithoutSizes(tmp_path / "not-ours")
     run(Volumes(engine, OWNER, None).have(an_assignment(spec=a_task_spec(mounts=(a_volume(),)))))
     assert [each["Name"] for each in engine.volumes] == [OWNER.volume("default", "shop", "data")]
+
+
+def renamed(root: Path, former: Owner, files: tuple[str, ...] = ("rows",)) -> tuple[Volumes, Path]:
+    """The volumes of n1, whose data folder is that of a *former* node, and that node's folder."""
+    folder = root / VOLUMES_FOLDER / former.volume("default", "shop", "data")
+    folder.mkdir(parents=True)
+    for name in files:
+        (folder / name).touch()
+    book = root / "volumes.json"
+    book.write_text(f'{{"{folder.name}":"default.shop.data"}}')
+    return Volumes(Left(root), OWNER, book), folder
+
+
+@pytest.mark.parametrize("cure", [Path.rename, lambda _former, new: new.mkdir()])
+def test_a_renamed_node_starts_no_task_empty_beside_its_data(
+    tmp_path: Path, cure: Callable[[Path, Path], object]
+) -> None:
+    volumes, former = renamed(tmp_path, replace(OWNER, node="old"))
+    new = former.with_name(OWNER.volume("default", "shop", "data"))
+    task = an_assignment(spec=a_task_spec(mounts=(a_volume(),)))
+    with pytest.raises(RuntimeFailure) as caught:
+        run(volumes.have(task))
+    told = (
+        "this node has data of the volume from before it was renamed; if that is the newest, "
+        f"`mv -T {former} {new}` there continues with it. `mkdir {new}` lets it start empty"
+    )
+    assert (str(caught.value), caught.value.temporary, new.exists()) == (told, True, False)
+
+    cure(former, new)
+    assert run(volumes.have(task)) == task
+
+
+@pytest.mark.parametrize(
+    ("former", "files"), [(replace(OWNER, node="old"), ()), (Owner("other", "n1"), ("rows",))]
+)
+def test_an_empty_volume_of_a_former_name_or_one_of_another_ca_holds_up_no_task(
+    tmp_path: Path, former: Owner, files: tuple[str, ...]
+) -> None:
+    volumes, _ = renamed(tmp_path, former, files)
+    task = an_assignment(spec=a_task_spec(mounts=(a_volume(),)))
+    assert run(volumes.have(task)) == task

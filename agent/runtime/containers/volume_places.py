@@ -16,7 +16,7 @@ import docker.errors
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.anonymous_volumes import Container
-from agent.runtime.containers.body import LABEL_OWNER
+from agent.runtime.containers.body import LABEL_OWNER, Owner
 from agent.runtime.containers.engine import Engine
 from orb.logs import Logger
 from orb.volumes import VOLUMES_FOLDER
@@ -58,6 +58,25 @@ def check_folder(volume: Volume) -> None:
             f"deleted, `docker volume rm {name}` is the first step to let it start empty",
             temporary=True,
         )
+
+
+def check_former_names(
+    book: Mapping[str, str], owner: Owner, full: str, root: Path | None, name: str
+) -> None:
+    """Raise RuntimeFailure if the *book* has the new volume *name* under a former name of the node,
+    with data. The node reports that one, so replicas come here for it."""
+    start, end = f"orb-{owner.cluster[:6]}-", f"-{full.replace('.', '-', 2)}"
+    if root is None or not (name.startswith(start) and name.endswith(end)):
+        return  # the engine stores it, or the manifest gives it a `name`
+    for former, its in reversed(list(book.items())):
+        is_former = its == full and former.startswith(start) and former.endswith(end)
+        if is_former and _has_files(root / former):
+            raise RuntimeFailure(
+                "this node has data of the volume from before it was renamed; if that is the "
+                f"newest, `mv -T {root / former} {root / name}` there continues with it. `mkdir "
+                f"{root / name}` lets it start empty",
+                temporary=True,
+            )
 
 
 def hides(volume: Volume, folder: Path) -> bool:

@@ -41,6 +41,7 @@ from agent.runtime.containers.volume_options import with_fitting_volumes
 from agent.runtime.containers.volume_places import (
     Volume,
     check_folder,
+    check_former_names,
     create_in_engine,
     hides,
     left_behind,
@@ -224,6 +225,7 @@ class Volumes:
         elif self._file is not None and full in FormerVolumes(self._file.parent).names():
             why = NOT_HERE
         else:
+            check_former_names(self._book, self._owner, full, root, name)
             return
         command = f"docker volume create {name}" if root is None else f"mkdir -p {root / name}"
         raise RuntimeFailure(
