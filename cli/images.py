@@ -81,7 +81,13 @@ async def resolve_images(
         note(f"`apply` will build {', '.join(sorted(names))}: the plan cannot show the result")
     built = _Built() if options.only_look else await _build_cancellable(loaded, options, at)
     if not any(node.runtime == "docker" for node in nodes):
-        if built.names and not options.push:
+        if not nodes and loaded.builds and not options.push:
+            note(
+                "warning: the cluster has no node that could take the images of "
+                f"{', '.join(sorted(loaded.builds))}: apply again once a node has joined, or their "
+                "tasks may find no image, or another build of that name"
+            )
+        elif built.names and not options.push:
             note("no node of this cluster runs images: the built images stay on this machine")
         return loaded.app
     here = _Here(at, loaded, options, built)

@@ -281,6 +281,18 @@ def test_where_nodes_run_no_images_nothing_is_fixed(
     assert pinned(cluster) == ("", "")
 
 
+def test_a_cluster_without_nodes_gets_no_built_image_and_apply_says_what_to_do(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path
+) -> None:
+    cluster.nodes = []
+    write(home, "build: .")
+    assert orbctl("apply").stderr.splitlines()[-1] == (
+        "warning: the cluster has no node that could take the images of web: apply again once a "
+        "node has joined, or their tasks may find no image, or another build of that name"
+    )
+    assert pinned(cluster) == ("", "")
+
+
 def program(
     home: Path,
     monkeypatch: pytest.MonkeyPatch,
