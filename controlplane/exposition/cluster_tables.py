@@ -32,6 +32,11 @@ def cluster_tables(look: Look, totals: Mapping[SpecKey, Total]) -> Iterator[Tabl
         [Family("orb_nodes", "Nodes by state.")],
         [([one.name.lower()], [statuses[one]]) for one in NodeStatus],
     )
+    yield single(
+        "orb_foreign_nodes",
+        "Nodes that try to connect but belong to another cluster.",
+        len(look.of_others),
+    )
     brake = int(state.brake_since is not None)
     yield single(
         "orb_brake_engaged",

@@ -40,6 +40,15 @@ groups:
           summary: The node {{ $labels.node }} does not answer
           description: Its tasks have been replaced on other nodes, except those with local volumes. See `orbctl describe {{ $labels.node }}`.
 
+      # Servers that have lost their data know no nodes and services, so no other alert fires.
+      - alert: OrbForeignNodes
+        expr: max(orb_foreign_nodes) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: Nodes belong to another cluster
+          description: The servers may have lost their data. Tasks on these nodes keep running, but are neither restarted nor monitored. See `orbctl status`.
+
       - alert: OrbNodeEngineDown
         expr: max by (node) (orb_node_runtime_up) == 0 and max by (node) (orb_node_up) == 1
         for: 2m

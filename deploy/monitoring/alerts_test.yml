@@ -184,3 +184,18 @@ tests:
             exp_annotations:
               summary: shop.web/1 in prod restarts repeatedly
               description: See `orbctl -e prod describe shop.web/1`.
+
+  # The servers have started with empty data folders: they know no node or service that could fail.
+  - interval: 1m
+    input_series:
+      - { series: 'orb_foreign_nodes{server="s1"}', values: "0x4 3x10" }
+    alert_rule_test:
+      - alertname: OrbForeignNodes
+        eval_time: 4m
+      - alertname: OrbForeignNodes
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: Nodes belong to another cluster
+              description: The servers may have lost their data. Tasks on these nodes keep running, but are neither restarted nor monitored. See `orbctl status`.

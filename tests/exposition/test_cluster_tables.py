@@ -6,6 +6,7 @@ import pytest
 
 from controlplane.exposition.cluster_tables import cluster_tables
 from controlplane.state.tables import State
+from orb.ids import NodeName
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import Mode
 from tests.api.looks import a_look
@@ -76,3 +77,11 @@ def test_a_global_service_without_a_node_differs_from_one_that_is_scaled_to_zero
 
     assert values(toy.state, "orb_service_desired_replicas") == [0, 0]
     assert values(toy.state, "orb_service_global") == [1, 0]
+
+
+def test_a_cluster_that_has_lost_its_data_reports_the_nodes_that_refuse_it() -> None:
+    look = replace(a_look(a_state_with()), of_others=(NodeName("n1"), NodeName("n2")))
+    (table,) = (
+        one for one in cluster_tables(look, {}) if one.families[0].name == "orb_foreign_nodes"
+    )
+    assert [list(row[1]) for row in table.rows if row is not None] == [[2]]
