@@ -212,7 +212,8 @@ def _confirm_removal(view: NodeView, *, yes: bool) -> None:
     _warn_of_last_images(view)
     confirm(
         f"{node} is {view.state}. Its tasks are replaced on other nodes. Replicas with named "
-        "volumes there still wait for it. If it returns, its tasks end, and it needs a new "
+        "volumes there still wait for it. Those with only anonymous volumes or bound folders can "
+        "start empty on another node. If it returns, its tasks end, and it needs a new "
         "certificate to join.",
         yes=yes,
     )

@@ -452,7 +452,10 @@ def test_a_node_that_answers_is_not_forgotten(orbctl: Orbctl, cluster: FakeClust
     cluster.nodes = [a_node_view("n1")]
     assert orbctl("forget", "n1", "-y").exit_code == 1
     cluster.nodes = [a_node_view("n1", state="down")]
-    assert "Replicas with named volumes there still wait for it." in orbctl("forget", "n1").stderr
+    assert (
+        "Replicas with named volumes there still wait for it. Those with only anonymous volumes or "
+        "bound folders can start empty on another node."
+    ) in orbctl("forget", "n1").stderr
     assert orbctl("forget", "n1", "-y").exit_code == 0
     cluster.nodes = []  # removed once more, after a server's clock was ahead
     assert orbctl("forget", "n1").exit_code == 0
