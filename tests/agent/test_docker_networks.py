@@ -14,7 +14,6 @@ from agent.runtime.containers.cluster_networks import ClusterNetworks
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.network_names import fingerprint
 from agent.runtime.containers.networks import Networks
-from agent.runtime.containers.subnets import explained
 from agent.runtime.firewall import Firewall
 from orb.container import Ipam, IpamPool, Networking, NetworkSpec
 from orb.spec import ContainerSpec, TaskSpec
@@ -187,15 +186,56 @@ def test_a_network_takes_the_next_subnet_if_another_node_takes_the_first() -> No
     assert engine.changed == ["198.51.100.0/25", "198.51.100.128/27", "198.51.100.160/27"]
 
 
-def test_a_declared_subnet_that_is_taken_is_named() -> None:
-    spec = NetworkSpec(name="back", ipam=Ipam(pools=(IpamPool(subnet="198.51.100.0/24"),)))
+class Refusing(Shared):
+    """It has two networks, and refuses others in words of its own."""
+
+    async def read(self, *_: Any, **given: Any) -> Any:
+        pools = [{"Subnet": "198.51.100.0/23"}, {"Subnet": "fd00:7::/64"}]
+        there = [
+            {"Name": "none", "Driver": "null", "IPAM": {"Config": None}, "Options": None},
+            {"Name": "office", "Driver": "bridge", "IPAM": {"Config": pools}},
+            {"Name": "cams", "Driver": "macvlan", "Options": {"parent": "eth0"}},
+        ]
+        return [] if given else there
+
+    async def change(self, *_: Any, **__: Any) -> Any:
+        raise RuntimeFailure("no", status=403)
+
+
+def with_subnets(*subnets: str) -> NetworkSpec:
+    return NetworkSpec(name="back", ipam=Ipam(pools=tuple(IpamPool(subnet=one) for one in subnets)))
+
+
+OVERLAPS = (
+    "the network back needs {}, which overlaps the network office of this node: use another "
+    "subnet, or remove that network (no)"
+)
+
+
+@pytest.mark.parametrize(
+    ("spec", "said"),
+    [
+        (with_subnets("198.51.100.0/24"), OVERLAPS.format("198.51.100.0/24")),
+        (with_subnets("203.0.113.0/24", "fd00:7::/80"), OVERLAPS.format("fd00:7::/80")),
+        (with_subnets("203.0.113.0/24", ""), "no"),
+        (NetworkSpec(name="lan", driver="macvlan", driver_opts={"parent": "eth1"}), "no"),
+        (NetworkSpec(name="lan", driver="macvlan"), "no"),
+        (
+            NetworkSpec(name="lan", driver="macvlan", driver_opts={"parent": "eth0"}),
+            (
+                "the network lan needs the parent interface eth0, which the network cams of this "
+                "node has: to change its settings, run `orbctl down` first; to share it, give it "
+                "the same `name` in all apps (no)"
+            ),
+        ),
+    ],
+)
+def test_the_network_in_the_way_is_named_whatever_the_engine_says(
+    spec: NetworkSpec, said: str
+) -> None:
     with pytest.raises(RuntimeFailure) as caught:
-        run(Networks(Taken(), Owner("cluster", "n1")).have("default", "shop", spec))
-    assert not caught.value.temporary
-    assert str(caught.value) == (
-        "the network back needs 198.51.100.0/24, which overlaps another network of this node: use "
-        "another subnet, or remove that network"
-    )
+        run(Networks(Refusing(), Owner("cluster", "n1")).have("default", "shop", spec))
+    assert (str(caught.value), caught.value.temporary) == (said, False)
 
 
 class Agreeing(Firewall):
@@ -261,14 +301,3 @@ def test_a_closed_network_sorts_after_a_lan_unless_an_older_agent_has_created_it
 
     assert names(Named("vlan")) == ["vlan", f"zz-{older}"]
     assert names(Named("vlan", older)) == [older, "vlan"]
-
-
-def test_a_parent_interface_that_another_network_has_is_explained() -> None:
-    failure = RuntimeFailure("network dm-83969d26002e is already using parent interface eth0")
-    spec = NetworkSpec(name="lan", driver="macvlan", driver_opts={"parent": "eth0"})
-
-    assert explained(failure, spec) == (
-        "the network lan needs the parent interface eth0, which another network of this node has: "
-        "to change its settings, run `orbctl down` first; to share it, give it the same `name` in "
-        "all apps"
-    )

@@ -38,7 +38,7 @@ from agent.runtime.containers.network_names import (
 )
 from agent.runtime.containers.network_settings import settings_of
 from agent.runtime.containers.segments import PARTS_MAX, drop_ways, is_full, may_grow, open_ways
-from agent.runtime.containers.subnets import Subnets, explained, ipam_body, room_of
+from agent.runtime.containers.subnets import Subnets, ipam_body, room_of
 from agent.runtime.containers.way_out import way_out, with_ipv6
 from agent.runtime.firewall import FORWARDING, Firewall, precedes_engine
 from agent.runtime.names import Resolving, no_resolver
@@ -253,7 +253,8 @@ class Networks:
             if found := await self._created_by_another_node(name, failure):
                 return found
             may_pass = failure.temporary or _SAME_BRIDGE in str(failure)
-            raise RuntimeFailure(explained(failure, spec), temporary=may_pass) from failure
+            why = str(failure) if may_pass else await self._subnets.why_refused(failure, spec)
+            raise RuntimeFailure(why, temporary=may_pass) from failure
 
     async def _created_by_another_node(self, name: str, failure: RuntimeFailure) -> str | None:
         """Find a network that another node has created at the same moment, once the engine lists

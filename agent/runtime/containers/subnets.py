@@ -4,6 +4,7 @@ Fixed addresses are kept free: the engine assigns other containers only addresse
 without them.
 """
 
+import contextlib
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
@@ -29,6 +30,8 @@ PARTS_MAX: Final = 4_096
 
 Network = IPv4Network | IPv6Network
 Address = IPv4Address | IPv6Address
+Listed = Mapping[str, Any]
+"""A network as the engine lists it."""
 
 
 class Subnets:
@@ -63,6 +66,13 @@ class Subnets:
             except RuntimeFailure as failure:
                 if failure.temporary or len(tried) == SUBNETS_TRIED_MAX:
                     raise
+
+    async def why_refused(self, failure: RuntimeFailure, spec: NetworkSpec) -> str:
+        """The message of a failure to create a network, with the network that is in its way."""
+        with contextlib.suppress(RuntimeFailure):
+            api = await self._engine.connect()
+            return explained(failure, spec, await self._engine.read(api.networks))
+        return str(failure)
 
     def in_blocks(self, network: Mapping[str, Any]) -> list[str]:
         """The subnets of a listed network that are in blocks."""
@@ -115,20 +125,34 @@ def room_of(network: Mapping[str, Any]) -> int | None:
     return sum(one.num_addresses - NOT_FOR_CONTAINERS for one in subnets)
 
 
-def explained(failure: RuntimeFailure, spec: NetworkSpec) -> str:
-    """Why a network was not created. The engine names neither it nor a subnet that is taken."""
-    if "already using parent interface" in str(failure):
-        parent = spec.driver_opts.get("parent")
-        needs = f"the network {spec.name} needs the parent interface {parent}"
-        return (
-            f"{needs}, which another network of this node has: to change its settings, run "
-            "`orbctl down` first; to share it, give it the same `name` in all apps"
-        )
-    subnets = " and ".join(pool.subnet for pool in spec.ipam.pools if pool.subnet)
-    if not subnets or "Pool overlaps" not in str(failure):
-        return str(failure)
-    why = f"the network {spec.name} needs {subnets}, which overlaps another network of this node"
-    return f"{why}: use another subnet, or remove that network"
+def explained(failure: RuntimeFailure, spec: NetworkSpec, there: Sequence[Listed] = ()) -> str:
+    """Why a network was not created beside those that are *there*. The engine names neither of the
+    two. Its own words stay: some versions permit what others refuse."""
+    start, parent = f"the network {spec.name} needs", spec.driver_opts.get("parent")
+    for one in there:
+        is_same = (one.get("Options") or {}).get("parent") == parent
+        if parent and is_same and one.get("Driver") == spec.driver:
+            return (
+                f"{start} the parent interface {parent}, which the network {one['Name']} of this "
+                "node has: to change its settings, run `orbctl down` first; to share it, give it "
+                f"the same `name` in all apps ({failure})"
+            )
+    for subnet in (pool.subnet for pool in spec.ipam.pools):
+        if other := next((one for one in there if _overlaps(subnet, one)), None):
+            return (
+                f"{start} {subnet}, which overlaps the network {other['Name']} of this node: use "
+                f"another subnet, or remove that network ({failure})"
+            )
+    return str(failure)
+
+
+def _overlaps(subnet: str, network: Listed) -> bool:
+    for pool in (network.get("IPAM") or {}).get("Config") or ():
+        with contextlib.suppress(ValueError):  # one of the two has no subnet
+            ours, theirs = (ip_network(one, strict=False) for one in (subnet, pool.get("Subnet")))
+            if ours.version == theirs.version and ours.overlaps(theirs):
+                return True
+    return False
 
 
 def ipam_body(ipam: Ipam, reserved: Sequence[str] = ()) -> types.IPAMConfig | None:
