@@ -74,7 +74,9 @@ def test_another_remark_stays() -> None:
         ("lan web-closed web wifi", "web"),
         ("lan vlan", "lan vlan"),
         ("lan web-closed", "lan web-closed"),
-        ("edge web-closed web", "edge web-closed web"),
+        ("edge web-closed web", "edge web"),
+        ("web-closed web", "web"),
+        ("web-closed", "web-closed"),
     ],
 )
 def test_the_node_reaches_a_container_through_its_bridge(names: str, seen: str) -> None:

@@ -83,10 +83,11 @@ class DefaultRoutes:
         return replace(running, remark=remark)
 
     async def seen_from_node(self, inspected: Mapping[str, Any]) -> Mapping[str, Any]:
-        """An inspected container with only its bridges, if it is also on a `macvlan` or `ipvlan`
-        network: a node does not reach its own containers there. Raises RuntimeFailure."""
+        """An inspected container with only its open bridges, if it has one. A node does not reach
+        its own containers on a `macvlan` or `ipvlan` network, and answers from a network that the
+        engine closes reach no other node. Raises RuntimeFailure."""
         drivers, there = await self._drivers_beside_bridge(inspected), _networks_of(inspected)
-        if PAST_THE_NODE.isdisjoint(drivers.values()):
+        if not drivers:
             return inspected
         bridges = {name: there[name] for name, driver in drivers.items() if driver == "bridge"}
         settings = {**inspected["NetworkSettings"], "Networks": bridges}
