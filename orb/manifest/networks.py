@@ -61,9 +61,9 @@ def _network(name: str, node: Node, context: Context) -> NetworkSpec:
     if internal and outside and not external:
         context.problems.note(
             entries["internal"].key_place,
-            "an `internal` network with a `name` does not connect nodes: services on other nodes "
-            "cannot be reached through it",
-            "Remove `name` to connect all nodes.",
+            "an `internal` network with a `name` connects nodes only with direct connections: not "
+            "with `mesh = off`, or with its own `ipam`",
+            "Remove `name` to connect all nodes in any case.",
         )
     has_ipv6 = flag("enable_ipv6")
     if internal and has_ipv6 and not external:

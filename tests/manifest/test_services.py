@@ -397,9 +397,9 @@ def test_only_an_internal_network_that_is_named_is_said_to_end_at_its_node(
         f"services: {{a: {{image: a, networks: [x]}}}}\nnetworks: {{x: {{{name}internal: true}}}}\n"
     )
     said = (
-        "compose.yaml:2:30: note: an `internal` network with a `name` does not connect "
-        "nodes: services on other nodes cannot be reached through it\n"
-        "  Remove `name` to connect all nodes."
+        "compose.yaml:2:30: note: an `internal` network with a `name` connects nodes only with "
+        "direct connections: not with `mesh = off`, or with its own `ipam`\n"
+        "  Remove `name` to connect all nodes in any case."
     )
     notes = [str(each).replace(f"{tmp_path}/", "") for each in loaded(tmp_path, text).notes]
     assert [each for each in notes if "internal" in each] == [said] * count
