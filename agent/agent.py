@@ -217,7 +217,12 @@ class _Machine:
 
     def usage(self, tasks: int) -> Usage:
         """The current usage of the machine."""
-        return replace(self._meter.read(tasks), trouble=self.trouble or self._remark())
+        return replace(
+            self._meter.read(tasks),
+            trouble=self.trouble or self._remark(),
+            lan_addresses=self._blocks.zones.lan_addresses,
+            shut_in=self._blocks.zones.shut_in,
+        )
 
     async def begin(self, last_facts: LastFacts | None) -> None:
         """Read the facts. If the runtime does not answer, take the last known ones; without them,

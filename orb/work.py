@@ -20,6 +20,8 @@ REPORT_FOLDERS_MAX: Final = 1_000
 """Folders with data in a report, as above."""
 REPORTS_PER_MESSAGE_MAX: Final = 500
 """Reports in one message of an agent; the rest goes into the next."""
+UNCONNECTED_MAX: Final = 256
+"""Addresses on LANs, and containers on closed bridges, in a heartbeat; `status` misses others."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -215,6 +217,29 @@ class NodeFacts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class LanAddress:
+    """An address of a running container on a `macvlan` or `ipvlan` network."""
+
+    replica: ReplicaKey
+    network: str
+    """The name on the engine."""
+    address: str
+    lacks_bridge: bool = False
+    """The container has only such networks."""
+    is_cut_off: bool = False
+    """It lacks a bridge, and no other route leads from its node to it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, order=True)
+class ShutIn:
+    """A running container on a bridge that the engine closes: it leads to no other node."""
+
+    replica: ReplicaKey
+    network: str
+    """The name on the engine."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Usage:
     """The current usage of a machine; the leader keeps it in memory, never in the log."""
 
@@ -224,6 +249,8 @@ class Usage:
     tasks: int = 0
     trouble: str = ""
     """Why this machine currently cannot work (its engine does not answer); else empty."""
+    lan_addresses: tuple[LanAddress, ...] = ()
+    shut_in: tuple[ShutIn, ...] = ()
 
 
 def first_tcp_port(ports: tuple[Port, ...]) -> int | None:

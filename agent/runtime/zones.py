@@ -8,7 +8,7 @@ from typing import Any, Final
 from agent.runtime.base import Running
 from orb.container import Ipam, NetworkSpec
 from orb.ids import ReplicaKey, TaskId
-from orb.work import BoundPort
+from orb.work import BoundPort, LanAddress, ShutIn
 
 LABEL_ZONE: Final = "orb.zone"
 """The cluster-wide name of a network that is part of it."""
@@ -102,6 +102,10 @@ class Zones:
         self._containers: dict[str, tuple[OnZone, ...]] = {}
         self.tasks: tuple[OnZone, ...] | None = None
         """The containers on networks of any kind, once for each; None: not yet listed."""
+        self.lan_addresses: tuple[LanAddress, ...] = ()
+        """The addresses of containers on networks that lead past the node."""
+        self.shut_in: tuple[ShutIn, ...] = ()
+        """The containers on bridges that lead to no other node."""
 
     @property
     def here(self) -> tuple[Zone, ...]:

@@ -6,7 +6,14 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
-from controlplane.api import agreement, capacity, certificates, mesh, registries
+from controlplane.api import (
+    agreement,
+    capacity,
+    certificates,
+    mesh,
+    registries,
+    unconnected_networks,
+)
 from controlplane.api.look import Filter, Look, amounts, reported
 from controlplane.api.majorities import majority_problems
 from controlplane.api.misplaced_replicas import why_misplaced
@@ -117,6 +124,7 @@ def _problems(look: Look, views: tuple[ServiceView, ...]) -> Iterator[str]:
         lambda: problems(look.proxies),
         lambda: unanswered(look.state),
         lambda: mesh.problems(look),
+        lambda: unconnected_networks.problems(look),
         lambda: registries.problems(look.state, look.refusals),
         lambda: capacity.problems(look),
         *(partial(_of_service, look, survey, view) for view in views),

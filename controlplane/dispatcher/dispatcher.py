@@ -34,7 +34,7 @@ from orb.lifecycle import TaskState
 from orb.logs import Logger
 from orb.metrics import MetricsReport
 from orb.routes import Traffic as Counts
-from orb.work import MESSAGE_CHARACTERS_MAX, NodeFacts, Report, Usage
+from orb.work import MESSAGE_CHARACTERS_MAX, UNCONNECTED_MAX, NodeFacts, Report, Usage
 
 SWEEP_EVERY_S: Final = 1.0
 """How often to look for silent sessions and reaped tasks, in seconds."""
@@ -193,8 +193,12 @@ class Dispatcher:
         if sent_at:
             self.clocks[session.node] = sent_at - self._clock.now()
         if usage is not None:
-            trouble = usage.trouble[:MESSAGE_CHARACTERS_MAX]
-            self.usage[session.node] = replace(usage, trouble=trouble)
+            self.usage[session.node] = replace(
+                usage,
+                trouble=usage.trouble[:MESSAGE_CHARACTERS_MAX],
+                lan_addresses=usage.lan_addresses[:UNCONNECTED_MAX],
+                shut_in=usage.shut_in[:UNCONNECTED_MAX],
+            )
 
     def facts(self, session: Session, facts: NodeFacts) -> None:
         """Process the facts about the agent's machine; propose them if the state has others."""

@@ -1250,18 +1250,44 @@ class Seen(_message.Message):
     def __init__(self, version: _Optional[int] = ..., settled: _Optional[int] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ..., busy: _Optional[_Iterable[int]] = ..., requests: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Usage(_message.Message):
-    __slots__ = ("milli_cpus", "memory_bytes", "disk_bytes", "tasks", "trouble")
+    __slots__ = ("milli_cpus", "memory_bytes", "disk_bytes", "tasks", "trouble", "lan_addresses", "shut_in")
     MILLI_CPUS_FIELD_NUMBER: _ClassVar[int]
     MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
     DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     TROUBLE_FIELD_NUMBER: _ClassVar[int]
+    LAN_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    SHUT_IN_FIELD_NUMBER: _ClassVar[int]
     milli_cpus: int
     memory_bytes: int
     disk_bytes: int
     tasks: int
     trouble: str
-    def __init__(self, milli_cpus: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., tasks: _Optional[int] = ..., trouble: _Optional[str] = ...) -> None: ...
+    lan_addresses: _containers.RepeatedCompositeFieldContainer[LanAddress]
+    shut_in: _containers.RepeatedCompositeFieldContainer[ShutIn]
+    def __init__(self, milli_cpus: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., tasks: _Optional[int] = ..., trouble: _Optional[str] = ..., lan_addresses: _Optional[_Iterable[_Union[LanAddress, _Mapping]]] = ..., shut_in: _Optional[_Iterable[_Union[ShutIn, _Mapping]]] = ...) -> None: ...
+
+class ShutIn(_message.Message):
+    __slots__ = ("replica", "network")
+    REPLICA_FIELD_NUMBER: _ClassVar[int]
+    NETWORK_FIELD_NUMBER: _ClassVar[int]
+    replica: ReplicaKey
+    network: str
+    def __init__(self, replica: _Optional[_Union[ReplicaKey, _Mapping]] = ..., network: _Optional[str] = ...) -> None: ...
+
+class LanAddress(_message.Message):
+    __slots__ = ("replica", "network", "address", "lacks_bridge", "is_cut_off")
+    REPLICA_FIELD_NUMBER: _ClassVar[int]
+    NETWORK_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    LACKS_BRIDGE_FIELD_NUMBER: _ClassVar[int]
+    IS_CUT_OFF_FIELD_NUMBER: _ClassVar[int]
+    replica: ReplicaKey
+    network: str
+    address: str
+    lacks_bridge: bool
+    is_cut_off: bool
+    def __init__(self, replica: _Optional[_Union[ReplicaKey, _Mapping]] = ..., network: _Optional[str] = ..., address: _Optional[str] = ..., lacks_bridge: _Optional[bool] = ..., is_cut_off: _Optional[bool] = ...) -> None: ...
 
 class TaskMetrics(_message.Message):
     __slots__ = ("task", "at", "cpu_millis", "memory_bytes", "memory_limit_bytes", "received_bytes_s", "sent_bytes_s", "read_bytes_s", "written_bytes_s", "processes", "throttled_share", "oom_kills")

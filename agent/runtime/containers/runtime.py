@@ -13,6 +13,7 @@ from agent.runtime.base import ImageStore, LogFile, OutputLine, Running, Runtime
 from agent.runtime.containers.announcements import announce
 from agent.runtime.containers.attachments import Attachment, lead_to_node
 from agent.runtime.containers.body import Owner, as_made, container_body
+from agent.runtime.containers.cluster_networks import ClusterNetworks
 from agent.runtime.containers.differing_networks import remark_on_networks, trouble_of
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.engine_dns import inherited_dns
@@ -49,6 +50,7 @@ from agent.runtime.containers.past_the_node import DefaultRoutes
 from agent.runtime.containers.split_networks import split_of
 from agent.runtime.containers.streams import Relayed
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
+from agent.runtime.containers.unconnected_networks import UnconnectedNetworks
 from agent.runtime.containers.volumes import Volumes
 from agent.runtime.docker_inspections import Inspections
 from agent.runtime.names import Resolving, no_resolver
@@ -94,6 +96,7 @@ class DockerRuntime:
         self.callers = Callers(self._engine, owner, self._images, has.blocks.zones, resolving)
         self._inspections, self._former = Inspections(), FormerNetworks(resolving, places)
         self._routes = DefaultRoutes(self._engine, owner.cluster, resolving, has.blocks.zones)
+        self._unconnected = UnconnectedNetworks(ClusterNetworks(self._engine, owner.cluster))
         self._shown: dict[str, Running] = {}
         """The last inspection of each container; ended ones are not inspected again."""
         self._differing = ""
@@ -201,6 +204,8 @@ class DockerRuntime:
         self._former.keep(known)
         split = await split_of(self._engine, self._owner, found.values())
         self._differing = split or trouble_of(found.values())
+        zones = self._networks.zones
+        zones.lan_addresses, zones.shut_in = await self._unconnected.of(found.values())
         if self._resolving() is not None:
             await self.callers.refresh()
         await self._networks.sweep()  # first: ports depend on the networks that it finds
