@@ -43,9 +43,12 @@ def warn_of_fixed_addresses(app: AppSpec, context: Context) -> None:
                     "Run one replica, or remove the address and use the name of the service.",
                 )
             if _is_apart(service, endpoint.network, app, context):
-                context.problems.warn(
+                is_unknown = context.networks[endpoint.network].external
+                tell = context.problems.note if is_unknown else context.problems.warn
+                start = f"if the network {endpoint.network} is a bridge, " if is_unknown else ""
+                tell(
                     place,
-                    f"services on other nodes do not reach {service.name} at {address}",
+                    f"{start}services on other nodes do not reach {service.name} at {address}",
                     f"Let them use the name {service.name}, or give all services of the network "
                     "the same constraint, such as `node.name == n1`.",
                 )
@@ -115,10 +118,10 @@ def _may_meet(service: ServiceSpec) -> bool:
 
 
 def _is_apart(service: ServiceSpec, network: str, app: AppSpec, context: Context) -> bool:
-    """Whether another service may be on the bridge of another node. External networks and other
-    drivers may span nodes."""
+    """Whether another service may be on the bridge of another node. Other drivers may span
+    nodes."""
     spec = context.networks[network]
-    if context.here or spec.external or spec.driver or not spec.ipam.pools:
+    if context.here or spec.driver or not (spec.external or spec.ipam.pools):
         return False
     home = _pinned_to(service)
     return any(

@@ -66,6 +66,15 @@ def test_other_networks_may_span_nodes(tmp_path: Path, network: str) -> None:
     assert warnings_of(tmp_path, manifest("", JOINS, network)) == []
 
 
+@pytest.mark.parametrize(("web", "count"), [(JOINS, 1), ("", 0)])
+def test_an_external_network_may_be_a_bridge(tmp_path: Path, web: str, count: int) -> None:
+    path = tmp_path / "compose.yaml"
+    path.write_text(manifest("", web, "external: true"))
+    said = "if the network back is a bridge, services on other nodes do not reach db at 10.7.0.5"
+    notes = [one.message for one in load([path], environment={}).notes]
+    assert [one for one in notes if "10.7.0.5" in one] == [said] * count
+
+
 def test_on_the_only_node_all_services_reach_the_address(tmp_path: Path) -> None:
     path = tmp_path / "compose.yaml"
     path.write_text(manifest("", JOINS))
