@@ -44,4 +44,7 @@ def problems(look: Look) -> Iterator[str]:
             troubles.setdefault(view.trouble, []).append(name)
     for trouble, names in troubles.items():
         more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-        yield f"the container network of {', '.join(names[:NAMED_MAX])}{more}: {trouble}"
+        yield (
+            f"the container network of {', '.join(names[:NAMED_MAX])}{more}: {trouble}; until "
+            "then, names such as `2.db` may not lead to replicas there"
+        )

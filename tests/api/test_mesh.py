@@ -14,14 +14,15 @@ from tests.factories import a_node, a_state_with
 from tests.serving import Agent, Serving, serve, until
 
 LACKING = "`nft` is missing: install the package nftables"
+EFFECT = "until then, names such as `2.db` may not lead to replicas there"
 
 
 @pytest.mark.parametrize(
     ("way", "mtus", "told"),
     [
-        ("wireguard", (0, 0), [f"the container network of n1, n2: {LACKING}"]),
+        ("wireguard", (0, 0), [f"the container network of n1, n2: {LACKING}; {EFFECT}"]),
         ("auto", (0, 0), []),
-        ("auto", (1420, 0), [f"the container network of n2: {LACKING}"]),
+        ("auto", (1420, 0), [f"the container network of n2: {LACKING}; {EFFECT}"]),
     ],
 )
 def test_nodes_are_named_if_others_can_or_if_it_is_asked_for(
