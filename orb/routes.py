@@ -174,7 +174,7 @@ class Traffic:
     revision: int
     requests: int = 0
     errors: int = 0
-    """Responses with status 500 or higher, and requests without a response."""
+    """Responses with status 500 or higher, requests without a response, and failed gRPC calls."""
     latency_ms: tuple[int, ...] = ()
     """Counts by the bounds `LATENCY_BOUNDS_MS`; the last count is for all slower requests."""
     sessions: int = 0

@@ -161,9 +161,9 @@ class Circles:
         self._heard: dict[str, tuple[str, float]] = {}
 
     def add(self, line: bytes) -> None:
-        """Add a line of the proxy's log: `to-https SERVER HOST ADDRESS HOW RETRIES`."""
+        """Add a line of the proxy's log: `to-https SERVER HOST ADDRESS HOW RETRIES …`."""
         words = line.decode(errors="replace").split()
-        if len(words) != 6 or words[0] != TO_HTTPS or words[2] == "-":
+        if len(words) < 6 or words[0] != TO_HTTPS or words[2] == "-":
             return
         host, balancer = words[2:4]
         self._heard.pop(host, None)

@@ -16,6 +16,7 @@ from typing import Final
 
 from agent.network.layout import TCP_END, server_name, service_of
 from agent.network.parts import NOBODY
+from agent.network.proxy.grpc_calls import has_expired
 from agent.network.route_table import Table
 from orb.ids import ServiceKey
 from orb.logs import Logger
@@ -40,11 +41,16 @@ SERVERS_MAX: Final = 20_000
 """Servers whose first request is remembered; beyond that the oldest count as new again."""
 REVISIONS_MAX: Final = 50_000
 """Servers whose revisions are remembered; the oldest are dropped first."""
+EXPIRED_MAX_US: Final = 15_000_000
+"""A gRPC call that misses its deadline later than this is no error: it may be a long poll. By then
+`agent.network.unanswered` has seen it."""
 _BOUNDS_US: Final = tuple(bound * 1_000 for bound in LATENCY_BOUNDS_MS)
 _ANSWERED: Final = frozenset({b"-", b"D", b"L"})
 """The termination state of a request whose target had sent response headers."""
 _NO_HTTP: Final = b"PH"
 """The termination state of a request whose answer has no HTTP headers."""
+_GIVEN_UP: Final = frozenset({b"CD", b"CH"})
+"""The termination states of a request that its client ended after a server had got it."""
 _NO_SERVER: Final = "<NOSRV>"
 """The server of a request that the proxy has answered before it chose one."""
 _CONNECTING: Final = b"C"
@@ -104,10 +110,12 @@ class TrafficLog:
         return (known - self._unspoken) | self._spoken
 
     def add(self, line: bytes) -> None:
-        """Count one request: `backend server status microseconds how-it-ended retries`."""
+        """Count one request: `backend server status microseconds how-it-ended retries timeout
+        lasted`. Former workers of Orb 0.1 omit the last two."""
         words = line.split()
-        if len(words) != 6:
+        if len(words) not in {6, 8}:
             return
+        words = self._with_deadline(words[:6], *words[6:])
         backend, server = (word.decode(errors="replace") for word in words[:2])
         if backend.count(".") == 3 and _is_refused(server, status=words[2], ended=words[4]):
             self._count((service_of(backend), NO_REVISION), words)
@@ -118,6 +126,20 @@ class TrafficLog:
                 self._ended.add(key)
         elif key is not None:
             self._count(key, words)
+
+    def _with_deadline(
+        self, words: list[bytes], timeout: bytes = b"-", lasted: bytes = b"-"
+    ) -> list[bytes]:
+        """A gRPC call that got no answer until its deadline counts like a timeout of the proxy,
+        unless its task is cold."""
+        backend, server, status, _, ended, retries = words
+        is_given_up = not status.isdigit() and ended[:2] in _GIVEN_UP and retries == b"0"
+        if not (is_given_up and lasted.isdigit() and has_expired(timeout, int(lasted))):
+            return words
+        # Any such call begins the warm-up, or a task that answers none would stay cold.
+        if self._is_warm(server.decode(errors="replace")) and int(lasted) <= EXPIRED_MAX_US:
+            return [backend, server, b"504", lasted, b"sH", retries]
+        return words
 
     def _count(self, key: tuple[ServiceKey, int], words: Sequence[bytes]) -> None:
         backend, server, status, took, ended, retries = words

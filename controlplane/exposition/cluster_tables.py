@@ -201,7 +201,7 @@ _TRAFFIC: Final = (
     ),
     Family(
         "orb_service_errors_total",
-        "Requests with a status of 500 or more, or without an answer.",
+        "Requests with a status of 500 or more or without an answer, and failed gRPC calls.",
         Kind.COUNTER,
     ),
     Family(

@@ -81,6 +81,7 @@ def read_service(name: str, node: Node, context: Context) -> ServiceSpec:
         parts = replace(parts, unsaid=DEFAULT_RESERVATION)
     task = _task(name, entries, deploy, parts, context)
     _compare_times(task.healthcheck or task.healthcheck_times, x_orb.rollout, entries, context)
+    _note_calls(parts.ports, x_orb.rollout, entries, context)
     alone = parts.alone or name in context.awaited  # two migrations at once could damage a database
     service = ServiceSpec(
         name=name,
@@ -136,6 +137,19 @@ def _compare_times(
         f" `x-orb.rollout` is {deadline} s: the longer time applies",
         "Make `deadline` longer than `start_period`, or `start_period` shorter.",
     )
+
+
+def _note_calls(
+    ports: tuple[Port, ...], rollout: RolloutSpec | None, entries: Entries, context: Context
+) -> None:
+    """Say which failed gRPC calls a gate cannot see."""
+    if rollout is not None and rollout.gate.errors is not None and any(p.http2 for p in ports):
+        context.problems.note(
+            entries["x-orb"].key_place,
+            "the gate does not see gRPC calls that fail after their response headers, such as"
+            " streams that break off",
+            "If these matter, set `approve: true` and check the service's own metrics.",
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -147,3 +147,21 @@ def test_a_gate_beyond_the_measured_times_gets_a_warning(
     assert [each.message for each in found.warnings] == count * [
         "a `p99` above 10s never fails a release: the measured times end there"
     ]
+
+
+@pytest.mark.parametrize(
+    ("protocol", "gate", "count"),
+    [("grpc", "errors: 1%", 1), ("grpc", "p99: 1s", 0), ("http", "errors: 1%", 0)],
+)
+def test_a_gate_says_which_failed_calls_it_cannot_see(
+    tmp_path: Path, protocol: str, gate: str, count: int
+) -> None:
+    ports = f"ports: [{{target: 50051, app_protocol: {protocol}}}]"
+    rollout = f"x-orb: {{rollout: {{gate: {{{gate}}}}}}}"
+    found = loaded(tmp_path, f"services: {{web: {{image: i, {ports}, {rollout}}}}}")
+    assert [each.message for each in found.notes if each not in found.defaults] == count * [
+        (
+            "the gate does not see gRPC calls that fail after their response headers, such as "
+            "streams that break off"
+        )
+    ]

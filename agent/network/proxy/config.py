@@ -8,7 +8,7 @@ from agent.network.layout import IN_END, Backend, Frontend, Kind, Layout, Place
 from agent.network.parts import NOBODY
 from agent.network.proxy import entrance as entering
 from agent.network.proxy import forwarded_headers as forwarded
-from agent.network.proxy import half_closed, late_requests, open_requests
+from agent.network.proxy import grpc_calls, half_closed, late_requests, open_requests
 from agent.network.proxy import held_requests as hold
 from agent.network.proxy import protocol_detection as sniffing
 from agent.network.proxy import sticky_sessions as sticky
@@ -43,9 +43,12 @@ FAILED_FOR: Final = "1m"
 """After a request has failed, similar ones are not retried at another target for this long once a
 target has accepted them: the request may be what kills the targets. This many (by host and path)
 are remembered for each service."""
-LOG_FORMAT: Final = "%b %s %[var(txn.status)] %[var(txn.took)] %tsc %rc"
-"""Backend, server, status, microseconds until the response headers, termination state, retries: the
-fields that `agent.network.traffic_log` reads."""
+LOG_FORMAT: Final = (
+    "%b %s %[var(txn.status)] %[var(txn.took)] %tsc %rc "
+    "%[var(txn.timeout)] %[date(0,us),sub(txn.began)]"
+)
+"""Backend, server, status, microseconds until the response headers, termination state, retries,
+timeout of a gRPC call, microseconds until the end: what `agent.network.traffic_log` reads."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -278,6 +281,7 @@ def _backend(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str
         yield "    http-request set-var(txn.began) date(0,us)"
         yield "    http-after-response set-var(txn.status) status"
         yield "    http-after-response set-var(txn.took) date(0,us),sub(txn.began)"
+        yield from grpc_calls.RULES if backend.has_calls else ()
         yield f"    http-request set-header Connection close if {_ALONE}"
         # The target may be closing a reused connection.
         yield f"    http-request set-var(txn.fresh) uuid() {_ASKED_ONCE}"

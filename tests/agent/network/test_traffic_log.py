@@ -162,3 +162,31 @@ def test_requests_are_counted_once_another_program_has_released_the_socket(
         return heard.get_nowait()
 
     assert asyncio.run(main()) == b"a line"
+
+
+@pytest.mark.parametrize(
+    ("end", "counted"),
+    [
+        (b"CD-- 0 1S 950000", [(1, 1, counts(16))]),
+        (b"CH-- 0 500000u 500000", [(1, 1, counts(14))]),
+        (b"CD-- 0 1S 800000", []),
+        (b"CD-- 0 - 950000", []),
+        (b"CD-- 0 1M 60000000", []),
+        (b"CC-- 0 1S 950000", []),
+        (b"CD-- +1 1S 950000", []),
+    ],
+    ids=["expired", "other unit", "cancelled", "no deadline", "long poll", "not sent", "moved"],
+)
+def test_a_call_without_an_answer_until_its_deadline_is_a_slow_error(
+    end: bytes, counted: list[tuple[int, int, tuple[int, ...]]]
+) -> None:
+    log = a_log()
+    log.add(b"default.shop.web.80 t1 - - " + end)
+    assert [(one.requests, one.errors, one.latency_ms) for one in log.take({})] == counted
+
+
+def test_expired_calls_do_not_count_while_a_task_is_cold_but_begin_its_warm_up() -> None:
+    log = a_log(warm=False)
+    for _ in range(3):
+        log.add(b"default.shop.web.80 t1 - - CD-- 0 1S 1000000")
+    assert [(one.requests, one.errors) for one in log.take({})] == [(1, 1)]
