@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.slow, needs_haproxy]
 Code = grpc.StatusCode
 
 
-async def answer(request: bytes, context: Any) -> AsyncIterator[bytes]:  # noqa: ANN401 - untyped
+async def answer(request: bytes, context: Any) -> AsyncIterator[bytes]:
     for word in request.decode().split():
         if word == "message":
             yield b"hello"
