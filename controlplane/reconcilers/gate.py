@@ -35,6 +35,7 @@ old revision, or without one as the limit. In hours, even a slower machine becom
 UNANSWERED_FACTOR: Final = 5
 """Unanswered requests count only if they are this many times as frequent as with the old revision.
 They may be normal, like long polls, and these can all begin at one moment."""
+_NOTHING: Final = Measured()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -84,7 +85,7 @@ def judge(service: Service, traffic: Mapping[SpecKey, Measured], good: Collectio
         found += [*_errors(gate, new, old), *_slowness(gate, new, old)]
         beside = f"{old.requests} of the old one" if old.requests else "none of the old one"
         basis = f"by {new.requests} requests beside {beside}"
-    if is_in_steps(service):
+    if (new.unanswered.dropped or new.unanswered.hung) and is_in_steps(service):
         weight = weight_of(service)
         # A whole step at 100 % has only the last seconds of the old revision, and these may lie
         # between two waves of long polls.
@@ -98,7 +99,7 @@ def judge(service: Service, traffic: Mapping[SpecKey, Measured], good: Collectio
 
 
 def _new(service: Service, traffic: Mapping[SpecKey, Measured]) -> Measured:
-    return traffic.get((service.key, service.revision), Measured())
+    return traffic.get((service.key, service.revision), _NOTHING)
 
 
 def _begun(seen: Measured) -> int:
@@ -106,7 +107,8 @@ def _begun(seen: Measured) -> int:
 
 
 def _old(service: Service, traffic: Mapping[SpecKey, Measured], good: Collection[int]) -> Measured:
-    return _sum(traffic.get((service.key, revision), Measured()) for revision in good)
+    parts = [traffic.get((service.key, revision), _NOTHING) for revision in good]
+    return parts[0] if len(parts) == 1 else _sum(parts)
 
 
 def _sum(parts: Iterable[Measured]) -> Measured:
@@ -135,6 +137,8 @@ def _errors(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:
     if gate.errors is None:
         return
     mine, theirs = Sample(new.errors, new.requests), Sample(old.errors, old.requests)
+    if mine.share <= gate.errors:
+        return
     beside = f", of the old version {_percent(theirs)}" if old.requests else ""
     limit = f"{100 * gate.errors:g} % are allowed"
     what = f"{_percent(mine)} of {new.requests} requests failed{beside}; {limit}"
@@ -146,6 +150,8 @@ def _slowness(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:
     if gate.p99_ms is None:
         return
     mine, theirs = _slower(new, gate.p99_ms), _slower(old, gate.p99_ms)
+    if mine.share <= SLOW_SHARE:
+        return
     beside = f", of the old version {_percent(theirs)}" if theirs.total else ""
     what = (
         f"{_percent(mine)} of {mine.total} requests took longer than {gate.p99_ms} ms{beside}; "
