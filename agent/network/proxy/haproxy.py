@@ -137,16 +137,17 @@ class Haproxy:
             if not self._process.running():
                 return {}
             processes = await self._process.socket.processes()
-            found: dict[tuple[str, str], int] = {}
-            for pid in processes.all_workers:
-                for key, count in (await self._process.socket.sessions(pid)).items():
-                    found[key] = found.get(key, 0) + count
-            return found
+        found: dict[tuple[str, str], int] = {}
+        for pid in processes.all_workers:
+            async with self._lock:  # one at a time, so that new routes do not wait for all
+                sessions = await self._process.socket.sessions(pid)
+            for key, count in sessions.items():
+                found[key] = found.get(key, 0) + count
+        return found
 
     async def progress(self, backends: Collection[str]) -> Progress:
         """The state of the requests to these HTTP backends. Raises ProxyFailure."""
-        async with self._lock:
-            return await open_requests.progress(self._process.socket, backends)
+        return await open_requests.progress(self._process.socket, backends, self._lock)
 
     async def avoid_reuse(self, backends: Collection[str]) -> None:
         """Send their requests on new connections for a minute. Raises ProxyFailure."""

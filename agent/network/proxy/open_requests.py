@@ -2,7 +2,8 @@
 
 import csv
 import re
-from collections.abc import Collection, Iterator, Mapping
+from asyncio import Lock
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from agent.network.base import Attempts, Progress
@@ -47,28 +48,42 @@ async def avoid_reuse(master: MasterSocket, backends: Collection[str]) -> None:
         await master.order(pid, orders)
 
 
-async def progress(master: MasterSocket, backends: Collection[str]) -> Progress:
-    """The state of the requests to these HTTP backends. Raises ProxyFailure."""
-    processes, wanted = await master.processes(), frozenset(backends)
-    current = processes.workers[0] if processes.workers else 0
+async def progress(master: MasterSocket, backends: Collection[str], lock: Lock) -> Progress:
+    """The state of the requests to these HTTP backends. It holds the *lock* for one worker at a
+    time: with many former ones, new routes would wait for seconds. Raises ProxyFailure."""
+    wanted = frozenset(backends)
     names = backends if len(backends) <= NAMED_MAX else ("-1",)
+
+    async def stats(pid: int) -> list[str]:
+        return await master.ask([f"@!{pid} show stat {name} 4 -1" for name in names])
+
+    async with lock:  # after a reload, this worker's counters might be gone
+        processes = await master.processes()
+        answers = {pid: await stats(pid) for pid in processes.workers}
+    current = processes.workers[0] if processes.workers else 0
     attempts: dict[tuple[str, str], Attempts] = {}
-    used: list[int] = []
-    for pid in processes.all_workers:
-        answers = await master.ask([f"@!{pid} show stat {name} 4 -1" for name in names])
-        if pid == current:
-            for answer in answers:
-                attempts |= read_attempts(answer, wanted)
-        if any(any(read_sessions(answer).values()) for answer in answers):
-            used.append(pid)
+    for answer in answers.get(current, ()):
+        attempts |= read_attempts(answer, wanted)
+    used = [pid for pid in answers if _has_sessions(answers[pid])]
+    for pid in processes.former:
+        async with lock:
+            used += [pid] if _has_sessions(await stats(pid)) else []
     # All workers or none: the old revision's long polls may all be in a former one.
-    counts = [sum((await master.sessions(pid)).values()) for pid in used]
+    count = 0
+    for pid in used:
+        async with lock:
+            count += sum((await master.sessions(pid)).values())
     waiting: list[tuple[str, str, str]] = []
-    if sum(counts) <= STREAMS_MAX:
+    if count <= STREAMS_MAX:
         for pid in used:
-            (streams,) = await master.ask([f"@!{pid} show sess"])
+            async with lock:
+                (streams,) = await master.ask([f"@!{pid} show sess"])
             waiting += read_waiting(streams, pid, wanted)
     return Progress(current, attempts, waiting)
+
+
+def _has_sessions(answers: Iterable[str]) -> bool:
+    return any(any(read_sessions(answer).values()) for answer in answers)
 
 
 def read_attempts(answer: str, backends: Collection[str]) -> Mapping[tuple[str, str], Attempts]:
