@@ -15,7 +15,8 @@ def of_port(item: Node) -> str:
     """The address, numbers and protocol of one of `ports`."""
     if isinstance(item, MapNode):
         address = field_of(item, "host_ip")
-        if field_of(item, "published") not in {"", "0"}:  # else each entry gets a port of its own
+        is_random = field_of(item, "published") in {"", "0"}
+        if not (is_random and ports.is_all_of_ipv6(address)):  # Compose gives that its own port
             with suppress(InvalidInput):
                 address = ports.parse_ip(address, address)
         usual = {"published": "0", "target": "", "protocol": "tcp"}

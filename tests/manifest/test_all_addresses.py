@@ -102,12 +102,21 @@ def test_a_range_that_would_drop_the_settings_of_a_port_is_refused(
     )
 
 
-def test_ports_without_a_published_number_stay_apart(tmp_path: Path) -> None:
-    ports = "[{target: 80, host_ip: 0.0.0.0, mode: host}, {target: 80}]"
+RANDOM, RANDOM_ON_HOST = Port(target=80, published=0), replace(HOST, published=0)
 
-    found = loaded(tmp_path, f"services: {{web: {{image: i, ports: {ports}}}}}")
 
-    assert found.app.services[0].task.ports == (
-        Port(target=80, published=0, mode=PublishMode.HOST),
-        Port(target=80, published=0),
-    )
+@pytest.mark.parametrize("in_one_file", [True, False])
+@pytest.mark.parametrize(
+    ("entries", "expected"),
+    [
+        ([on("'0.0.0.0'", "mode: host"), "{target: 80}"], (RANDOM,)),
+        ([on("'0.0.0.0'", "mode: ingress"), "'80'"], (RANDOM,)),
+        (["'80'", on("'0.0.0.0'", "mode: host")], (RANDOM_ON_HOST,)),
+        ([on("'::'", "mode: host"), "'80'"], (RANDOM_ON_HOST, RANDOM)),
+    ],
+)
+def test_ports_without_a_published_number_are_merged_as_in_compose(
+    tmp_path: Path, entries: list[str], expected: tuple[Port, ...], *, in_one_file: bool
+) -> None:
+    lists = [", ".join(entries)] if in_one_file else entries
+    assert merged(tmp_path, *lists)[0] == expected
