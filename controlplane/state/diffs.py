@@ -143,6 +143,10 @@ def _of_leaf(leaf: _Leaf, old: ContainerSpec, new: ContainerSpec, rules: int) ->
         yield from _of_pin(old, new)
     elif leaf.path == "sigterm_set":
         yield from _of_signal(old, new)
+    elif rules >= NETWORKS_RULES and leaf.field == "mounts" and _only_adds_digests(old, new):
+        pairs = zip(old.mounts, new.mounts, strict=True)
+        targets = ", ".join(now.target for had, now in pairs if had != now)
+        yield f"from now on, changed files at {targets} make a release"
     elif rules >= NETWORKS_RULES and _is_of_definitions(leaf):
         yield from _of_networks(old, new)
     else:
@@ -177,6 +181,14 @@ def _of_signal(old: ContainerSpec, new: ContainerSpec) -> Iterator[str]:
     """SIGTERM that is named now, or no longer; with another signal, that line is enough."""
     if old.stop_signal == new.stop_signal:
         yield _told(_Leaf("stop_signal", "", old.declared_stop_signal, new.declared_stop_signal))
+
+
+def _only_adds_digests(old: ContainerSpec, new: ContainerSpec) -> bool:
+    """Whether the mounts are the same, except that the content of bound files is known now."""
+    return len(old.mounts) == len(new.mounts) and all(
+        had in (now, replace(now, content=""))
+        for had, now in zip(old.mounts, new.mounts, strict=True)
+    )
 
 
 def _is_of_definitions(leaf: _Leaf) -> bool:

@@ -92,3 +92,24 @@ def test_an_undo_skips_releases_that_only_differ_in_notation(services: tuple[str
     toy.apply_app(web(image="app:v2", port="http"))
     toy.do(UndoRelease(app=a_service_key().owner, services=services))
     assert toy.state.services[a_service_key()].spec.task.container.image == "app:v1"
+
+
+def test_files_whose_content_is_known_now_are_not_called_changed() -> None:
+    toy = Toy(nodes=1)
+    toy.apply_app(web())
+    toy.run(5)
+    answer = toy.do(ApplyApp(environment="default", spec=an_app_spec(web(content="sha256:1"))))
+    line = "web: from now on, changed files at /site.conf make a release"
+    assert answer == Applied(number=1, changed=False, details=(line,))
+    edited = changes(an_app_spec(web(content="sha256:1")), an_app_spec(web(content="sha256:2")))
+    assert edited == ("web: volumes changed",)
+
+
+def test_a_stored_port_that_is_merged_now_keeps_its_number_and_its_tasks() -> None:
+    toy, port = Toy(nodes=1), Port(target=80, published=0)
+    toy.apply_app(replace(web(), task=replace(web().task, ports=(port, port))))
+    toy.run(60)
+    before = set(toy.state.tasks), toy.state.services[a_service_key()].chosen
+    toy.apply_app(replace(web(), task=replace(web().task, ports=(port,))))
+    toy.run(60)
+    assert (set(toy.state.tasks), toy.state.services[a_service_key()].chosen) == before
