@@ -1,19 +1,37 @@
 """Records in replicas what agents report about the paths that their tasks bind."""
 
 from dataclasses import replace
+from itertools import takewhile
 from typing import Final
 
 from controlplane.state import bound_paths, events, indexes
-from controlplane.state.replicas import LACKING_NODES_MAX
+from controlplane.state.drafts import changed
+from controlplane.state.replicas import LACKING_NODES_MAX, has_only_looked
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Replica, State, Task
-from orb.ids import NodeName
+from orb.host_paths import is_a_file
+from orb.ids import NodeName, ReplicaKey
 from orb.lifecycle import TaskState
 from orb.spec import MountKind
-from orb.work import Report
+from orb.work import MESSAGE_CHARACTERS_MAX, Report
 
 NOTES_EACH_PATH_RULES: Final = 3
 """Since these rules, a replica records which of its paths a node has created, has or lacks."""
+_CREATED: Final = "folder.created"
+
+
+def explained(state: State, task: Task, report: Report) -> Task:
+    """The task with a message that asks nothing of the user, if it has only searched a node for
+    folders that Orb may still create. Its agent cannot know that."""
+    if state.rules < NOTES_EACH_PATH_RULES or not has_only_looked(state, task, report):
+        return task
+    paths = report.missing_paths
+    if not paths or state.replicas[task.replica].bound in state.nodes or any(map(is_a_file, paths)):
+        return task
+    if not bound_paths.created(state.spec_of(task)).issuperset(paths):
+        return task
+    said = f"{task.node} lacks {', '.join(paths)}: Orb asks other nodes before it creates a folder"
+    return changed(task, message=said[:MESSAGE_CHARACTERS_MAX])
 
 
 def note(state: State, task: Task, report: Report) -> None:
@@ -51,10 +69,27 @@ def tell(state: State, stamp: Stamp, before: Task, task: Task, report: Report) -
     if state.rules < NOTES_EACH_PATH_RULES or not (has_started and report.made_paths):
         return
     service = state.services.get(task.replica.owner)
-    paths = sorted(bound_paths.created(state.spec_of(task)).intersection(report.made_paths))
+    made = bound_paths.created(state.spec_of(task)).intersection(report.made_paths)
+    paths = sorted(made - _told_during_start(state, before))
     if paths and not (service and service.spec.is_global):
         what = f"created empty on {task.node} for {task.replica.name}: {', '.join(paths)}"
-        events.record(state, stamp, "folder.created", what, events.of_task(task))
+        events.record(state, stamp, _CREATED, what, events.of_task(task))
+
+
+def _told_during_start(state: State, task: Task) -> set[str]:
+    """The folders on the task's node that other replicas of its app have told of while it started.
+    Tasks that start together all report a new folder. One that is created again later is news."""
+    told: set[str] = set()
+    if task.state is not TaskState.STARTING:
+        return told
+    app = task.replica.owner.owner
+    for event in takewhile(lambda one: one.at >= task.since, reversed(state.events)):
+        is_here = (event.environment, event.app, event.node) == (*app, task.node)
+        if event.kind == _CREATED and is_here:
+            other = state.replicas.get(ReplicaKey(*app, event.service, event.replica))
+            if other is not None and other.key != task.replica:
+                told.update(path for node, path in other.made_paths if node == task.node)
+    return told
 
 
 def _running(state: State, replica: Replica, task: Task) -> Replica:
