@@ -15,7 +15,7 @@ from controlplane.api.services import Count, count_of, has_done_its_work
 from controlplane.api.shares import remarks, routed_share
 from controlplane.reconcilers.cluster_members import WAITS_MS_MAX, awaited_members
 from controlplane.reconcilers.deadlines import way_out, why_it_stays
-from controlplane.reconcilers.dependencies import unmet, why_it_cannot_complete
+from controlplane.reconcilers.dependencies import awaited, unmet, why_it_cannot_complete
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.health import health_of
 from controlplane.reconcilers.impossible_exchange import why_exchange_waits
@@ -203,7 +203,7 @@ def _listed(look: Look, survey: Survey, release: Release) -> str:
             continue
         service = look.state.services[ServiceKey(*release.app, name)]
         count = count_of(look, service)
-        phase = _phase(look, service, release, count)
+        phase = _phase(look, survey, service, release, count)
         if release.status is ReleaseStatus.PAUSED:
             phase = _how_far(look, service, count) + remarks(look.state, service, look.now)
         if held := _held_by_brake(survey, service, release):
@@ -214,7 +214,7 @@ def _listed(look: Look, survey: Survey, release: Release) -> str:
             obstacle = obstacle or _why_it_stays(survey, service, release)
             said = "; ".join(filter(None, (obstacle, _way_out(survey, service, release))))
             phases.append(f"{name} {phase}{f' ({said})' if said else ''}")
-    more = f" and {len(phases) - PHASES_MAX} more" if len(phases) > PHASES_MAX else ""
+    more = f"; and {len(phases) - PHASES_MAX} more" if len(phases) > PHASES_MAX else ""
     return "; ".join(phases[:PHASES_MAX]) + more or AS_IT_SHOULD_BE
 
 
@@ -233,7 +233,7 @@ def _view(
         service=service.key.service,
         release=release.number,
         status=release.status.name.lower(),
-        phase=_phase(look, service, release, count) or last_phase,
+        phase=_phase(look, survey, service, release, count) or last_phase,
         desired=count.desired,
         updated=_completed(service, count) if service.spec.is_job else count.updated,
         old=_old(look.state, service),
@@ -284,13 +284,7 @@ def _obstacle(look: Look, service: Service, release: Release) -> StateReason:
     return NO_REASON
 
 
-def awaited(service: Service) -> str:
-    """What must happen before the new revision of the service can start; empty if nothing."""
-    names = ", ".join(one.service for one in service.spec.depends_on)
-    return names or ("its data, which is in use" if service.spec.task.named_volumes else "")
-
-
-def _phase(look: Look, service: Service, release: Release, count: Count) -> str:
+def _phase(look: Look, survey: Survey, service: Service, release: Release, count: Count) -> str:
     """The phase of the service in the rollout; empty if it is up to date."""
     status = status_for(look.state, service, release)
     if status is ReleaseStatus.PAUSED:
@@ -298,7 +292,8 @@ def _phase(look: Look, service: Service, release: Release, count: Count) -> str:
     if status is not ReleaseStatus.ROLLING:
         return status.name.lower()
     if service.opened != service.revision:
-        return f"waits for {awaited(service)}" if awaited(service) else "begins"
+        what = awaited(survey, service)
+        return f"waits for {what}" if what else "begins"
     if service.spec.is_job:
         done = count.completed >= count.desired
         return "" if done else _how_far(look, service, count)

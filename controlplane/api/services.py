@@ -14,6 +14,7 @@ from controlplane.api.traffic import (
     traffic_view,
     troubles_of_service,
 )
+from controlplane.reconcilers.dependencies import awaited, unmet
 from controlplane.reconcilers.survey import look as survey
 from controlplane.reconcilers.unhealthy import fail_together, likely_causes
 from controlplane.routing.derive import names_of
@@ -62,7 +63,7 @@ def service_view(look: Look, service: Service) -> ServiceView:
     """The view of one service."""
     spec, count = service.spec, count_of(look, service)
     down = "" if count.ready else why_down_in_pause(look, service)
-    why = why_not(service, count) + _cause(look, service)
+    why = why_not(look, service, count) + _cause(look, service)
     return ServiceView(
         environment=service.key.environment,
         app=service.key.app,
@@ -175,16 +176,17 @@ def _kept(look: Look, service: Service) -> Callable[[ReplicaKey], bool]:
     return is_kept
 
 
-def why_not(service: Service, count: Count) -> str:
+def why_not(look: Look, service: Service, count: Count) -> str:
     """Why the service differs from its spec; empty if it does not."""
     if service.spec.is_job:
         short = max(0, count.desired - count.completed)
         return f"{short} of {count.desired} not completed{_colon(count.why)}" if short else ""
     if not service.is_open and not count.ready:
-        needs = service.spec.depends_on
-        return (
-            f"it waits for {'the services it depends on' if needs else 'its data, which is in use'}"
-        )
+        seen = survey(View(state=look.state), look.now)
+        if service.spec.depends_on and any(unmet(seen, service)):
+            return "it waits for the services it depends on"
+        if what := awaited(seen, service):
+            return f"it waits for {what}"
     short = count.desired - count.ready
     if short > 0:
         return f"{short} of {count.desired} not ready{_colon(count.why)}"

@@ -187,6 +187,15 @@ def waits_for(survey: Survey, service: Service) -> str | None:
     )
 
 
+def awaited(survey: Survey, service: Service) -> str:
+    """`waits_for` in short, as the words after "waits for"; empty if nothing."""
+    if names := dict.fromkeys(key.service for key, _ in unmet(survey, service)):
+        return ", ".join(names)
+    if why_work_waits(survey, service):
+        return "the release to be resumed"
+    return "its data, which is in use" if waits_for(survey, service) else ""
+
+
 def why_work_waits(survey: Survey, service: Service) -> str | None:
     """Work such as a migration does not begin while a person has paused its release. It has no old
     task that the pause could keep. Services that exchange data are opened together."""

@@ -124,10 +124,10 @@ def test_a_service_on_its_way_out_says_so_and_is_nobodys_problem() -> None:
     )
 
 
-def test_a_service_that_waits_for_its_data_says_so() -> None:
+def test_a_service_that_is_about_to_begin_waits_for_nothing() -> None:
     state = a_state_with(a_service(replicas=1, opened=0), a_replica("web/1"))
     (view,) = services(a_look(state), ALL)
-    assert view.message == "it waits for its data, which is in use"
+    assert view.message == "1 of 1 not ready"
 
 
 def test_a_service_that_waits_for_others_says_so() -> None:

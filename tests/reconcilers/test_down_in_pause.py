@@ -61,6 +61,6 @@ def test_a_renamed_service_is_down_until_the_release_is_resumed(tmp_path, needs,
 
 def test_a_service_that_starts_in_spite_of_the_pause_is_not_told_to_wait_for_it(tmp_path):
     cluster = renamed_and_paused(tmp_path, ["db"], lambda _: changed_server(1))
-    assert said(cluster) == (("shop.site: it waits for the services it depends on",), ["by test"])
+    assert said(cluster) == (("shop.site: it waits for its data, which is in use",), ["by test"])
     cluster.wait()
     assert said(cluster) == ((), ["by test"])
