@@ -58,3 +58,35 @@ def test_a_slow_reader_gets_the_end_of_the_output(*, answers_meanwhile: bool) ->
         return taken
 
     assert run(story()) == PIECES
+
+
+class Ended(Engine):
+    """Writes one piece."""
+
+    def __init__(self, text: bytes, pid: int) -> None:
+        super().__init__(answers_meanwhile=True)
+        self.left, self.rest = 0, b"\x01\0\0\0" + len(text).to_bytes(4, "big") + text
+        self.pid = pid
+
+    def exec_inspect(self, _: str) -> dict[str, object]:
+        return {"Running": False, "ExitCode": 126, "Pid": self.pid}
+
+
+@pytest.mark.parametrize("pid", [0, 7])
+@pytest.mark.parametrize(
+    "text",
+    [
+        b"cannot exec in a deleted state: unknown\r\n",
+        b"cannot exec in a stopped state: unknown\r\n",
+        b"OCI runtime exec failed: exec failed: cannot exec in a stopped container: unknown\r\n",
+    ],
+)
+def test_a_command_that_comes_after_the_end_of_its_container_says_so(text: bytes, pid: int) -> None:
+    engine = Ended(text, pid)
+
+    async def story() -> list[tuple[str, bytes]]:
+        command = Relayed(cast("Any", engine), "e", cast("Any", (engine, None)), tty=False)
+        return [piece async for piece in command.output()]
+
+    said = b"error: the command could not be started: the container has just ended\r\n"
+    assert run(story()) == [("stdout", text) if pid else ("stderr", said)]

@@ -5,6 +5,7 @@ import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from http import HTTPStatus
 from typing import Any
 
 import docker.errors
@@ -249,7 +250,13 @@ class DockerRuntime:
     ) -> Terminal:
         """Run a command in the container, with the settings of *hook*."""
         identity = await self._running(task)
-        return await Relayed.start(self._engine, identity, command, tty=tty, stdin=stdin, hook=hook)
+        start = Relayed.start(self._engine, identity, command, tty=tty, stdin=stdin, hook=hook)
+        try:
+            return await start
+        except RuntimeFailure as failure:
+            if failure.status == HTTPStatus.CONFLICT:  # it has ended, or was paused, meanwhile
+                raise RuntimeFailure("the container does not run") from failure
+            raise
 
     async def first_process(self, task: TaskId) -> tuple[int, str]:
         """The first process of the container, and the container ID."""

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import re
 import signal
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
@@ -26,6 +27,9 @@ AHEAD_BYTES_MAX: Final = 64 * 1024
 REST_BYTES_MAX: Final = 8 * 1024 * 1024
 """The same once the command has ended. The engine holds about 1.5 MB then."""
 END_POLL_SECONDS: Final = 0.25
+_TOO_LATE: Final = re.compile(rb"[\w :]*cannot exec in a (?:stopped|deleted) \w+: unknown\s*")
+"""What the engine writes in place of a command's output if the container has ended meanwhile."""
+_NOT_BEGUN: Final = b"error: the command could not be started: the container has just ended\r\n"
 
 
 class Command:
@@ -158,9 +162,19 @@ class Relayed(Command):
         self._reading = asyncio.ensure_future(
             run_until_first_ends(ahead.fill(super().output()), ahead.watch(self))
         )
-        while (piece := await ahead.take()) is not None:
+        piece = await ahead.take()
+        if piece is not None and _TOO_LATE.fullmatch(piece[1]) and await self._has_no_process():
+            piece = "stderr", _NOT_BEGUN
+        while piece is not None:
             yield piece
+            piece = await ahead.take()
         await self._reading
+
+    async def _has_no_process(self) -> bool:
+        """Whether the output cannot be that of the command, which may itself be `docker exec`."""
+        with contextlib.suppress(RuntimeFailure):
+            await self._inspect()
+        return not self._known.get("Pid")
 
     async def close(self) -> None:
         """Stop reading, close the streams, and end the command if it still runs."""
