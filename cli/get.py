@@ -9,7 +9,7 @@ import click
 from cli.columns import about
 from cli.completion import complete_name, completes
 from cli.formatting import local_time, plain
-from cli.naming import files_named, is_number, narrowed
+from cli.naming import files_named, is_number, narrowed, with_container_name
 from cli.other_tools import usual
 from cli.output import (
     as_json,
@@ -178,10 +178,11 @@ def get(
     )
 
     async def work(client: "Client") -> None:
+        meant = await with_container_name(client, query, name)
         if watch:
-            await watch_views(kind, _chosen(client.watch(query), kind, name), output)
+            await watch_views(kind, _chosen(client.watch(meant), kind, name), output)
             return
-        views = await client.get(query)
+        views = await client.get(meant)
         views = files_named(name, views) if kind in _FILES else views
         if name and not views and output in {"table", "wide"}:
             raise missing(kind, name, query.environment)
@@ -214,10 +215,11 @@ def events(scope: Scope, *, name: str, output: str, watch: bool, node: str, limi
     )
 
     async def work(client: "Client") -> None:
+        meant = await with_container_name(client, query, name)
         if watch:
-            await _for_ever(client, query, output)
+            await _for_ever(client, meant, output)
         else:
-            print_views("events", await client.get(query), output)
+            print_views("events", await client.get(meant), output)
 
     scope.run(work)
 

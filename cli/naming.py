@@ -1,11 +1,14 @@
 """Resolves names that users type: `web`, `shop.web`, `web/3`, and finds their app."""
 
 import re
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from cli.container_names import services_called
 from cli.queries import Query
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
+from orb.spec import DEFAULT_ENVIRONMENT
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -112,6 +115,8 @@ async def find_app(
     if found:
         names = ", ".join(f"{each}.{service}" for each in found)
         raise InvalidInput(f"{name!r} may be {names}", remedy=f"write {found[0]}.{service}")
+    if (full := await of_container_name(client, environment, name, changes=changes)) != name:
+        return Target(*full.rsplit(".", 1))
     await client.describe(environment, name)  # its error names similar objects or places
     raise NotFound(
         f"there is no app or service {name!r} in the environment {environment!r}",
@@ -208,6 +213,7 @@ async def from_here(client: "Client", environment: str, name: str, *, changes: b
     the manifest in this folder is that of shop. Raises NotFound if the manifest here declares the
     service, but only other apps in the cluster have it. With *changes*, an unreadable manifest
     raises InvalidInput, and the app of another project Conflict."""
+    name = await of_container_name(client, environment, name, changes=changes)
     if _CONTAINER.fullmatch(name):
         name = await _replica_of_container(client, environment, name)
     name = dotted(name)
@@ -220,6 +226,42 @@ async def from_here(client: "Client", environment: str, name: str, *, changes: b
     if meant and changes:
         await _refuse_service_of_other_project(client, environment, Target(meant, service))
     return f"{meant}.{name}" if meant and len(apps) > 1 else name
+
+
+async def of_container_name(
+    client: "Client", environment: str, name: str, *, changes: bool = False
+) -> str:
+    """`shop.db` for the `container_name` of that service, also before `/1`; else *name*. Raises
+    like `from_here`, and InvalidInput if it is ambiguous."""
+    own, slash, number = name.partition("/")
+    if not own or (slash and not is_number(number)):
+        return name
+    found = await services_called(client, environment, own)
+    if not found:
+        return name
+    environment = environment or DEFAULT_ENVIRONMENT
+    app = _choose_app(
+        sorted({view.app for view in found}), found[0].name, environment, changes=changes
+    )
+    with suppress(OrbError):
+        here = _of_manifest(environment)
+        if here is not None and here.app != app and own in {here.app, *here.services}:
+            return name  # the user means what is declared here, and that does not run
+    services = sorted({Target(view.app, view.name) for view in found if app in {"", view.app}})
+    names = [".".join(one) for one in services]
+    if len(names) > 1:
+        raise InvalidInput(f"{own!r} may be {', '.join(names)}", remedy=f"write {names[0]}")
+    if changes:
+        await _refuse_service_of_other_project(client, environment, services[0])
+    return f"{names[0]}{slash}{number}"
+
+
+async def with_container_name(client: "Client", query: Query, name: str) -> Query:
+    """The query that was `narrowed` to *name*, for its service if that is a `container_name`."""
+    if not query.service or query.stale or query.app not in {"", name.rpartition(".")[0]}:
+        return query
+    full = await of_container_name(client, query.environment, name)
+    return query if full == name else narrowed(query, full)
 
 
 async def _replica_of_container(client: "Client", environment: str, name: str) -> str:

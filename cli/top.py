@@ -9,7 +9,7 @@ from cli.columns import Column, table_of
 from cli.completion import complete_name, completes
 from cli.formatting import cpus, memory, now, per_second
 from cli.get import Kind, missing, warn_of_idle_node
-from cli.naming import narrowed
+from cli.naming import narrowed, with_container_name
 from cli.output import (
     JSON_VERSION,
     Json,
@@ -168,15 +168,16 @@ def top(scope: Scope, *, what: str, name: str, output: str, watch: bool, node: s
     query = narrowed(Query(kind=what, environment=environment, node=node), name)
 
     async def work(client: "Client") -> None:
+        meant = await with_container_name(client, query, name)
         if not watch:
-            found = await _fetch_usage(client, query)
+            found = await _fetch_usage(client, meant)
             if name and not found and output == "table":
                 raise missing(what, name, environment)
             _print(what, found, output)
             return
         screen = Screen()
         is_first = True
-        async for views in client.watch_top(query):
+        async for views in client.watch_top(meant):
             if output == "table":
                 screen.draw(table_of(COLUMNS[what], views, now()))
             elif output == "csv":
