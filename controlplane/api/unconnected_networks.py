@@ -1,7 +1,9 @@
 """Problems of containers on networks that Orb does not connect between nodes, from what the nodes
 report: `macvlan`, `ipvlan`, and bridges that the engine closes."""
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import cache
+from typing import NamedTuple
 
 from controlplane.api.look import Look
 from controlplane.api.nodes import listed, natural
@@ -14,6 +16,16 @@ from orb.lifecycle import NodeStatus, TaskState
 from orb.work import LanAddress
 
 Found = Sequence[tuple[NodeName, LanAddress]]
+Networks = frozenset[tuple[str, str]]
+"""The name of each, and the app that has it; empty: apps share it."""
+
+
+class _Member(NamedTuple):
+    """A service on a closed network."""
+
+    nodes: Collection[NodeName]
+    networks: Networks
+    """Those that connect nodes."""
 
 
 def problems(look: Look) -> Iterator[str]:
@@ -28,8 +40,9 @@ def problems(look: Look) -> Iterator[str]:
     for node, usage in told:
         for one in usage.shut_in:
             closed.setdefault(f"/{one.network}", {})[one.replica.owner, node] = None
-    for network in sorted(closed):
-        if apart := next(_apart(look.state, network, closed[network], closed), ""):
+    members = _members(look.state, closed) if closed else {}
+    for network in sorted(members):
+        if apart := next(_apart(look.state, network, closed[network], members[network]), ""):
             yield apart
 
 
@@ -76,27 +89,42 @@ def _of_ports(look: Look, found: Found) -> Iterator[str]:
             )
 
 
+def _members(state: State, closed: Collection[str]) -> Mapping[str, Mapping[ServiceKey, _Member]]:
+    """The services on each closed network that run somewhere."""
+    found: dict[str, dict[ServiceKey, _Member]] = {}
+    for key in sorted(state.services):
+        names = networks_of(state.services[key])
+        if (inside := [one for one in names if one in closed]) and (nodes := _nodes_of(state, key)):
+            others = frozenset(
+                (one, "" if one == DEFAULT_NETWORK or one.startswith("/") else key.app)
+                for one in names
+                if one not in closed
+            )
+            for network in inside:
+                found.setdefault(network, {})[key] = _Member(nodes, others)
+    return found
+
+
 def _apart(
     state: State,
     network: str,
     inside: Collection[tuple[ServiceKey, NodeName]],
-    closed: Collection[str],
+    members: Mapping[ServiceKey, _Member],
 ) -> Iterator[str]:
     """The services that those *inside* of a closed network lack on their node, and reach in no
     other way. A global service is on all nodes for the sake of its callers there."""
-    on_it = {key: networks_of(one) for key, one in state.services.items()}
-    on_it = {key: names for key, names in sorted(on_it.items()) if network in names}
-    nodes = {key: _nodes_of(state, key) for key in on_it}
+
+    @cache  # many replicas ask the same
+    def strangers(environment: str, networks: Networks) -> Sequence[ServiceKey]:
+        found = (key for key, one in members.items() if networks.isdisjoint(one.networks))
+        return [key for key in found if key.environment == environment]
+
     for key, node in inside:
-        if node not in nodes.get(key, ()) or state.services[key].spec.is_global:
+        member = members.get(key)
+        if member is None or node not in member.nodes or state.services[key].spec.is_global:
             continue
-        for other, there in nodes.items():
-            if not there or node in there or other.environment != key.environment:
-                continue
-            common = {*on_it[key]}.intersection(on_it[other]).difference(closed)
-            if key.owner != other.owner:
-                common = {one for one in common if one == DEFAULT_NETWORK or one.startswith("/")}
-            if not common:
+        for other in strangers(key.environment, member.networks):
+            if node not in (there := members[other].nodes):
                 yield (
                     f"{_name(key)} on {node} and {_name(other)} on {min(there, key=natural)} do "
                     f"not reach each other: the internal network {network[1:]} of {node} leads to "

@@ -1,5 +1,6 @@
 """What `status` says of containers on networks that Orb does not connect between nodes."""
 
+from cProfile import Profile
 from dataclasses import replace
 from pathlib import Path
 
@@ -130,3 +131,33 @@ def test_services_that_share_only_a_closed_bridge_on_different_nodes_are_named(
     look = replace(a_look(a_shop(tmp_path, web, db, db_on, ready=False)), usage=usage)
 
     assert list(problems(look)) == [APART] * is_told
+
+
+def test_the_work_grows_with_the_number_of_services_and_not_with_its_square(tmp_path: Path) -> None:
+    """`status` holds up the leader."""
+    web = a_shop(tmp_path, "networks: [back, default]").services[a_service_key()].spec
+
+    def calls(count: int) -> int:
+        names = {NodeName(f"n{n}"): f"web{n}" for n in range(count)}
+        state = a_state_with(
+            *map(a_node, names),
+            *(a_service(name, spec=replace(web, name=name)) for name in names.values()),
+            *(
+                a_task(n, f"{name}/1", node=node, state=TaskState.RUNNING)
+                for n, (node, name) in enumerate(names.items(), 1)
+            ),
+        )
+        usage = {
+            node: Usage(
+                shut_in=tuple(
+                    ShutIn(replica=a_replica_key(f"{name}/1"), network=network)
+                    for network in ("back", f"only-{name}")
+                )
+            )
+            for node, name in names.items()
+        }
+        look, profile = replace(a_look(state), usage=usage), Profile()
+        assert profile.runcall(list, problems(look)) == []
+        return sum(one.callcount for one in profile.getstats())
+
+    assert calls(100) < 2.5 * calls(50)
