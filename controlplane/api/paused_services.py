@@ -3,26 +3,24 @@
 from collections.abc import Sequence
 
 from controlplane.api.former_secrets import before_new_secrets
-from controlplane.api.look import Look, option_for
+from controlplane.api.look import option_for
 from controlplane.api.nodes import listed
 from controlplane.reconcilers.dependencies import unmet, why_work_waits
 from controlplane.reconcilers.replica_tasks import ended_by_itself
 from controlplane.reconcilers.survey import Survey
-from controlplane.reconcilers.survey import look as survey_of
 from controlplane.reconcilers.updated import keeps_new_version
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import HELD, last_done
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.predecessors import awaited_by
 from controlplane.state.tables import Service, Task
-from controlplane.state.view import View
 from orb.lifecycle import TaskState
 
 
-def why_down_in_pause(look: Look, service: Service) -> str:
+def why_down_in_pause(survey: Survey, service: Service) -> str:
     """The cause and the remedy if the service has no task, and gets none before its release is
     resumed; else empty. A renamed service is down then if its predecessor has stopped."""
-    state, app = look.state, look.state.apps.get(service.key.owner)
+    state, app = survey.state, survey.state.apps.get(service.key.owner)
     if app is None or service.is_open or not state.releases[app.key][app.release].paused_by:
         return ""
     tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
@@ -30,7 +28,7 @@ def why_down_in_pause(look: Look, service: Service) -> str:
         return ""
     if awaited_by(state, service):
         return ""
-    held = _held_dependency(survey_of(View(state=state), look.now), service)
+    held = _held_dependency(survey, service)
     if held is None:
         return ""
     resume = f"orbctl rollout resume {app.key.app}{option_for(state, app.key.environment)}"

@@ -224,7 +224,7 @@ def _view(
     count, rollout, at_step = count_of(look, service), service.rollout, is_in_steps(service)
     why = StateReason(release.message, release.message)
     why = why if release.message else _obstacle(look, service, release)
-    down = "" if count.ready else why_down_in_pause(look, service)
+    down = "" if count.ready else why_down_in_pause(survey, service)
     if count.ready < count.desired:
         down = down or why_no_return(survey, service)
     return RolloutView(

@@ -15,6 +15,7 @@ from controlplane.api.traffic import (
     troubles_of_service,
 )
 from controlplane.reconcilers.dependencies import awaited, unmet
+from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey
 from controlplane.reconcilers.unhealthy import fail_together, likely_causes
 from controlplane.routing.derive import names_of
@@ -49,21 +50,25 @@ class Count:
 
 def services(look: Look, wanted: Filter) -> Iterator[ServiceView]:
     """The requested services, by name; each view is made when it is consumed."""
+    seen, index = survey(View(state=look.state), look.now), look.state.index
     for key in wanted.services(look.state):
+        if index != look.state.index:  # it changes while a long list is made
+            seen, index = survey(View(state=look.state), look.now), look.state.index
         service = look.state.services.get(key)
         if service is not None and wanted.name in {"", key.service}:
             try:
-                view = service_view(look, service)
+                view = service_view(look, service, seen)
             except Exception as error:  # noqa: BLE001 - one faulty record must not hide the others
                 view = _without_details(service, reported(error, "/".join(key)))
             yield view
 
 
-def service_view(look: Look, service: Service) -> ServiceView:
-    """The view of one service."""
+def service_view(look: Look, service: Service, seen: Survey | None = None) -> ServiceView:
+    """The view of one service. A list shares what it has *seen*: a survey may read all tasks."""
+    seen = seen or survey(View(state=look.state), look.now)
     spec, count = service.spec, count_of(look, service)
-    down = "" if count.ready else why_down_in_pause(look, service)
-    why = why_not(look, service, count) + _cause(look, service)
+    down = "" if count.ready else why_down_in_pause(seen, service)
+    why = why_not(seen, service, count) + _cause(look, service)
     return ServiceView(
         environment=service.key.environment,
         app=service.key.app,
@@ -176,13 +181,12 @@ def _kept(look: Look, service: Service) -> Callable[[ReplicaKey], bool]:
     return is_kept
 
 
-def why_not(look: Look, service: Service, count: Count) -> str:
+def why_not(seen: Survey, service: Service, count: Count) -> str:
     """Why the service differs from its spec; empty if it does not."""
     if service.spec.is_job:
         short = max(0, count.desired - count.completed)
         return f"{short} of {count.desired} not completed{_colon(count.why)}" if short else ""
     if not service.is_open and not count.ready:
-        seen = survey(View(state=look.state), look.now)
         if service.spec.depends_on and any(unmet(seen, service)):
             return "it waits for the services it depends on"
         if what := awaited(seen, service):

@@ -38,6 +38,7 @@ from controlplane.state.diffs import by_name
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import (
     PROVEN_FIRST_RULES,
+    data_of,
     is_off,
     last_done,
 )
@@ -193,6 +194,8 @@ def awaited(survey: Survey, service: Service) -> str:
         return ", ".join(names)
     if why_work_waits(survey, service):
         return "the release to be resumed"
+    if not data_of(service.spec.task) and (former := awaited_by(survey.state, service)):
+        return f"{', '.join(former)} to stop"  # it takes over ports
     return "its data, which is in use" if waits_for(survey, service) else ""
 
 
