@@ -14,19 +14,18 @@ async def services_called(client: "Client", environment: str, name: str) -> "lis
     Network aliases do not count: many apps have a `db`. Raises OrbError."""
     app, _, service = name.rpartition(".")
     query = Query(kind="services", environment=environment, app=app, service=service)
-    if any(view.name == service for view in await client.services(query)):
+    if any(view.name == service or view.app == name for view in await client.services(query)):
+        return []
+    if await client.nodes(name):  # before the list of all services, which may be long
         return []
     views = await client.services(Query(kind="services", environment=environment))
     if any(view.app == name for view in views):
         return []
-    found = [
+    return [
         view
         for view in views
         if name.lower().rstrip(".") in view.names and await _is_called(client, view, name)
     ]
-    if found and await client.get(Query(kind="nodes", name=name)):
-        return []
-    return found
 
 
 async def _is_called(client: "Client", view: "ServiceView", name: str) -> bool:

@@ -1,7 +1,6 @@
 """Resolves names that users type: `web`, `shop.web`, `web/3`, and finds their app."""
 
 import re
-from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -115,8 +114,6 @@ async def find_app(
     if found:
         names = ", ".join(f"{each}.{service}" for each in found)
         raise InvalidInput(f"{name!r} may be {names}", remedy=f"write {found[0]}.{service}")
-    if (full := await of_container_name(client, environment, name, changes=changes)) != name:
-        return Target(*full.rsplit(".", 1))
     await client.describe(environment, name)  # its error names similar objects or places
     raise NotFound(
         f"there is no app or service {name!r} in the environment {environment!r}",
@@ -232,22 +229,28 @@ async def of_container_name(
     client: "Client", environment: str, name: str, *, changes: bool = False
 ) -> str:
     """`shop.db` for the `container_name` of that service, also before `/1`; else *name*. Raises
-    like `from_here`, and InvalidInput if it is ambiguous."""
+    InvalidInput if it is ambiguous. With *changes* it raises like `from_here`, also for every app
+    but that of the manifest here: this may declare the same name for a service that does not
+    run."""
     own, slash, number = name.partition("/")
-    if not own or (slash and not is_number(number)):
-        return name
-    found = await services_called(client, environment, own)
+    may_be_one = own and (not slash or is_number(number))
+    found = await services_called(client, environment, own) if may_be_one else []
     if not found:
         return name
     environment = environment or DEFAULT_ENVIRONMENT
-    app = _choose_app(
-        sorted({view.app for view in found}), found[0].name, environment, changes=changes
-    )
-    with suppress(OrbError):
-        here = _of_manifest(environment)
-        if here is not None and here.app != app and own in {here.app, *here.services}:
+    services = sorted({Target(view.app, view.name) for view in found})
+    first = ".".join(services[0])
+    if (here := _if_readable(environment, own, first, changes=changes)) is not None:
+        if mine := [one for one in services if one.app == here.app]:
+            services = mine
+        elif own in {here.app, *here.services}:
             return name  # the user means what is declared here, and that does not run
-    services = sorted({Target(view.app, view.name) for view in found if app in {"", view.app}})
+        elif changes:
+            raise NotFound(
+                f"{own!r} is the container_name of {first}, but the manifest here is that of "
+                f"{here.app}",
+                remedy=f"if you mean that service, write {first}",
+            )
     names = [".".join(one) for one in services]
     if len(names) > 1:
         raise InvalidInput(f"{own!r} may be {', '.join(names)}", remedy=f"write {names[0]}")
@@ -257,11 +260,15 @@ async def of_container_name(
 
 
 async def with_container_name(client: "Client", query: Query, name: str) -> Query:
-    """The query that was `narrowed` to *name*, for its service if that is a `container_name`."""
-    if not query.service or query.stale or query.app not in {"", name.rpartition(".")[0]}:
+    """The query that was `narrowed` to *name*, for its service if that is a `container_name`.
+    The past of a removed service with that name takes precedence."""
+    is_of_now = not (query.stale or query.at)
+    if not (query.service and is_of_now) or query.app not in {"", name.rpartition(".")[0]}:
         return query
     full = await of_container_name(client, query.environment, name)
-    return query if full == name else narrowed(query, full)
+    if full == name or (query.kind == "events" and await client.get(query)):
+        return query
+    return narrowed(query, full)
 
 
 async def _replica_of_container(client: "Client", environment: str, name: str) -> str:
@@ -282,16 +289,7 @@ def _choose_app(apps: list[str], service: str, environment: str, *, changes: boo
     """The app of *apps* that is meant: that of the manifest here, else the only one; empty if
     ambiguous. Raises NotFound if the manifest declares the service in another app, so that a
     command does not affect the wrong one."""
-    try:
-        here = _of_manifest(environment)
-    except OrbError as error:
-        if changes:
-            raise InvalidInput(
-                f"{service!r} may be that of the manifest here, which cannot be read: "
-                f"{error.message}",
-                remedy=f"correct it, or write {apps[0]}.{service}",
-            ) from None
-        here = None
+    here = _if_readable(environment, service, f"{apps[0]}.{service}", changes=changes)
     if here is not None and here.app in apps:
         return here.app
     if here is not None and service in here.services:
@@ -301,6 +299,19 @@ def _choose_app(apps: list[str], service: str, environment: str, *, changes: boo
             remedy=f"write {apps[0]}.{service} for the service of {apps[0]}",
         )
     return apps[0] if len(apps) == 1 else ""
+
+
+def _if_readable(environment: str, name: str, full: str, *, changes: bool) -> "Declared | None":
+    """Like `_of_manifest`, but only a command that *changes* *name* needs a readable manifest."""
+    try:
+        return _of_manifest(environment)
+    except OrbError as error:
+        if changes:
+            raise InvalidInput(
+                f"{name!r} may be that of the manifest here, which cannot be read: {error.message}",
+                remedy=f"correct it, or write {full}",
+            ) from None
+        return None
 
 
 def _of_manifest(environment: str) -> "Declared | None":

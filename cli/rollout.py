@@ -11,7 +11,7 @@ from cli.columns import view_table
 from cli.completion import complete_name
 from cli.formatting import coloured, local_time, now, plain
 from cli.kept_services import finished_services
-from cli.naming import find_app, split_release
+from cli.naming import find_app, of_container_name, split_release
 from cli.older_servers import failed_replica
 from cli.output import document_option, listing, print_document, print_views, single
 from cli.queries import KEPT_MAX, AppliedRelease, Query
@@ -180,7 +180,8 @@ def restart(
     environment = scope.environment
 
     async def work(client: "Client") -> None:
-        found = [await find_app(client, environment, name, changes=True) for name in names or ("",)]
+        meant = [await of_container_name(client, environment, one, changes=True) for one in names]
+        found = [await find_app(client, environment, name, changes=True) for name in meant or ("",)]
         apps = {each.app for each in found}
         if len(apps) > 1:
             raise InvalidInput(f"these services belong to several apps: {', '.join(sorted(apps))}")
