@@ -5,7 +5,14 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.fitting import fits_after
 from controlplane.reconcilers.survey import Survey
-from controlplane.state.former_revisions import data_of, folders_of, is_off, own_name, volumes_of
+from controlplane.state.former_revisions import (
+    data_of,
+    folders_of,
+    is_off,
+    is_outgoing,
+    own_name,
+    volumes_of,
+)
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey
 from orb.lifecycle import Desired, NodeStatus
@@ -17,12 +24,16 @@ def data_in_use(survey: Survey, service: Service) -> str | None:
     """The reason to wait if another task may still write to the service's data without sharing it:
     that of a service that was removed, was renamed, or no longer has the volume.
 
-    This includes tasks on a silent node, until the node is given up.
+    This includes tasks on a silent node, until the node is given up. A service that another app
+    removes is started again until that release is done, so it counts also while it is down.
     """
     task = next(holders_of_data(survey, service), None)
     if task is None:
         return None
-    return f"waits for {_named_for(service, task)} to stop, which still has its data"
+    name = _named_for(service, task)
+    if _is_away(survey, task):
+        return f"waits for the release that removes {name}, which could start again with its data"
+    return f"waits for {name} to stop, which still has its data"
 
 
 def holders_of_data(survey: Survey, service: Service) -> Iterator[Task]:
@@ -144,11 +155,22 @@ def _holders(
     survey: Survey, service: Service, wanted: Collection[str], tasks: Iterable[Task]
 ) -> Iterator[Task]:
     for task in tasks:
-        node = survey.node_of(task)
-        if node is None or node.status is NodeStatus.DOWN:
+        if _is_away(survey, task) and not _comes_back(survey, service, task):
             continue
         if any(each in wanted for each in _held(survey, service, task)):
             yield task
+
+
+def _is_away(survey: Survey, task: Task) -> bool:
+    node = survey.node_of(task)
+    return node is None or node.status is NodeStatus.DOWN
+
+
+def _comes_back(survey: Survey, service: Service, task: Task) -> bool:
+    """Whether another app keeps the replica of the task until its release has removed it."""
+    owner = task.replica.owner
+    is_removed = owner.owner != service.key.owner and is_outgoing(survey.state, owner)
+    return is_removed and any(one.id == task.id for one in survey.about_to_leave)
 
 
 def _named_for(service: Service, task: Task) -> str:

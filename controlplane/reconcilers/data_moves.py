@@ -224,12 +224,13 @@ def leaving(
 ) -> Iterator[Task]:
     """The wanted tasks of a replica with a volume that has the same name in all apps, if the newest
     version of their service has it no longer, or a release removes the service. A task that has
-    failed counts too, until the next one replaces it. *keeps* tells whether there will be one."""
+    failed counts too, until the next one replaces it; of a removed service, so does any last task.
+    *keeps* tells whether there will be a next one."""
     used = _with_own_name(place.service.spec.task)
     is_removed = is_outgoing(state, place.service.key)
-    last = place.last
-    has_failed = last is not None and ended_by_itself(last) and not is_over(place, now)
-    returns = has_failed and keeps(place.service, place.replica)
+    last = place.stopping[-1] if is_removed and place.stopping else place.last
+    is_followed = last is not None and (is_removed or ended_by_itself(last))
+    returns = is_followed and not is_over(place, now) and keeps(place.service, place.replica)
     for task in place.wanted or ((last,) if last is not None and returns else ()):
         has = _with_own_name(state.spec_of(task))
         if has and (is_removed or not has <= used):
