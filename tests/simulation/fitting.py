@@ -15,11 +15,12 @@ from orb.spec import PublishMode, TaskSpec
 def fits_nowhere(state: State, service: Service, task: Task) -> bool:
     """Whether no node fits the successor of a task, so that the old one stays. Its data may be on a
     node that its new constraints exclude, that has too many of its replicas or too little room, or
-    where another task uses its port. The same applies to the data of the tasks that join it."""
+    where another task uses its port. The same applies to the data of the tasks that join it, and of
+    those that it joins."""
     placement, suitability = service.spec.task.placement, Suitability(state.nodes)
     home, most = home_of(state, task, service.spec.task), placement.max_replicas_per_node
     there = [each for each in state.replicas_in(service.key) if each.home == home]
-    bound = {home, *_homes_of_followers(state, task.replica)} - {None}
+    bound = {home, *_homes_of_joined(state, task.replica)} - {None}
     if home is not None and most and len(there) > most:
         return True
     if home is not None and has_data_elsewhere(state, service, task, home):
@@ -149,11 +150,11 @@ def _homes_of_sharers(state: State, key: ReplicaKey) -> set[NodeName | None]:
     return {one.home for one in others if one.key.owner != key.owner} - {None}
 
 
-def _homes_of_followers(state: State, key: ReplicaKey) -> Iterator[NodeName | None]:
-    for follower in colocation.followers(state, key):
-        service = state.services.get(follower.owner)
-        if service is not None and service.is_stateful and follower in state.replicas:
-            yield state.replicas[follower].home
+def _homes_of_joined(state: State, key: ReplicaKey) -> Iterator[NodeName | None]:
+    for other in (*colocation.followers(state, key), *colocation.leaders(state, key)):
+        service = state.services.get(other.owner)
+        if service is not None and service.is_stateful and other in state.replicas:
+            yield state.replicas[other].home
 
 
 def _has_room(state: State, spec: TaskSpec, replica: ReplicaKey, node: Node) -> bool:

@@ -2,6 +2,7 @@
 
 from controlplane.reconcilers.replica_tasks import has_succeeded
 from controlplane.state import colocation
+from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State, Task
 from orb.ids import NodeName, ServiceKey, TaskId
@@ -30,6 +31,7 @@ class Inherited:
                     is_due = not (
                         _may_begin_apart(state, task, volume)
                         or is_shared_at(state, task, volume.partition(".")[2])
+                        or _is_on_every_node(state, task, volume.partition(".")[2])
                         or _has_work_of_others(state, task, volume.partition(".")[2])
                     )
                     if is_due and _must_follow(state, service, task, used):
@@ -64,6 +66,18 @@ def is_shared_at(state: State, task: Task, volume: str) -> bool:
         and one.replica.owner.owner == owner.owner
         and volume in state.spec_of(one).local_volumes
         for one in state.tasks_at(task.node)
+    )
+
+
+def _is_on_every_node(state: State, task: Task, volume: str) -> bool:
+    """Whether a global service of the app shares the volume: each node has data of its own, and the
+    numbers of its replicas mean nothing to others."""
+    app = task.replica.owner.owner
+    services = (state.services[ServiceKey(*app, one)] for one in state.services_of_app.get(app, ()))
+    return any(
+        one.spec.is_global and volume in one.spec.task.local_volumes
+        for one in services
+        if not is_outgoing(state, one.key)
     )
 
 
