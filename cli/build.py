@@ -7,7 +7,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from enum import Enum
@@ -91,9 +91,14 @@ def jobs(loaded: Loaded, *, everything: bool) -> list[Job]:
     return list(_in_order({name: _job(services[name], builds[name]) for name in names}, needs))
 
 
-def build_all(work: Sequence[Job], at: str, given_up: Event | None = None) -> Mapping[str, str]:
+def build_all(
+    work: Sequence[Job],
+    at: str,
+    given_up: Event | None = None,
+    made: Callable[[Job, str], None] = lambda _job, _identity: None,
+) -> Mapping[str, str]:
     """Build the images one after the other on the engine *at*; returns the identity of each by its
-    name. Stops when *given_up* is set.
+    name, and tells *made* at once, because a later build may fail. Stops when *given_up* is set.
 
     Raises NotFound, InvalidInput, Unavailable, Failed.
     """
@@ -106,7 +111,10 @@ def build_all(work: Sequence[Job], at: str, given_up: Event | None = None) -> Ma
     images = {job.service: job.image for job in work}
     command = (program, *program_options(at))
     until = given_up or Event()
-    identities = [_build_image(command, job, images, builder, until) for job in work]
+    identities = []
+    for job in work:
+        identities.append(_build_image(command, job, images, builder, until))
+        made(job, identities[-1])
     for warning in overwritten(work, identities):
         note(warning)
     return dict(zip((job.image for job in work), identities, strict=True))

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from cli.engine import LocalImage
 from cli.queries import ImageAnswer, ImageQuestion
 from cli.screen import note
-from orb.images import digest_in, is_identity, names_host, short
+from orb.images import digest_in, full_name, is_identity, names_host, repository_of, short, with_tag
 
 
 class RunningImage(NamedTuple):
@@ -41,7 +41,7 @@ class Pin:
     if_private: "Pin | None" = None
     """What it is if its registry has it, but shows it only after a login."""
     is_shadowed: bool = False
-    """Whether it is what runs, and Orb has given its name on the nodes to another image."""
+    """Whether it is what runs, and Orb has given its name to another image."""
 
     @property
     def local(self) -> LocalImage | None:
@@ -52,6 +52,11 @@ class Pin:
         """Whether the pin *other* means this image, by its ID or by a registry's digest."""
         known = (self.source.identity, *self.source.digests) if self.source else ()
         return _digest(other) in map(_digest, (self.digest, *known))
+
+
+def normal_name(image: str) -> str:
+    """The same for all spellings of a name: `app` is `docker.io/library/app:latest`."""
+    return full_name(image) + with_tag(image).removeprefix(repository_of(image))
 
 
 def may_be_outdated(question: ImageQuestion, pin: Pin, running: str) -> bool:
@@ -118,6 +123,11 @@ def note_other_build(
         note(
             f"warning: {image}: {short(pin.digest)} of the nodes replaces the image that runs; "
             "all environments share this name, so it may be the build of another one"
+        )
+    elif is_identity(pin.digest) and is_own and not running:
+        note(
+            f"warning: {image}: using {short(pin.digest)} of the nodes, which may be the build of "
+            "another environment; `apply --build` builds it for this one"
         )
 
 

@@ -1,18 +1,22 @@
 """Resolves the images of an app to exact digests before it is applied."""
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from threading import Event
 from typing import TYPE_CHECKING
 
 from cli import build, engine
+from cli.build_records import BuildRecord, Purpose, remember, settings_of
+from cli.earlier_builds import EarlierBuilds
 from cli.image_choice import (
     Pin,
     RunningImage,
     chosen,
     may_be_outdated,
     may_be_replaced,
+    normal_name,
     note_other_build,
     of_cluster,
     over_copy_of_nodes,
@@ -25,7 +29,6 @@ from cli.screen import note
 from orb.errors import InvalidInput, NotFound, Unavailable
 from orb.images import (
     digest_in,
-    full_name,
     host_of,
     names_host,
     registry_pins,
@@ -33,6 +36,7 @@ from orb.images import (
     with_tag,
 )
 from orb.spec import AppSpec, ServiceSpec
+from orb.tls import Credentials, cluster_mark
 
 if TYPE_CHECKING:
     from cli.client import Client
@@ -40,6 +44,7 @@ if TYPE_CHECKING:
 
 _Running = Mapping[str, RunningImage]
 """The image that each service of the app has now."""
+_Made = Callable[[build.Job, str], None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,7 +84,8 @@ async def resolve_images(
     at = engine.host()
     if options.only_look and (names := [name for name, one in loaded.builds.items() if one.always]):
         note(f"`apply` will build {', '.join(sorted(names))}: the plan cannot show the result")
-    built = _Built() if options.only_look else await _build_cancellable(loaded, options, at)
+    made = partial(_remember, client, environment, loaded)
+    built = _Built() if options.only_look else await _build_cancellable(loaded, options, at, made)
     if not any(node.runtime == "docker" for node in nodes):
         if not nodes and loaded.builds and not options.push:
             note(
@@ -93,6 +99,10 @@ async def resolve_images(
     here = _Here(at, loaded, options, built)
     running = await _running(client, environment, loaded.app.name)
     found = await _find(client, environment, loaded, here, running)
+    if (loaded.whole or loaded).builds:
+        earlier = EarlierBuilds(at, loaded, _purpose(client, environment, loaded), running)
+        doubtful = {each: pin for each, pin in found.items() if not here.is_final(each, pin)}
+        found |= await asyncio.to_thread(earlier.checked, doubtful)
     for question, pin in found.items():
         if pin.local is not None and not options.only_look:
             await send_image(client, at, question.image, pin.local)
@@ -100,19 +110,35 @@ async def resolve_images(
     return replace(loaded.app, services=services)
 
 
-async def _build_cancellable(loaded: "Loaded", options: ImageOptions, at: str) -> _Built:
+def _purpose(client: "Client", environment: str, loaded: "Loaded") -> Purpose:
+    cluster = cluster_mark(Credentials.in_directory(client.context.certificates).ca)
+    return Purpose(cluster, environment, loaded.app.name)
+
+
+def _remember(
+    client: "Client", environment: str, loaded: "Loaded", job: build.Job, image: str
+) -> None:
+    purpose, settings = _purpose(client, environment, loaded), settings_of(job.build, loaded)
+    remember(_names_of([job]), image, BuildRecord(purpose, client.context.name, settings))
+
+
+async def _build_cancellable(
+    loaded: "Loaded", options: ImageOptions, at: str, made: _Made
+) -> _Built:
     """Like `_build_and_push`, but its thread stops when this is cancelled."""
     given_up = Event()
     try:
-        return await asyncio.to_thread(_build_and_push, loaded, options, at, given_up)
+        return await asyncio.to_thread(_build_and_push, loaded, options, at, given_up, made)
     finally:
         given_up.set()
 
 
-def _build_and_push(loaded: "Loaded", options: ImageOptions, at: str, given_up: Event) -> _Built:
+def _build_and_push(
+    loaded: "Loaded", options: ImageOptions, at: str, given_up: Event, made: _Made
+) -> _Built:
     """Build, and push if requested."""
     work = build.jobs(loaded, everything=options.build)
-    built = build.build_all(work, at, given_up)
+    built = build.build_all(work, at, given_up, made)
     pushed = build.to_push(loaded, work) if options.push else []
     if options.push and not work:
         note("warning: nothing is pushed: --push pushes only what --build builds")
@@ -121,19 +147,14 @@ def _build_and_push(loaded: "Loaded", options: ImageOptions, at: str, given_up: 
 
 
 def _names_of(work: Iterable[build.Job]) -> frozenset[str]:
-    return frozenset(_name(image) for job in work for image in (job.image, *job.build.tags))
-
-
-def _name(image: str) -> str:
-    """The same for all spellings of a name: `app` is `docker.io/library/app:latest`."""
-    return full_name(image) + with_tag(image).removeprefix(repository_of(image))
+    return frozenset(normal_name(image) for job in work for image in (job.image, *job.build.tags))
 
 
 def _pin_of(service: ServiceSpec, found: Mapping[ImageQuestion, Pin], running: _Running) -> Pin:
     """If what runs is kept, each service keeps its own: one name may stand for several images."""
     question = _question(service)
     pin, own = found[question], running.get(service.name)
-    if own is None or own.name != _name(question.image):
+    if own is None or own.name != normal_name(question.image):
         return pin
     if pin.is_shadowed and own.suits(question):
         return Pin(own.digest, own.platform)
@@ -183,7 +204,7 @@ async def _running(client: "Client", environment: str, app: str) -> _Running:
         return {}
     tasks = {service.name: service.task for service in now.services} if now else {}
     return {
-        service: RunningImage(_name(one.image), one.image_digest, task.placement.platform)
+        service: RunningImage(normal_name(one.image), one.image_digest, task.placement.platform)
         for service, task in tasks.items()
         if (one := task.container).image_digest
     }
@@ -210,12 +231,12 @@ async def _pins_of_registries(
     copies = [
         question
         for question, pin in found.items()
-        if may_be_outdated(question, pin, runs.get(_name(question.image), ""))
+        if may_be_outdated(question, pin, runs.get(normal_name(question.image), ""))
     ]
     answers = await ask_registries(client, environment, copies)
     pins = {}
     for question, here in found.items():
-        running = runs.get(_name(question.image), "")
+        running = runs.get(normal_name(question.image), "")
         if question in answers:
             pins[question] = chosen(question, here, running, answers[question])
         else:
@@ -233,7 +254,7 @@ async def _checked_copies(
     """Check the answers that may be older copies of the nodes. Servers give one if it was tagged on
     a node, or if the registry does not answer."""
     images = {
-        question: [one for one in running.values() if one.name == _name(question.image)]
+        question: [one for one in running.values() if one.name == normal_name(question.image)]
         for question in answers
     }
     runs = {question: [one.digest for one in images[question]] for question in answers}
@@ -256,17 +277,18 @@ class _Here:
         self._built = built
         whole = loaded.whole or loaded
         self._own = {
-            _name(service.task.container.image)
+            normal_name(service.task.container.image)
             for service in whole.app.services
             if service.name in whole.builds
         }
         """The images that can be built here."""
-        self._tags = {_name(tag) for one in whole.builds.values() for tag in one.tags}
+        self._tags = {normal_name(tag) for one in whole.builds.values() for tag in one.tags}
         """Their additional names."""
         self._build_places = {
             _question(service): loaded.builds[service.name].place
             for service in loaded.app.services
-            if service.name in loaded.builds and _name(service.task.container.image) in built.names
+            if service.name in loaded.builds
+            and normal_name(service.task.container.image) in built.names
         }
         """Where the builds of this command stand in the manifest."""
         self._from_here = options.from_here
@@ -280,14 +302,14 @@ class _Here:
 
     def builds(self, question: ImageQuestion) -> bool:
         """Whether the manifest builds the image."""
-        return _name(question.image) in self._own | self._tags
+        return normal_name(question.image) in self._own | self._tags
 
     def is_final(self, question: ImageQuestion, pin: Pin) -> bool:
         """Whether the command asks for this very image, so that no registry may replace it."""
         return self._is_required(question.image) or pin.digest in self._built.identities
 
     def _is_required(self, image: str) -> bool:
-        return self._from_here or _name(image) in self._built.names
+        return self._from_here or normal_name(image) in self._built.names
 
     def find(self, question: ImageQuestion) -> Pin | None:
         """Resolve the name here; None if it is missing or must not be resolved here. Raises
@@ -296,7 +318,7 @@ class _Here:
         if written := digest_in(image):
             return Pin(f"{repository_of(image)}@{written}")
         is_required = self._is_required(image)
-        is_ours = is_required or _name(image) in self._own
+        is_ours = is_required or normal_name(image) in self._own
         if (self._silent and not is_required) or (policy == "always" and not is_ours):
             return None
         try:
@@ -310,7 +332,7 @@ class _Here:
 
     def _pin_local_image(self, question: ImageQuestion) -> Pin | None:
         image, platform, _ = question
-        name = _name(image)
+        name = normal_name(image)
         local = engine.image(self._at, with_tag(image))
         if local is None:
             return None

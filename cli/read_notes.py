@@ -33,7 +33,7 @@ def unread(app: str, notes: "Iterable[Diagnostic]") -> "list[Diagnostic]":
     new = [key for key in found if key not in known]
     if new:
         with contextlib.suppress(OSError):
-            _write(path, [*known, *new][-READ_MAX:])
+            write_json(path, [*known, *new][-READ_MAX:])
     return [found[key] for key in new]
 
 
@@ -51,12 +51,13 @@ def _read(path: Path) -> dict[str, None]:
     return {}
 
 
-def _write(path: Path, keys: list[str]) -> None:
+def write_json(path: Path, value: object) -> None:
+    """Replace the file at once; only the user can read it. Raises OSError."""
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     handle, name = tempfile.mkstemp(dir=path.parent)
     try:
         with os.fdopen(handle, "w", encoding="utf-8") as file:
-            json.dump(keys, file)
+            json.dump(value, file)
         Path(name).replace(path)
     except OSError:
         Path(name).unlink(missing_ok=True)

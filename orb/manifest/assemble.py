@@ -55,6 +55,8 @@ class Assembly:
     """Variables that are used but not set, with the first place."""
     scopes: dict[Place, Variables] = field(default_factory=dict)
     """The variables that apply to names in included files whose contents come from variables."""
+    named: dict[Place, set[str]] = field(default_factory=dict)
+    """The variables that each text has asked for."""
     models: int = 0
     extensions: int = 0
     parsed: dict[Path, list[MapNode]] = field(default_factory=dict)
@@ -91,6 +93,7 @@ class Assembly:
         filled = interpolate(document, substitution, self.problems)
         for name, place in substitution.unset.items():
             self.unset.setdefault(name, place)
+        self.named |= substitution.named
         return filled if isinstance(filled, MapNode) else document
 
     # ---- include ----------------------------------------------------------------------------

@@ -49,6 +49,7 @@ def read_build(entries: Entries, context: Context) -> BuildSpec | None:
         dockerfile=text("dockerfile"),
         dockerfile_inline=text("dockerfile_inline"),
         args=_args(keys, context),
+        arg_variables=_arg_variables(keys, context),
         target=text("target"),
         labels=read_labels(keys.get("labels"), None, context),
         cache_from=words("cache_from"),
@@ -92,6 +93,13 @@ def _args(keys: Entries, context: Context) -> Mapping[str, str]:
         elif name in context.variables:
             found[name] = context.variables[name]
     return found
+
+
+def _arg_variables(keys: Entries, context: Context) -> Mapping[str, set[str]]:
+    return {
+        name: {name} if is_null(value) else context.named.get(value.place, set())
+        for name, _, value in (pairs(keys["args"].node) if "args" in keys else ())
+    }
 
 
 def _platforms(keys: Entries, asked: tuple[str, ...], context: Context) -> tuple[str, ...]:

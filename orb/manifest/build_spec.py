@@ -45,6 +45,8 @@ class BuildSpec:
     """Relative to the context, or an absolute path; empty: `Dockerfile`."""
     dockerfile_inline: str = ""
     args: Mapping[str, str] = field(default_factory=dict)
+    arg_variables: Mapping[str, set[str]] = field(default_factory=dict, compare=False)
+    """The variables that the value of each argument depends on."""
     target: str = ""
     labels: Mapping[str, str] = field(default_factory=dict)
     cache_from: tuple[str, ...] = ()

@@ -48,6 +48,8 @@ class Context:
     """Services that others wait for to complete."""
     disabled: dict[str, Place] = field(default_factory=dict)
     """Services that no enabled profile selects."""
+    named: dict[Place, set[str]] = field(default_factory=dict)
+    """The variables that each text has asked for."""
     builds: dict[str, BuildSpec] = field(default_factory=dict)
     """The build settings by service."""
     marks: dict[Steps, Place] = field(default_factory=dict)

@@ -33,6 +33,8 @@ class Substitution:
     """The inserted variables."""
     blank: dict[str, None] = field(default_factory=dict)
     """Variables in the last text that have neither a value nor a default."""
+    named: dict[Place, set[str]] = field(default_factory=dict)
+    """The variables that each text has asked for."""
 
     def text(self, template: str, place: Place, depth: int = 0) -> str:
         """*template* with its variables inserted. Raises InvalidInput with the reason."""
@@ -66,9 +68,10 @@ class Substitution:
     def _variable(self, name: str, place: Place) -> str:
         if name not in self.variables:
             self.unset.setdefault(name, place)
-        return self._value(name) or ""
+        return self._value(name, place) or ""
 
-    def _value(self, name: str) -> str | None:
+    def _value(self, name: str, place: Place) -> str | None:
+        self.named.setdefault(place, set()).add(name)
         value = self.variables.get(name)
         if value:
             self.used[name] = value
@@ -83,7 +86,7 @@ class Substitution:
         name, operator, rest = parsed[1], parsed[2], parsed[3]
         if operator is None:
             return self._variable(name, place)
-        value = self._value(name)
+        value = self._value(name, place)
         present = bool(value) if operator.startswith(":") else value is not None
         match operator[-1]:
             case "-":

@@ -150,6 +150,7 @@ def load(
     root = _assembled(assembly, documents, origin, name, named_after)
     given, scopes = Given(problems, files), assembly.scopes
     context = Context(problems, files, folder.absolute(), variables, given, scopes, here=here)
+    context.named.update(assembly.named)
     wanted = profiles or _listed_profiles(variables)
     app = _checked(read_app(name, root, wanted, context), context) if documents else None
     suggested = {} if app is None else note_proxied(app, context)

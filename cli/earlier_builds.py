@@ -1,0 +1,109 @@
+"""Checks earlier builds before they are deployed: all environments share the names of images, so
+the last build may be that of another one."""
+
+import contextlib
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from cli import engine
+from cli.build_records import BuildRecord, Purpose, read_records, settings_of
+from cli.image_choice import Pin, RunningImage, normal_name
+from cli.queries import ImageQuestion
+from cli.screen import note
+from orb.errors import Unavailable
+from orb.images import is_identity, short
+
+if TYPE_CHECKING:
+    from orb.manifest import Loaded
+
+
+class _Foreign(NamedTuple):
+    """A build for another environment."""
+
+    built_for: str
+    differences: Sequence[str]
+    """The settings that differ here."""
+    instead: RunningImage | None
+    """The image that runs, if it can stay."""
+
+
+class EarlierBuilds:
+    """The builds of this machine, as seen by a command for *purpose*."""
+
+    def __init__(
+        self, at: str, loaded: "Loaded", purpose: Purpose, running: Mapping[str, RunningImage]
+    ) -> None:
+        self._at = at
+        self._purpose = purpose
+        self._running = running
+        self._records = read_records()
+        self._settings: dict[str, list[Mapping[str, str]]] = {}
+        """Those of the manifest, by the name of the image."""
+        whole = loaded.whole or loaded
+        for service in whole.app.services:
+            if (build := whole.builds.get(service.name)) is not None:
+                for name in map(normal_name, (service.task.container.image, *build.tags)):
+                    self._settings.setdefault(name, []).append(settings_of(build, whole))
+
+    def checked(self, found: Mapping[ImageQuestion, Pin]) -> dict[ImageQuestion, Pin]:
+        """The running images that stay in place of *found* ones; warns of doubtful ones.
+
+        A build with the same settings is deployed: people promote what they have tested. If one has
+        other settings, none is, or the app would get only a part of the other version.
+        """
+        foreign = {each: one for each, pin in found.items() if (one := self._check(each, pin))}
+        keeps = any(one.differences and one.instead for one in foreign.values())
+        kept = {}
+        for question, (built_for, differences, instead) in foreign.items():
+            other = f", with other settings ({', '.join(differences)})" if differences else ""
+            why = f"was made for {built_for}{other}"
+            if keeps and instead:
+                platform = instead.platform if is_identity(instead.digest) else ""
+                kept[question] = Pin(instead.digest, platform, is_shadowed=True)
+                note(
+                    f"warning: {question.image}: keeping the image that runs, because the last "
+                    f"build {why}. `apply --build` builds it again; `apply --from-here` deploys "
+                    "the image of this machine"
+                )
+            else:
+                note(
+                    f"warning: {question.image}: using a build that {why}; `apply --build` builds "
+                    f"it for {self._purpose.environment}"
+                )
+        return kept
+
+    def _check(self, question: ImageQuestion, pin: Pin) -> _Foreign | None:
+        """The build, if it is foreign and new here. Warns if it replaces that of a colleague."""
+        name = normal_name(question.image)
+        runs = [one for one in self._running.values() if one.name == name]
+        if name not in self._settings or any(pin.is_same(one.digest) for one in runs):
+            return None
+        if (record := self._record(name, pin.digest)) is None:
+            return None
+        if record.purpose != self._purpose:
+            differences = min(map(record.differences, self._settings[name]), key=len)
+            usable = (one for one in runs if "@" in one.digest or one.suits(question))
+            return _Foreign(self._named(record), differences, next(usable, None))
+        if pin.local and runs and not any(self._record(name, one.digest) for one in runs):
+            note(
+                f"warning: {question.image}: the last build of this machine replaces "
+                f"{short(runs[0].digest)}, which was built elsewhere and may be newer; "
+                "`apply --build` builds the present files"
+            )
+        return None
+
+    def _record(self, name: str, digest: str) -> BuildRecord | None:
+        """The record of an image, also by its digest in a registry."""
+        if not is_identity(digest) and any(name == known for known, _ in self._records):
+            with contextlib.suppress(Unavailable):
+                if local := engine.image(self._at, digest):
+                    digest = local.identity
+        return self._records.get((name, digest))
+
+    def _named(self, record: BuildRecord) -> str:
+        cluster, environment, app = record.purpose
+        of_app = "" if app == self._purpose.app else f"the app {app} in "
+        where = (
+            "" if cluster == self._purpose.cluster else f" of another cluster ({record.context})"
+        )
+        return f"{of_app}the environment {environment}{where}"

@@ -1,0 +1,197 @@
+"""A plain `apply` notices that the last build of this machine was made for something else."""
+
+import json
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from orb.v1 import control_pb2 as pb
+from tests.cli.conftest import Orbctl
+from tests.cli.fake_control import FakeCluster
+from tests.cli.fake_engine import FakeEngine
+from tests.cli.test_image_choice import IMAGE, NEWER, OLDER, add_service, services_run
+from tests.cli.test_images import engine, program, rolled_out, write
+
+__all__ = ["engine", "rolled_out"]
+
+RUNS = f"sha256:{'f' * 64}"
+STAGING = "the environment staging"
+
+
+def keeps(why: str, image: str = IMAGE) -> str:
+    return (
+        f"warning: {image}: keeping the image that runs, because the last build was made for "
+        f"{why}. `apply --build` builds it again; `apply --from-here` deploys the image of this "
+        "machine"
+    )
+
+
+def uses(why: str) -> str:
+    return (
+        f"warning: {IMAGE}: using a build that was made for {why}; `apply --build` builds it for "
+        "prod"
+    )
+
+
+@dataclass
+class Laptop:
+    orbctl: Orbctl
+    cluster: FakeCluster
+    engine: FakeEngine
+    home: Path
+
+    def manifest(self, build: str, in_prod: str = "{}") -> None:
+        write(self.home, f"image: {IMAGE}", f"build: {build}")
+        Path("compose.prod.yaml").write_text(f"services: {{web: {{build: {in_prod}}}}}")
+
+    def build(self, environment: str, *words: str) -> str:
+        identity = self.engine.add(IMAGE, b"an image")
+        assert self.orbctl("apply", "-d", "--build", "-e", environment, *words).exit_code == 0
+        return identity
+
+    def to_prod(self, *words: str) -> tuple[list[str], list[str]]:
+        """The deployed images, and the warnings."""
+        result = self.orbctl("apply", "-d", "-e", "prod", *words)
+        assert result.exit_code == 0, result.stderr
+        services = self.cluster.asked("Apply")[-1].spec.services
+        warnings = [line for line in result.stderr.splitlines() if line.startswith("warning")]
+        return [one.task.container.image_digest for one in services], warnings
+
+
+@pytest.fixture
+def laptop(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    engine: FakeEngine,
+    home: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> Laptop:
+    program(home, monkeypatch)
+    services_run(cluster, {"web": RUNS})
+    return Laptop(orbctl, cluster, engine, home)
+
+
+@pytest.mark.parametrize(
+    ("in_prod", "differs"),
+    [
+        ("{target: small}", "target"),
+        ("{args: {API: prod, NEW: 1}}", "args.API, args.NEW"),
+        ("{args: !reset {}}", "args.API"),
+        ("{context: web}", "context"),
+        ("{dockerfile: Dockerfile.prod}", "dockerfile"),
+        ("{additional_contexts: {assets: prod}}", "additional_contexts.assets"),
+    ],
+)
+def test_a_build_with_the_settings_of_another_environment_does_not_replace_what_runs(
+    laptop: Laptop, in_prod: str, differs: str
+) -> None:
+    laptop.manifest("{args: {API: staging}}", in_prod)
+    built = laptop.build("staging")
+    warning = keeps(f"{STAGING}, with other settings ({differs})")
+    assert warning in laptop.orbctl("plan", "-e", "prod").stderr.splitlines()
+    assert laptop.to_prod() == ([RUNS], [warning])
+    assert laptop.to_prod("--from-here") == ([built], [])
+
+
+def test_the_variables_of_an_environment_count_and_are_not_stored(laptop: Laptop) -> None:
+    laptop.manifest("{args: ['API=https://${HOST_OF_API}', TOKEN_OF_API]}")
+    for name in ("staging", "prod"):
+        Path(f".env.{name}").write_text(f"HOST_OF_API={name}\nTOKEN_OF_API=hush-{name}\n")
+    laptop.build("staging")
+    why = f"{STAGING}, with other settings (args.API, args.TOKEN_OF_API)"
+    assert laptop.to_prod() == ([RUNS], [keeps(why)])
+    assert "hush" not in (laptop.home / "config/orb/builds.json").read_text()
+
+
+@pytest.mark.parametrize("args", ["[]", "[COMMIT]", "['V=v${COMMIT:-0}']", "{V: '${COMMIT:-0}'}"])
+def test_a_tested_build_is_promoted_also_if_the_shell_gave_it_an_argument(
+    laptop: Laptop, monkeypatch: pytest.MonkeyPatch, args: str
+) -> None:
+    laptop.manifest(f"{{args: {args}}}", "{dockerfile: ./Dockerfile}")
+    monkeypatch.setenv("COMMIT", "abc")
+    built = laptop.build("staging")
+    monkeypatch.delenv("COMMIT")
+    monkeypatch.chdir(shutil.copytree(".", laptop.home / "another checkout"))
+    assert laptop.to_prod() == ([built], [uses(STAGING)])
+    services_run(laptop.cluster, {"web": built})
+    assert laptop.to_prod() == ([built], [])
+
+
+def test_a_new_service_gets_the_other_build_with_a_warning(laptop: Laptop) -> None:
+    laptop.manifest(".", "{target: small}")
+    built = laptop.build("staging")
+    services_run(laptop.cluster, {"web": ""})
+    assert laptop.to_prod() == ([built], [uses(f"{STAGING}, with other settings (target)")])
+
+
+def test_an_app_does_not_get_a_part_of_another_version(laptop: Laptop) -> None:
+    laptop.manifest(".", "{target: small}")
+    add_service(laptop.home, "api: {build: .}")
+    add_service(laptop.home, f"worker: {{image: '{IMAGE}'}}")
+    laptop.engine.add("shop-api:latest", b"an image")
+    laptop.build("staging")
+    services_run(laptop.cluster, {"api": RUNS, "web": RUNS})
+    laptop.cluster.description.spec.services[0].task.container.image = "shop-api"
+    pins, warnings = laptop.to_prod()
+    assert (pins, sorted(warnings)) == (
+        [RUNS] * 3,
+        [keeps(f"{STAGING}, with other settings (target)"), keeps(STAGING, "shop-api")],
+    )
+
+
+def test_a_pushed_build_is_known_by_its_digest(laptop: Laptop) -> None:
+    laptop.manifest(".", "{target: small}")
+    laptop.build("staging")
+    laptop.engine.images[IMAGE]["RepoDigests"] = [NEWER]
+    laptop.engine.images[NEWER] = laptop.engine.images[IMAGE]
+    laptop.engine.registry.add(NEWER)
+    laptop.cluster.images[IMAGE] = pb.ImageAnswer(pin=NEWER)
+    services_run(laptop.cluster, {"web": OLDER})
+    assert laptop.to_prod() == ([OLDER], [keeps(f"{STAGING}, with other settings (target)")])
+
+
+def test_another_app_and_another_cluster_are_named(laptop: Laptop) -> None:
+    laptop.manifest(".")
+    built = laptop.build("prod", "-p", "preview")
+    path = laptop.home / "config/orb/builds.json"
+    [[name, identity, [_, *purpose], _, settings]] = json.loads(path.read_text())
+    path.write_text(json.dumps([[name, identity, ["0", *purpose], "lab", settings]]))
+    why = "the app preview in the environment prod of another cluster (lab)"
+    assert laptop.to_prod() == ([built], [uses(why)])
+
+
+def test_only_the_build_of_a_colleague_is_replaced_with_a_warning(laptop: Laptop) -> None:
+    laptop.manifest(".")
+    first, second = laptop.build("prod"), laptop.build("prod")
+    warning = (
+        f"warning: {IMAGE}: the last build of this machine replaces sha256:ffffffffffff, which was "
+        "built elsewhere and may be newer; `apply --build` builds the present files"
+    )
+    assert laptop.to_prod() == ([second], [warning])
+    services_run(laptop.cluster, {"web": first})
+    assert laptop.to_prod() == ([second], [])
+
+
+@pytest.mark.parametrize("text", ["", "{", "1", "[[1]]", '[["a", "b", 1, "c", {}]]'])
+def test_a_damaged_record_stops_nothing(laptop: Laptop, text: str) -> None:
+    laptop.manifest(".", "{target: small}")
+    built = laptop.build("staging")
+    (laptop.home / "config/orb/builds.json").write_text(text)
+    assert laptop.to_prod() == ([built], [])
+    assert [laptop.build("prod")] == laptop.to_prod()[0]
+
+
+def test_a_first_release_from_another_machine_warns_of_the_build_of_the_nodes(
+    laptop: Laptop,
+) -> None:
+    laptop.manifest(".")
+    services_run(laptop.cluster, {"web": ""})
+    laptop.cluster.images[IMAGE] = pb.ImageAnswer(pin=RUNS, received=True)
+    laptop.cluster.registries[IMAGE] = pb.ImageAnswer(why="timeout")
+    warning = (
+        f"warning: {IMAGE}: using sha256:ffffffffffff of the nodes, which may be the build of "
+        "another environment; `apply --build` builds it for this one"
+    )
+    assert laptop.to_prod() == ([RUNS], [warning])
