@@ -70,3 +70,22 @@ async def test_the_last_good_image_keeps_a_tag_after_failed_releases(
 
     good.reload()
     assert good.tags == [f"{image}-orb-earlier"]
+
+
+async def test_releases_of_another_environment_take_no_tags(
+    engine: docker.DockerClient, image: str
+) -> None:
+    images = Images(Engine(HOST))
+    container = engine.containers.create(image)
+    repository, _, tag = image.partition(":")
+    pins = []
+    for number, environment in enumerate(["prod"] * 2 + ["staging"] * 3):
+        pins.append(container.commit(repository, tag, changes=f"LABEL build={number}").id)
+        spec = TaskSpec(container=ContainerSpec(image=image, image_digest=pins[-1]))
+        await images.have(spec, environment)
+    container.remove()
+    tags = [engine.images.get(pin).tags for pin in pins[:2]]
+    for pin in pins:
+        engine.images.remove(pin, force=True)
+
+    assert tags == [[f"{repository}:prod_v1-orb-before"], [f"{repository}:prod_v1-orb-newest"]]

@@ -32,7 +32,7 @@ from orb.images import (
     short,
     with_tag,
 )
-from orb.spec import ContainerSpec, Healthcheck, TaskSpec
+from orb.spec import DEFAULT_ENVIRONMENT, ContainerSpec, Healthcheck, TaskSpec
 from orb.validate.container import plain_target
 
 CONTAINERD: Final = "io.containerd.snapshotter"
@@ -82,12 +82,15 @@ class Images:
         """The settings of images, which never change; dropped when no container uses the image."""
         self._tagging = asyncio.Lock()
 
-    async def have(self, spec: TaskSpec) -> None:
+    async def have(self, spec: TaskSpec, environment: str = DEFAULT_ENVIRONMENT) -> None:
         """Ensure that the image exists here, for the requested platform. Raises RuntimeFailure."""
         container, platform = spec.container, spec.placement.platform
         image, pin = with_tag(container.image), container.image_digest
         if pin:
             await self._have_pinned(image, pin, platform, container.pull_policy)
+            if is_identity(pin):
+                async with self._tagging:
+                    await self._protect(image, pin, environment)
             return
         there = await self.is_there(image, platform)
         if container.pull_policy == "never" and not there:
@@ -99,9 +102,6 @@ class Images:
         """Ensure that exactly this digest exists, whatever the name refers to now."""
         exact = pinned_name(image, pin)
         if await self.is_there(exact, platform):
-            if is_identity(pin):
-                async with self._tagging:
-                    await self._protect(image, pin)
             return
         if is_identity(pin):
             raise _missing(f"{image} ({short(pin)})", "it is in no registry")
@@ -109,11 +109,13 @@ class Images:
             raise _missing(exact, "`pull_policy` is never")
         await self.pull(exact, platform)
 
-    async def _protect(self, image: str, pin: str) -> None:
+    async def _protect(self, image: str, pin: str, environment: str) -> None:
         """Tag an image that is in no registry, and two previous images of the same name. `docker
-        image prune` would delete them without a tag, and `undo` needs them."""
+        image prune` would delete them without a tag, and `undo` needs them. Each environment has
+        its own tags, or the releases of staging would take those of production."""
         repository = repository_of(image)
-        name = f"{repository}:{image[len(repository) + 1 :][:TAG_CHARACTERS_KEPT]}"
+        prefix = "" if environment == DEFAULT_ENVIRONMENT else f"{environment}_"
+        name = f"{repository}:{(prefix + image[len(repository) + 1 :])[:TAG_CHARACTERS_KEPT]}"
         with suppress(RuntimeFailure):  # the task can run without it
             newest = await self._inspect(name + NEWEST)
             if newest is not None and newest["Id"] == await self.identity(pin):

@@ -116,7 +116,7 @@ class DockerRuntime:
 
     async def prepare(self, assignment: Assignment) -> None:
         """Pull the image if necessary. Raises RuntimeFailure."""
-        await self._images.have(assignment.spec)
+        await self._images.have(assignment.spec, assignment.replica.environment)
 
     async def start(self, assignment: Assignment) -> Running:
         """Create and start the container, or take over the existing one."""
