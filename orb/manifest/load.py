@@ -148,9 +148,7 @@ def load(
     named_after = None if asked or written else folder.absolute()
     _warn_of_folder(named_after, manifests[0], environment, problems)
     root = _assembled(assembly, documents, origin, name, named_after)
-    given, scopes = Given(problems, files), assembly.scopes
-    context = Context(problems, files, folder.absolute(), variables, given, scopes, here=here)
-    context.named.update(assembly.named)
+    context = _context(assembly, folder, variables, here=here)
     wanted = profiles or _listed_profiles(variables)
     app = _checked(read_app(name, root, wanted, context), context) if documents else None
     suggested = {} if app is None else note_proxied(app, context)
@@ -173,6 +171,16 @@ def load(
         context.profiles,
         _listed_profiles(variables),
         unselected_links=context.unselected_links,
+    )
+
+
+def _context(
+    assembly: Assembly, folder: Path, variables: Mapping[str, str], *, here: bool
+) -> Context:
+    problems, files = assembly.problems, assembly.files
+    given, scopes, named = Given(problems, files), assembly.scopes, assembly.named
+    return Context(
+        problems, files, folder.absolute(), variables, given, scopes, here=here, named=named
     )
 
 
