@@ -55,11 +55,11 @@ class Assembly:
     """Variables that are used but not set, with the first place."""
     scopes: dict[Place, Variables] = field(default_factory=dict)
     """The variables that apply to names in included files whose contents come from variables."""
-    named: dict[Place, set[str]] = field(default_factory=dict)
-    """The variables that each text has asked for."""
     models: int = 0
     extensions: int = 0
     parsed: dict[Path, list[MapNode]] = field(default_factory=dict)
+    named: dict[Place, set[str]] = field(default_factory=dict)
+    """The variables that each text has asked for."""
 
     def documents(self, paths: Sequence[Path], asked_in: Place | None = None) -> list[MapNode]:
         """The documents of these files, unchanged."""

@@ -48,8 +48,6 @@ class Context:
     """Services that others wait for to complete."""
     disabled: dict[str, Place] = field(default_factory=dict)
     """Services that no enabled profile selects."""
-    named: dict[Place, set[str]] = field(default_factory=dict)
-    """The variables that each text has asked for."""
     builds: dict[str, BuildSpec] = field(default_factory=dict)
     """The build settings by service."""
     marks: dict[Steps, Place] = field(default_factory=dict)
@@ -62,6 +60,8 @@ class Context:
     """The profiles by service."""
     unselected_links: dict[str, tuple[tuple[str, str], ...]] = field(default_factory=dict)
     """For each unselected service, its linked services with their additional names."""
+    named: dict[Place, set[str]] = field(default_factory=dict)
+    """The variables that each text has asked for."""
 
     @property
     def values(self) -> Values:
