@@ -6,7 +6,7 @@ from itertools import chain
 from controlplane.state import colocation, homes, last_uses
 from controlplane.state.former_folders import covered
 from controlplane.state.former_revisions import is_outgoing
-from controlplane.state.left_data import unnamed_left
+from controlplane.state.left_data import node_with_external, unnamed_left
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName, ReplicaKey
 from orb.lifecycle import Availability, NodeStatus
@@ -79,7 +79,8 @@ def left_for(state: State, key: ReplicaKey) -> NodeName | None:
     spec = state.services[key.owner].spec
     node, folders = unnamed_left(state, key)  # another image gets them too
     gets_them = not (spec.is_job or spec.is_global or {*folders} <= covered(spec.task, state.rules))
-    return last_uses.node_of(state, key, spec.task) or (node if gets_them else None)
+    found = last_uses.node_of(state, key, spec.task) or (node if gets_them else None)
+    return found or node_with_external(state, key)
 
 
 def has_its_data(state: State, task: Task) -> bool:

@@ -9,6 +9,17 @@ def nodes_with(state: State, data: str) -> list[NodeName]:
     return sorted(state.left_on.get(data, ()))
 
 
+def node_with_external(state: State, key: ReplicaKey) -> NodeName | None:
+    """The node where a deleted replica left the `external` volumes that it gets again. Their last
+    uses are not recorded, as those of other volumes are."""
+    spec = state.services[key.owner].spec
+    mounts = () if spec.is_global else spec.task.container.mounts
+    names = (m.source for m in mounts if m.is_local and m.volume and m.volume.external)
+    data = (f"{key.environment}.{key.app}.{name}/{key.number}" for name in names)
+    nodes = [node for one in data for node in nodes_with(state, one)]
+    return max(nodes, key=nodes.count, default=None)
+
+
 def unnamed_left(state: State, key: ReplicaKey) -> tuple[NodeName | None, tuple[str, ...]]:
     """Where a deleted replica left unnamed volumes, and their folders."""
     replica = f"{'.'.join(key.owner)}/{key.number}"

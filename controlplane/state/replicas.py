@@ -21,6 +21,7 @@ from controlplane.state.commands import (
 )
 from controlplane.state.drafts import changed
 from controlplane.state.kept_folders import has_better_copy
+from controlplane.state.left_data import node_with_external
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import (
     ATTEMPTS_COUNTED_MAX,
@@ -82,6 +83,8 @@ def occupy(state: State, key: ReplicaKey, home: NodeName | None, *, is_restart: 
         replica = replace(replica, home=home)
     if replica.home is None and (found := last_uses.node_of(state, key, newest)) is not None:
         replica = replace(replica, home=found)
+    if replica.home is None and old is None and _shares_new_data(state, key):
+        replica = replace(replica, home=node_with_external(state, key))
     if is_restart:
         replica = replace(replica, restarts=replica.restarts + 1)
     if replica is not old:
