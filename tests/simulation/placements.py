@@ -283,9 +283,10 @@ def may_go(state: State, task: Task, node: Node) -> bool:
 
 def _exceed_the_most(state: State, node: Node, group: Sequence[ReplicaKey]) -> bool:
     """Whether a node would have more replicas of a service than allowed, or two with one port of
-    the node, if it took the group."""
+    the node, if it took the group. Replicas count that must come there later."""
     here = {task.replica: None for task in state.tasks_at(node.name) if task.wanted}
-    there = {**here, **dict.fromkeys(group)}
+    later = (key for key, nodes in coming(state, Demands()).items() if node.name in nodes)
+    there = {**here, **dict.fromkeys(later), **dict.fromkeys(group)}
     for key, count in Counter(each.owner for each in there).items():
         service = state.services.get(key)
         is_new = any(each.owner == key for each in group)
