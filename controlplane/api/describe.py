@@ -21,12 +21,10 @@ from controlplane.api.services import service_view, services
 from controlplane.api.traffic import NO_PROXY, endpoint_views, without_proxy
 from controlplane.metrics.backlog import bounds_at
 from controlplane.reconcilers.dependencies import awaited
-from controlplane.reconcilers.survey import look as survey
 from controlplane.scheduler import explain_task
 from controlplane.state import scaling
 from controlplane.state.records import Cause
 from controlplane.state.tables import RELEASES_PER_APP_MAX, Service, Task
-from controlplane.state.view import View
 from orb.cluster import EventView, NodeView, ReleaseView, ReplicaView, ServiceView, TaskView
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import Availability, NodeStatus
@@ -170,7 +168,7 @@ def _of_replica(look: Look, key: ReplicaKey) -> Iterator[str]:
 def _of_service(look: Look, service: Service) -> Iterator[str]:
     state = look.state
     if service.opened != service.revision:
-        what = awaited(survey(View(state=state), look.now), service)
+        what = awaited(look.survey, service)
         yield f"its newest version waits for {what}" if what else "its newest version begins"
     yield from scaling.explained(service, scaling.followers_of(state, service))
     if (autoscale := service.spec.autoscale) is not None:

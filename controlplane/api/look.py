@@ -10,7 +10,10 @@ from controlplane.dispatcher.registries import Refusal
 from controlplane.metrics.advice import Advice
 from controlplane.metrics.latest import Latest
 from controlplane.raft.log import LogStatus
+from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.survey import look as survey_of
 from controlplane.state.tables import State
+from controlplane.state.view import View
 from orb.cluster import Amounts
 from orb.ids import AppKey, Millis, NodeName, ServerName, ServiceKey, TaskId
 from orb.logs import Logger
@@ -69,6 +72,16 @@ class Look:
     """When the certificates of nodes, people and this server expire, by names such as `node n1`."""
     age_ms: Millis | None = None
     """How long ago this server last heard from a leader; only in a stale look."""
+    _surveys: dict[int, Survey] = field(default_factory=dict, init=False, compare=False, repr=False)
+
+    @property
+    def survey(self) -> Survey:
+        """What reconcilers find in the state. All rows of an answer share it, as it may read all
+        tasks. It is made again if the state changes while a long list is sent."""
+        if self.state.index not in self._surveys:
+            self._surveys.clear()
+            self._surveys[self.state.index] = survey_of(View(state=self.state), self.now)
+        return self._surveys[self.state.index]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

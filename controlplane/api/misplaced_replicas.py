@@ -8,9 +8,7 @@ from controlplane.api.nodes import listed
 from controlplane.reconcilers.drain import is_bound, why_it_is_kept
 from controlplane.reconcilers.replica_tasks import runs_once
 from controlplane.reconcilers.survey import NO_NODE_MS, Survey
-from controlplane.reconcilers.survey import look as survey
 from controlplane.state.tables import Service, Task
-from controlplane.state.view import View
 from orb.ids import ServiceKey
 from orb.lifecycle import TaskState
 from orb.spec import Placement
@@ -23,7 +21,7 @@ def why_misplaced(look: Look, key: ServiceKey) -> str:
         return ""
     if service.spec.is_global or runs_once(service.spec):
         return ""
-    seen = survey(View(state=look.state), look.now)
+    seen = look.survey
     tasks = list(_unsuited(seen, service))
     if tasks and seen.has_other_node(service, than=()):
         tasks = [task for task in tasks if is_bound(seen, task) or _finds_no_node(seen, task)]

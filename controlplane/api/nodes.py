@@ -9,12 +9,10 @@ from controlplane.api.traffic import troubles_of_node
 from controlplane.reconcilers.blocks import routes_all
 from controlplane.reconcilers.drain import is_awaited, why_it_is_kept
 from controlplane.reconcilers.replica_tasks import is_over, place_of
-from controlplane.reconcilers.survey import look as survey
 from controlplane.scheduler.process_volumes import PROCESSES
 from controlplane.state import homes
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.tables import Node, State, Task
-from controlplane.state.view import View
 from orb.address_blocks import OFF, span_of
 from orb.cluster import Amounts, NodeView
 from orb.ids import ReplicaKey, ServiceKey
@@ -101,7 +99,7 @@ def awaited_jobs(look: Look, node: Node) -> list[Task]:
     """The jobs that the drain of a node waits for."""
     if node.availability is not Availability.DRAINING:
         return []
-    seen = survey(View(state=look.state), look.now)
+    seen = look.survey
     return [task for task in look.state.tasks_at(node.name) if is_awaited(seen, task)]
 
 
@@ -255,7 +253,7 @@ def _scaling(look: Look, counts: Mapping[ServiceKey, int]) -> str:
 
 def _waiting(look: Look, tasks: Sequence[Task]) -> Iterator[tuple[str, str]]:
     """The replicas whose replacements have no node or would find none, with the reasons."""
-    seen = survey(View(state=look.state), look.now)
+    seen = look.survey
     for task in tasks:
         if why := _why_it_waits(look, task) or why_it_is_kept(seen, task):
             yield task.replica.name, why

@@ -6,10 +6,8 @@ from typing import Final, NamedTuple
 
 from controlplane.api.look import Filter, Look, reported
 from controlplane.reconcilers.next_steps import Next, next_step
-from controlplane.reconcilers.survey import look as survey
 from controlplane.scheduler.preempt import why_displaced
 from controlplane.state.tables import State, Task
-from controlplane.state.view import View
 from orb.cluster import ReplicaView, TaskView
 from orb.errors import InvalidInput
 from orb.ids import Millis, ReplicaKey
@@ -163,7 +161,7 @@ def next_of(look: Look, key: ReplicaKey) -> str:
 
 
 def _next(look: Look, key: ReplicaKey) -> Next:
-    return next_step(survey(View(state=look.state), look.now), key)
+    return next_step(look.survey, key)
 
 
 def state_word(task: Task) -> str:

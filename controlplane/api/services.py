@@ -16,7 +16,6 @@ from controlplane.api.traffic import (
 )
 from controlplane.reconcilers.dependencies import awaited, unmet
 from controlplane.reconcilers.survey import Survey
-from controlplane.reconcilers.survey import look as survey
 from controlplane.reconcilers.unhealthy import fail_together, likely_causes
 from controlplane.routing.derive import names_of
 from controlplane.state.finishing import is_meant_to_end
@@ -25,7 +24,6 @@ from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import is_spare_without_node
 from controlplane.state.service_addresses import address_of
 from controlplane.state.tables import Service, Task
-from controlplane.state.view import View
 from orb.cluster import ServiceView
 from orb.ids import ReplicaKey, ServiceKey
 from orb.lifecycle import Desired, TaskState
@@ -50,23 +48,19 @@ class Count:
 
 def services(look: Look, wanted: Filter) -> Iterator[ServiceView]:
     """The requested services, by name; each view is made when it is consumed."""
-    seen, index = survey(View(state=look.state), look.now), look.state.index
     for key in wanted.services(look.state):
-        if index != look.state.index:  # it changes while a long list is made
-            seen, index = survey(View(state=look.state), look.now), look.state.index
         service = look.state.services.get(key)
         if service is not None and wanted.name in {"", key.service}:
             try:
-                view = service_view(look, service, seen)
+                view = service_view(look, service)
             except Exception as error:  # noqa: BLE001 - one faulty record must not hide the others
                 view = _without_details(service, reported(error, "/".join(key)))
             yield view
 
 
-def service_view(look: Look, service: Service, seen: Survey | None = None) -> ServiceView:
-    """The view of one service. A list shares what it has *seen*: a survey may read all tasks."""
-    seen = seen or survey(View(state=look.state), look.now)
-    spec, count = service.spec, count_of(look, service)
+def service_view(look: Look, service: Service) -> ServiceView:
+    """The view of one service."""
+    spec, count, seen = service.spec, count_of(look, service), look.survey
     down = "" if count.ready else why_down_in_pause(seen, service)
     why = why_not(seen, service, count) + _cause(look, service)
     return ServiceView(
@@ -172,7 +166,7 @@ def counting(look: Look, service: Service) -> Iterator[Count | None]:
 def _kept(look: Look, service: Service) -> Callable[[ReplicaKey], bool]:
     """A test whether a replica of a global service counts. A replica with data is kept while its
     node is drained, but it is not expected to run."""
-    seen = survey(View(state=look.state), look.now)
+    seen = look.survey
 
     def is_kept(key: ReplicaKey) -> bool:
         replica = look.state.replicas.get(key)
@@ -210,7 +204,7 @@ def why_nowhere(look: Look, key: ServiceKey, view: ServiceView) -> str:
         return ""
     if not is_published(service):
         return ""
-    if survey(View(state=look.state), look.now).has_other_node(service, than=()):
+    if look.survey.has_other_node(service, than=()):
         return ""  # its replicas are about to be created
     return (
         "it runs on no node, so its requests fail: no node that takes tasks suits it; see "

@@ -26,10 +26,8 @@ from controlplane.dispatcher.cloned_machines import CLONE_WAITS_S, Twins
 from controlplane.raft.log import FIRST_RELEASE
 from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
 from controlplane.reconcilers.survey import Survey
-from controlplane.reconcilers.survey import look as survey_of
 from controlplane.state.forgotten import how_to_return
 from controlplane.state.former_revisions import is_outgoing
-from controlplane.state.view import View
 from orb.cluster import ServerView, ServiceView, StatusView
 from orb.ids import AppKey, Millis, NodeName, ServiceKey
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
@@ -113,7 +111,7 @@ def _service_counts(views: tuple[ServiceView, ...]) -> dict[str, int]:
 
 def _problems(look: Look, views: tuple[ServiceView, ...]) -> Iterator[str]:
     """The problems, worst first. If one check fails, the others still report."""
-    survey = survey_of(View(state=look.state), look.now)
+    survey = look.survey
     looks: tuple[Callable[[], Iterator[str]], ...] = (
         lambda: agreement.problems(look.agreement),
         lambda: _of_decisions(look),
