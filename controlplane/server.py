@@ -149,10 +149,9 @@ class Server:
         edge = Edge(
             lambda name: parts.addresses(self._log.status()).get(name, ""), self._rejected.called
         )
-        changes, servers = (
-            Changes(LeaderProposer(proposer, self._log), self._reading, clock),
-            Servers(self._log, configured, self._dispatcher.unknown.why_votes_wait),
-        )
+        proposing = LeaderProposer(proposer, self._log)
+        changes = Changes(proposing, self._reading, clock, self._dispatcher.images)
+        servers = Servers(self._log, configured, self._dispatcher.unknown.why_votes_wait)
         self._control = Control(parts, self._reading, changes, servers, edge)
         self._agents = Agents(self._dispatcher, edge, parts.ends)
         self._source = Source(config, parts, self._reading)

@@ -10,6 +10,7 @@ from controlplane.api.checks import (
     notes_on_data_elsewhere,
     notes_on_same_project,
 )
+from controlplane.api.former_images import check_former_images
 from controlplane.api.former_secrets import still_restored
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.look import Look
@@ -23,6 +24,7 @@ from controlplane.api.requests import (
     reason_of,
     undo_command,
 )
+from controlplane.dispatcher.images import Images
 from controlplane.proposer import done
 from controlplane.raft.log import Log
 from controlplane.state.commands import (
@@ -122,10 +124,13 @@ class Looks(Protocol):
 class Changes:
     """Checks requests and proposes their commands for the caller. All methods raise OrbError."""
 
-    def __init__(self, proposer: Propose, reading: Looks, clock: Clock) -> None:
+    def __init__(
+        self, proposer: Propose, reading: Looks, clock: Clock, images: Images | None = None
+    ) -> None:
         self._proposer = proposer
         self._reading = reading
         self._clock = clock
+        self._images = images
 
     async def apply(self, request: pb.ApplyRequest, author: str, trace: str) -> pb.ApplyReply:
         """Create or update an app to match the spec."""
@@ -161,6 +166,7 @@ class Changes:
         """Restore an app to a kept release."""
         command = undo_command(request)
         state = (await self._reading.look(stale=False)).state
+        await check_former_images(state, self._images, command)
         await checks.check_undo(state, command)
         return await self._released(state, command.app, command, request, author, trace)
 

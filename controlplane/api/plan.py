@@ -13,9 +13,11 @@ from controlplane.api.checks import (
     notes_on_data_elsewhere,
     notes_on_same_project,
 )
+from controlplane.api.former_images import check_former_images
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.majorities import risks_of_change, warnings_of
 from controlplane.api.requests import app_named, apply_command, undo_command
+from controlplane.dispatcher.images import Images
 from controlplane.proposer import refusal
 from controlplane.rehearse.outcome import plan_of
 from controlplane.rehearse.play import fork, play
@@ -36,7 +38,8 @@ PLANS_AT_ONCE: Final = 2
 class Plans:
     """Simulates changes without writing anything to the log."""
 
-    def __init__(self, reading: Looks) -> None:
+    def __init__(self, reading: Looks, images: Images | None = None) -> None:
+        self._images = images
         self._reading = reading
         self._turn = asyncio.Semaphore(PLANS_AT_ONCE)
 
@@ -52,6 +55,7 @@ class Plans:
                 notes = notes_on_same_project(look.state, app, request.apply)
                 notes += notes_on_data_elsewhere(look.state, app, command.spec)
             else:
+                await check_former_images(look.state, self._images, command)
                 await check_undo(look.state, command)
             command = as_understood(look, command)
             copy = fork(look.state)  # before any await: the thread must not see later changes

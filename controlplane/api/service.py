@@ -46,7 +46,7 @@ class Control(ControlServicer):
         self._servers = servers
         self._reading = reading
         self._changes = changes
-        self._plans = Plans(reading)
+        self._plans = Plans(reading, parts.dispatcher.images)
         self._edge = edge
 
     # --- changing -----------------------------------------------------------------------------
