@@ -10,7 +10,7 @@ from cli.build_records import BuildRecord, Purpose, read_records, settings_of
 from cli.image_choice import Pin, RunningImage, normal_name
 from cli.queries import ImageQuestion
 from cli.screen import note
-from orb.errors import Unavailable
+from orb.errors import Conflict, Unavailable
 from orb.images import is_identity, short
 
 if TYPE_CHECKING:
@@ -25,6 +25,13 @@ class _Foreign(NamedTuple):
     """The settings that differ here."""
     instead: RunningImage | None
     """The image that runs, if it can stay."""
+
+    @property
+    def why(self) -> str:
+        """What is wrong with the build, as the end of a sentence."""
+        names = ", ".join(self.differences)
+        other = f", with other settings ({names})" if names else ""
+        return f"was made for {self.built_for}{other}"
 
 
 class EarlierBuilds:
@@ -45,32 +52,46 @@ class EarlierBuilds:
                 for name in map(normal_name, (service.task.container.image, *build.tags)):
                     self._settings.setdefault(name, []).append(settings_of(build, whole))
 
-    def checked(self, found: Mapping[ImageQuestion, Pin]) -> dict[ImageQuestion, Pin]:
-        """The running images that stay in place of *found* ones; warns of doubtful ones.
+    def checked(
+        self, found: Mapping[ImageQuestion, Pin], *, is_plan: bool
+    ) -> dict[ImageQuestion, Pin]:
+        """The running images that a plan keeps in place of *found* ones; warns of doubtful ones.
 
         A build with the same settings is deployed: people promote what they have tested. If one has
-        other settings, none is, or the app would get only a part of the other version.
+        other settings, none is, or the app would get only a part of the other version. Outside a
+        plan that raises Conflict: a pipeline must not succeed with the old image.
         """
         foreign = {each: one for each, pin in found.items() if (one := self._check(each, pin))}
-        keeps = any(one.differences and one.instead for one in foreign.values())
+        unfit = {each: one for each, one in foreign.items() if one.differences and one.instead}
+        if unfit and not is_plan:
+            raise self._refusal(unfit)
         kept = {}
-        for question, (built_for, differences, instead) in foreign.items():
-            other = f", with other settings ({', '.join(differences)})" if differences else ""
-            why = f"was made for {built_for}{other}"
-            if keeps and instead:
+        for question, one in foreign.items():
+            if unfit and (instead := one.instead):
                 platform = instead.platform if is_identity(instead.digest) else ""
                 kept[question] = Pin(instead.digest, platform, is_shadowed=True)
                 note(
-                    f"warning: {question.image}: keeping the image that runs, because the last "
-                    f"build {why}. `apply --build` builds it again; `apply --from-here` deploys "
-                    "the image of this machine"
+                    f"warning: {question.image}: this plan keeps the image that runs, because the "
+                    f"last build {one.why}. Without a saved plan, `apply` needs `--build` or "
+                    "`--from-here`"
                 )
             else:
                 note(
-                    f"warning: {question.image}: using a build that {why}; `apply --build` builds "
-                    f"it for {self._purpose.environment}"
+                    f"warning: {question.image}: using a build that {one.why}; `apply --build` "
+                    f"builds it for {self._purpose.environment}"
                 )
         return kept
+
+    def _refusal(self, unfit: Mapping[ImageQuestion, _Foreign]) -> Conflict:
+        lines = (f"{each.image}: the last build {one.why}" for each, one in unfit.items())
+        return Conflict(
+            "\n".join(dict.fromkeys(lines)),
+            remedy=(
+                f"nothing was applied. `--build` builds for {self._purpose.environment}, and "
+                "`--from-here` deploys that build anyway. To keep the images that run, save a plan "
+                "with `plan -o FILE` and apply that file"
+            ),
+        )
 
     def _check(self, question: ImageQuestion, pin: Pin) -> _Foreign | None:
         """The build, if it is foreign and new here. Warns if it replaces that of a colleague."""

@@ -187,7 +187,7 @@ def _planned(scope: Scope, loaded: "Loaded", wishes: _Wishes) -> "tuple[PlanView
         environment = scope.environment
         seen = await current_app(client, environment, loaded.app.name)
         app = await resolve_images(
-            client, environment, loaded, ImageOptions(only_look=wishes.only_look)
+            client, environment, loaded, ImageOptions(only_look=wishes.only_look, is_plan=True)
         )
         spec = with_other_services(
             seen, app, loaded, keep=wishes.keep, only=wishes.only, share=wishes.share_data

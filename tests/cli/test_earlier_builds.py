@@ -22,9 +22,8 @@ STAGING = "the environment staging"
 
 def keeps(why: str, image: str = IMAGE) -> str:
     return (
-        f"warning: {image}: keeping the image that runs, because the last build was made for "
-        f"{why}. `apply --build` builds it again; `apply --from-here` deploys the image of this "
-        "machine"
+        f"warning: {image}: this plan keeps the image that runs, because the last build was made "
+        f"for {why}. Without a saved plan, `apply` needs `--build` or `--from-here`"
     )
 
 
@@ -59,6 +58,14 @@ class Laptop:
         warnings = [line for line in result.stderr.splitlines() if line.startswith("warning")]
         return [one.task.container.image_digest for one in services], warnings
 
+    def to_prod_by_plan(self) -> tuple[list[str], list[str]]:
+        """The same for a saved plan, after a plain `apply` was refused."""
+        applied = len(self.cluster.asked("Apply"))
+        assert self.orbctl("apply", "-d", "-e", "prod").exit_code == 1
+        assert len(self.cluster.asked("Apply")) == applied
+        said = self.orbctl("plan", "-e", "prod", "-o", "saved.plan").stderr.splitlines()
+        return self.to_prod("saved.plan")[0], [line for line in said if line.startswith("warning")]
+
 
 @pytest.fixture
 def laptop(
@@ -91,8 +98,20 @@ def test_a_build_with_the_settings_of_another_environment_does_not_replace_what_
     built = laptop.build("staging")
     warning = keeps(f"{STAGING}, with other settings ({differs})")
     assert warning in laptop.orbctl("plan", "-e", "prod").stderr.splitlines()
-    assert laptop.to_prod() == ([RUNS], [warning])
+    assert laptop.to_prod_by_plan() == ([RUNS], [warning])
     assert laptop.to_prod("--from-here") == ([built], [])
+
+
+def test_a_pipeline_does_not_succeed_with_the_old_image(laptop: Laptop) -> None:
+    laptop.manifest(".", "{target: small}")
+    laptop.build("staging")
+    result = laptop.orbctl("apply", "-e", "prod", "-o", "json")
+    error = (
+        f"error: {IMAGE}: the last build was made for {STAGING}, with other settings (target)\n"
+        "  → nothing was applied. `--build` builds for prod, and `--from-here` deploys that build "
+        "anyway. To keep the images that run, save a plan with `plan -o FILE` and apply that file\n"
+    )
+    assert (result.exit_code, result.stdout, result.stderr) == (1, "", error)
 
 
 def test_the_variables_of_an_environment_count_and_are_not_stored(laptop: Laptop) -> None:
@@ -101,7 +120,7 @@ def test_the_variables_of_an_environment_count_and_are_not_stored(laptop: Laptop
         Path(f".env.{name}").write_text(f"HOST_OF_API={name}\nTOKEN_OF_API=hush-{name}\n")
     laptop.build("staging")
     why = f"{STAGING}, with other settings (args.API, args.TOKEN_OF_API)"
-    assert laptop.to_prod() == ([RUNS], [keeps(why)])
+    assert laptop.to_prod_by_plan() == ([RUNS], [keeps(why)])
     assert "hush" not in (laptop.home / "config/orb/builds.json").read_text()
 
 
@@ -134,7 +153,7 @@ def test_an_app_does_not_get_a_part_of_another_version(laptop: Laptop) -> None:
     laptop.build("staging")
     services_run(laptop.cluster, {"api": RUNS, "web": RUNS})
     laptop.cluster.description.spec.services[0].task.container.image = "shop-api"
-    pins, warnings = laptop.to_prod()
+    pins, warnings = laptop.to_prod_by_plan()
     assert (pins, sorted(warnings)) == (
         [RUNS] * 3,
         [keeps(f"{STAGING}, with other settings (target)"), keeps(STAGING, "shop-api")],
@@ -149,7 +168,8 @@ def test_a_pushed_build_is_known_by_its_digest(laptop: Laptop) -> None:
     laptop.engine.registry.add(NEWER)
     laptop.cluster.images[IMAGE] = pb.ImageAnswer(pin=NEWER)
     services_run(laptop.cluster, {"web": OLDER})
-    assert laptop.to_prod() == ([OLDER], [keeps(f"{STAGING}, with other settings (target)")])
+    why = f"{STAGING}, with other settings (target)"
+    assert laptop.to_prod_by_plan() == ([OLDER], [keeps(why)])
 
 
 def test_another_app_and_another_cluster_are_named(laptop: Laptop) -> None:
