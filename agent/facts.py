@@ -34,6 +34,8 @@ CHARACTER_BYTES: Final = 4
 """The size that a server counts for each volume, and for each character of its name."""
 FREE_BYTES_MIN: Final = 16 * 1024 * 1024
 """A disk with less free space counts as full: a new container, or its program, does not start."""
+FREE_INODES_MIN: Final = 200
+"""So does one with fewer free inodes: the engine needs dozens for each container."""
 ROOT_EVERY_READS: Final = 60
 """How often the engine is asked for its folder, which is slow and rarely changes."""
 FILE: Final = "runtime-facts.json"
@@ -185,9 +187,15 @@ def meminfo(path: Path) -> Mapping[str, int]:
 
 def _lacks_room(folder: Path) -> bool:
     try:
-        return shutil.disk_usage(folder).free < FREE_BYTES_MIN
+        return shutil.disk_usage(folder).free < FREE_BYTES_MIN or _lacks_inodes(folder)
     except OSError:  # the engine is on another machine
         return False
+
+
+def _lacks_inodes(folder: Path) -> bool:
+    """File systems without a limit report no inodes, or -1 free ones. Raises OSError."""
+    disk = os.statvfs(folder)
+    return disk.f_files > 0 and 0 <= disk.f_favail < FREE_INODES_MIN
 
 
 def _devices(directory: Path) -> Mapping[str, int]:

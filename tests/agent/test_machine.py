@@ -188,6 +188,21 @@ def test_a_node_tells_that_the_disk_of_its_containers_is_full(
     assert facts.disk_full is is_full
 
 
+@pytest.mark.parametrize(
+    ("inodes", "free", "is_full"),
+    [(9_000, 0, True), (9_000, 30, True), (9_000, 1_000, False), (0, 0, False), (9, -1, False)],
+)
+def test_a_disk_without_inodes_is_full(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, inodes: int, free: int, *, is_full: bool
+) -> None:
+    """Btrfs has no number of inodes, and CephFS no number of free ones."""
+    disk = os.statvfs_result((1, 1, GIB, GIB, GIB, inodes, free, free, 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: disk)
+    offer = Offer(name=NodeName("n1"), address="a")
+    facts = asyncio.run(MachineFacts(offer, Apart(SystemClock()), tmp_path).read())
+    assert facts.disk_full is is_full
+
+
 class Storing(FakeRuntime):
     """Many volumes lie on its machine."""
 

@@ -528,7 +528,10 @@ def test_a_full_disk_of_containers_is_a_problem() -> None:
     node = a_node("n1")
     full = replace(node, facts=replace(node.facts, disk_full=True))
     assert status(a_look(a_state_with(full)), ALL).problems == (
-        "node n1: the disk of its containers or agent is full; free some space",
+        (
+            "node n1: the disk of its containers or agent is full; free some space, "
+            "or inodes (`df -i`)"
+        ),
     )
 
 
