@@ -52,7 +52,7 @@ class Receiving:
         self.is_outdated = False
         """Whether the received part belongs to another archive, so that it was deleted."""
         self.lacks_room = False
-        """Whether a disk of this node has no room for the image."""
+        """Whether a disk of this node has no room for the image, or takes no new file."""
         self.over = asyncio.Event()
         """Set once the image is loaded or has failed."""
         self._image = wanted.image
@@ -75,7 +75,8 @@ class Receiving:
         try:
             self._partial = self._partials.open(self.pin)
         except OSError as error:
-            self._fail(f"the disk does not take it: {error}")
+            self.lacks_room = True
+            self._fail(f"the agent cannot create a file for the image {self._image}: {error}")
             return
         self._ready.set()
         try:

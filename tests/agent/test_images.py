@@ -370,6 +370,29 @@ def test_a_task_fails_where_the_disk_has_no_room_for_its_image(
     with_bench(tmp_path, story)
 
 
+def test_a_task_fails_where_no_file_can_be_created_for_its_image(tmp_path: Path) -> None:
+    """As on a disk that has no inodes left, or has become read-only."""
+    (tmp_path / "images").write_text("no folder can be made here")
+
+    async def story(bench: Bench) -> None:
+        waiting = asyncio.ensure_future(bench.have(pinned()))
+        await bench.asked()
+        exchange = bench.stream()
+        for part in (ABOUT, None):
+            exchange.said.put_nowait(part)
+        await bench.receive(exchange)
+        with pytest.raises(RuntimeFailure) as failed:
+            await waiting
+        error = f"[Errno 17] File exists: '{tmp_path / 'images'}'"
+        assert (str(failed.value), failed.value.temporary, failed.value.path_missing) == (
+            f"the agent cannot create a file for the image app:v1: {error}",
+            False,
+            True,
+        )
+
+    with_bench(tmp_path, story)
+
+
 def test_a_task_fails_where_the_engine_has_no_room_for_its_image(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
