@@ -259,6 +259,25 @@ def test_nodes_pass_on_what_its_registry_refuses_and_status_says_who_is_refused(
     told(tmp_path, story, n1=holder, n2=other)
 
 
+def test_status_names_a_refusing_registry_only_while_a_service_uses_it(tmp_path: Path) -> None:
+    machine = FakeImages(app=ARCHIVE)
+    machine.login = LOGIN
+
+    async def refusals(served: Serving) -> int:
+        reply = await served.control().Get(pb.GetRequest(kind=pb.KIND_STATUS), timeout=10)
+        return sum("cannot pull images" in one for one in reply.status.problems)
+
+    async def story(served: Serving, _machines: dict[str, Machine]) -> None:
+        await apply(served, of_registry(replicas=1))
+        await until(lambda: any(one.image_missing for one in served.state.tasks.values()))
+        assert await refusals(served) == 1
+        await apply(served, the_app(replicas=1))
+        await until(lambda: ready(served, 1))
+        assert await refusals(served) == 0
+
+    told(tmp_path, story, n1=machine)
+
+
 def test_an_image_that_neither_registry_nor_node_has_fails_its_task_with_both_reasons(
     tmp_path: Path,
 ) -> None:
