@@ -5,14 +5,16 @@ over the database of another, the replica must start where the data is: on any o
 engine would create an empty volume of that name.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
+from controlplane.state import colocation, last_uses
 from controlplane.state.homes import OTHER_APPS_RULES, named_data
-from controlplane.state.tables import Service
+from controlplane.state.left_data import creates_named_volume
+from controlplane.state.tables import Service, State
 from orb.ids import NodeName, ReplicaKey, ServiceKey
 from orb.spec import TaskSpec
 
@@ -23,28 +25,65 @@ CONTAINERS: Final = "docker"
 def by_home(
     survey: Survey, service: Service, revision: int, numbers: Sequence[int]
 ) -> dict[NodeName | None, list[int]]:
-    """The new replicas by the node with their data; None for those without data of other apps."""
-    task = survey.state.specs[service.key, revision]
-    is_old = survey.state.rules < OTHER_APPS_RULES
-    if is_old or service.spec.is_global or not named_data(task, 1):
+    """The new replicas by the node with their data, or with that of a service with which they share
+    a volume: the first to start decides for both. None for those without data of other apps."""
+    state = survey.state
+    if state.rules < OTHER_APPS_RULES or service.spec.is_global:
         return {None: list(numbers)}
+    own = _homes(survey, service, state.specs[service.key, revision], numbers)
+    of_sharers = _homes_of_sharers(survey, service) if revision == service.revision else []
+    found: dict[NodeName | None, list[int]] = {}
+    for number in numbers:
+        nodes = (homes[number] for homes in of_sharers if number in homes)
+        allowed = (node for node in nodes if _may_follow(survey, service, number, node))
+        found.setdefault(own.get(number) or next(allowed, None), []).append(number)
+    return found
+
+
+def _homes_of_sharers(survey: Survey, service: Service) -> list[Mapping[int, NodeName]]:
+    """`_homes` of the services that share data with it, and would create such a volume."""
+    state, known = survey.state, survey.named_homes
+    sharing = colocation.sharing(state, ReplicaKey(*service.key, 1))
+    keys = [one.owner for one in sharing if one.number == 1]
+    for other in (state.services[key] for key in keys if key not in known):
+        count = other.spec.replicas if creates_named_volume(other.spec.task) else 0
+        numbers = [one for one in range(1, count + 1) if not _has_own_data(state, other, one)]
+        known[other.key] = _homes(survey, other, other.spec.task, numbers)
+    return [known[key] for key in keys if known[key]]
+
+
+def _may_follow(survey: Survey, service: Service, number: int, node: NodeName) -> bool:
+    suits = survey.suitability.suits(service.spec.task.placement, node)
+    return suits and not _has_own_data(survey.state, service, number)
+
+
+def _has_own_data(state: State, service: Service, number: int) -> bool:
+    """Whether the replica has data in its own app to return to, which comes first."""
+    return last_uses.node_of(state, ReplicaKey(*service.key, number), service.spec.task) is not None
+
+
+def _homes(
+    survey: Survey, service: Service, task: TaskSpec, numbers: Sequence[int]
+) -> dict[int, NodeName]:
+    """The node for each of these replicas whose own volumes have data of other apps."""
+    if not numbers or not named_data(task, 1):
+        return {}
     common = {
         other.key: _common(task, 1, named_data(other.spec.task, 1))
         for other in survey.state.services.values()
         if other.key != service.key
     }
     users = sorted((key for key, count in common.items() if count), key=lambda key: -common[key])
-    found: dict[NodeName | None, list[int]] = {}
-    for number in numbers:
-        nodes = _nodes(survey, users, task, number)
-        found.setdefault(next(nodes, None), []).append(number)
-    return found
+    found = ((number, next(_nodes(survey, users, task, number), None)) for number in numbers)
+    return {number: node for number, node in found if node is not None}
 
 
 def _common(task: TaskSpec, number: int, there: Collection[str]) -> int:
     """How many of the replica's volumes are *there*. One that is declared as external may be on all
     nodes, and many apps may share it: it only counts with all others."""
     data = {*named_data(task, number)}
+    if data.isdisjoint(there):
+        return 0
     if data.issubset(there):
         return len(data)
     mounts = task.container.mounts

@@ -2,6 +2,7 @@
 
 from controlplane.state.tables import State
 from orb.ids import NodeName, ReplicaKey
+from orb.spec import TaskSpec
 
 
 def nodes_with(state: State, data: str) -> list[NodeName]:
@@ -18,6 +19,13 @@ def node_with_external(state: State, key: ReplicaKey) -> NodeName | None:
     data = (f"{key.environment}.{key.app}.{name}/{key.number}" for name in names)
     nodes = [node for one in data for node in nodes_with(state, one)]
     return max(nodes, key=nodes.count, default=None)
+
+
+def creates_named_volume(spec: TaskSpec) -> bool:
+    """Whether it has a local volume with the same name in all apps, which a node that lacks it
+    creates empty. Without an `external` one, the task fails instead."""
+    mounts = (mount for mount in spec.container.mounts if mount.is_local and mount.own_name)
+    return any(not (mount.volume and mount.volume.external) for mount in mounts)
 
 
 def unnamed_left(state: State, key: ReplicaKey) -> tuple[NodeName | None, tuple[str, ...]]:

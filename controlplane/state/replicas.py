@@ -21,7 +21,7 @@ from controlplane.state.commands import (
 )
 from controlplane.state.drafts import changed
 from controlplane.state.kept_folders import has_better_copy
-from controlplane.state.left_data import node_with_external
+from controlplane.state.left_data import creates_named_volume, node_with_external
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import (
     ATTEMPTS_COUNTED_MAX,
@@ -84,7 +84,8 @@ def occupy(state: State, key: ReplicaKey, home: NodeName | None, *, is_restart: 
     if replica.home is None and (found := last_uses.node_of(state, key, newest)) is not None:
         replica = replace(replica, home=found)
     if replica.home is None and old is None and _shares_new_data(state, key):
-        replica = replace(replica, home=node_with_external(state, key))
+        named = home if creates_named_volume(newest) and _comes_first(state, key) else None
+        replica = replace(replica, home=node_with_external(state, key) or named)
     if is_restart:
         replica = replace(replica, restarts=replica.restarts + 1)
     if replica is not old:
@@ -97,6 +98,11 @@ def _shares_new_data(state: State, key: ReplicaKey) -> bool:
     if state.rules < SHARES_NEW_DATA_RULES or not state.ties:
         return False
     return any(other in state.replicas for other in colocation.sharing(state, key))
+
+
+def _comes_first(state: State, key: ReplicaKey) -> bool:
+    """Whether no replica with the same data has a lower number, whose copy would count."""
+    return all(other.number >= key.number for other in colocation.sharing(state, key))
 
 
 def note(
