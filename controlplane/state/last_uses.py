@@ -157,6 +157,20 @@ def correct_homes(state: State, before: Iterable[Service]) -> None:
                 group = [replica.key, *(k for k in sharing if not is_outgoing(state, k.owner))]
                 seen.update(group)
                 _correct_home(state, group)
+            _return_to_data(state, replica.key, service.spec.task)
+
+
+def _return_to_data(state: State, key: ReplicaKey, spec: TaskSpec) -> None:
+    """Give a replica the node where it has had all its volumes, if its home has none of their data.
+    That home is the one of a service that begins to share them, and it would stay after a rollback.
+    """
+    replica, nodes = state.replicas[key], [*{node for _, node in _found(state, key, spec)}]
+    home = replica.home
+    if len(nodes) != 1 or home is None or home in nodes or may_have_data(state, key, home):
+        return
+    volumes = [*named(key, spec)]
+    if volumes and all(was_placed_with(state, key, data, nodes[0]) for data in volumes):
+        indexes.put_replica(state, replace(replica, home=nodes[0], home_since=TaskId(0)))
 
 
 def _correct_home(state: State, group: Sequence[ReplicaKey]) -> None:
