@@ -18,6 +18,8 @@ class Inherited:
     def __init__(self) -> None:
         self._used: dict[tuple[str, int], dict[NodeName, None]] = {}
         self._seen: dict[TaskId, None] = {}
+        self._of_globals: set[tuple[str, NodeName]] = set()
+        """The copies that global services have written: none of them is the first."""
 
     def after(self, state: State) -> None:
         """Raise Violated if a service starts with an empty volume though its data is known."""
@@ -32,6 +34,8 @@ class Inherited:
                         _may_begin_apart(state, task, volume)
                         or is_shared_at(state, task, volume.partition(".")[2])
                         or _is_on_every_node(state, task, volume.partition(".")[2])
+                        or (volume, task.node) in self._of_globals
+                        or self._is_beside_a_copy(state, task, volume)
                         or _has_work_of_others(state, task, volume.partition(".")[2])
                     )
                     if is_due and _must_follow(state, service, task, used):
@@ -40,6 +44,22 @@ class Inherited:
                         raise Violated(f"{name} starts on {task.node}; {volume} is on {there}")
                     if service is not None and task.revision == service.revision:
                         used[task.node] = None  # else it was about to be replaced
+                        if service.spec.is_global:
+                            self._of_globals.add((volume, task.node))
+
+    def _is_beside_a_copy(self, state: State, task: Task, volume: str) -> bool:
+        """Whether the task stays with the data of another volume, and shares this one there with a
+        replica that has its own copy on that node, though that does not run yet."""
+        key, spec = task.replica, state.spec_of(task)
+        left = state.nodes[task.node].left if task.node in state.nodes else ()
+        others = (one for one in spec.local_volumes if f"{key.app}.{one}" != volume)
+        stays = any(f"{key.environment}.{key.app}.{one}/{key.number}" in left for one in others)
+        return stays and any(
+            other in state.replicas
+            and state.replicas[other].home == task.node
+            and task.node in self._used.get((volume, other.number), ())
+            for other in colocation.sharing(state, key)
+        )
 
     def _forget_removed(self, state: State) -> None:
         """Nothing records the data of a deleted app on a removed node."""

@@ -20,12 +20,12 @@ from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
 from orb.colocation import joined_by
 from orb.ids import NodeName, ReplicaKey, ServiceKey
-from orb.lifecycle import ReleaseStatus, TaskState
+from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
 from orb.resources import Resources
 from orb.spec import MountKind, PublishMode, ServiceSpec, TaskSpec
 from tests.simulation.agents import Agent
 from tests.simulation.features import ENDING, WORKING, kind_of
-from tests.simulation.fitting import fits_nowhere
+from tests.simulation.fitting import fits_nowhere, node_of_old_folders
 from tests.simulation.machines import Container
 
 Possible = Callable[[State, Task, Iterable[NodeName]], Iterable[NodeName]]
@@ -151,6 +151,14 @@ def is_awaited(state: State, task: Task) -> bool:
     )
 
 
+def has_stranded_sidecar(state: State, key: ReplicaKey) -> bool:
+    """Whether an older version of its sidecar waits for a node that is down, because of its data.
+    The update of the other replicas waits for this one."""
+    tasks = (task for one in colocation.followers(state, key) for task in state.tasks_in(one))
+    homes = (node_of_old_folders(state, task) for task in tasks if task.wanted and not task.node)
+    return any(home and state.nodes[home].status is NodeStatus.DOWN for home in homes)
+
+
 def is_moved(state: State, service: Service) -> bool:
     """Whether a drain moves tasks of the service: no work that runs once, and no second replica of
     a database while one waits for its data."""
@@ -182,15 +190,20 @@ def waits_for_data(state: State, service: Service) -> bool:
 
 
 def _cannot_exchange(state: State, service: Service) -> bool:
-    """Whether the service exchanges data with another one, which may have no task left, and the
-    successor of one of its own tasks fits nowhere: then neither begins."""
+    """Whether the service gets data of another one, which may have no task left and waits for it in
+    turn, and the successor of one of its own tasks fits nowhere: then neither begins."""
     app = service.key.owner
     keys = (ServiceKey(*app, name) for name in state.services_of_app[app])
     others = (state.services[key] for key in keys if key != service.key)
     old = (task for task in _living(state, service) if task.revision != service.revision)
     return any(
-        _gives(state, service, other) and _gives(state, other, service) for other in others
+        (_gives(state, service, other) or _needs(other, service)) and _gives(state, other, service)
+        for other in others
     ) and any(fits_nowhere(state, service, task) for task in old)
+
+
+def _needs(service: Service, other: Service) -> bool:
+    return any(one.service == other.key.service for one in service.spec.depends_on)
 
 
 def _gives(state: State, giver: Service, taker: Service) -> bool:
