@@ -21,7 +21,7 @@ from controlplane.scheduler.room import Room
 from controlplane.state.indexes import spec_key
 
 STOP_FIRST: Final = "let the old task stop first (`order: stop-first` in `update_config`)"
-EMPTY: Final = ", or call its volume otherwise in the manifest: the new one is empty"
+EMPTY: Final = ", or call its volume otherwise in the manifest: all its replicas then start empty"
 GROUPS_NAMED_MAX: Final = 5
 """Zones in one reason; the rest are counted."""
 

@@ -307,7 +307,7 @@ def test_a_replica_whose_data_is_lost_with_its_node_says_how_it_can_start_empty(
     assert schedule(state, NOW).pending == {
         1: (
             "n2, where its data lies: not in the cluster. To place it: bring n2 back, or call its "
-            "volume otherwise in the manifest: the new one is empty."
+            "volume otherwise in the manifest: all its replicas then start empty."
         )
     }
 
