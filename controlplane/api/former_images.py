@@ -12,6 +12,7 @@ from controlplane.api.images import ASKED_FIRST
 from controlplane.dispatcher.images import Images
 from controlplane.state import releases, restored
 from controlplane.state.commands import UndoRelease
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State
 from orb.errors import Conflict
 from orb.ids import AppKey, NodeName, ServiceKey
@@ -37,7 +38,7 @@ async def check_former_images(state: State, images: Images | None, command: Undo
                 lacking = await _nodes_without(images, pin)
                 if lacking and lacking >= _possible_holders(state, command.app, services):
                     gone += services
-    if gone:
+    if gone := _on_engines(state, gone):
         raise _refusal(command.app, gone)
 
 
@@ -74,6 +75,13 @@ def _possible_holders(state: State, app: AppKey, services: Sequence[ServiceSpec]
     for service in services:
         found.update(node for node in _nodes_of(state, ServiceKey(*app, service.name)) if node)
     return found
+
+
+def _on_engines(state: State, services: Sequence[ServiceSpec]) -> list[ServiceSpec]:
+    """The services that a node with an engine suits; the others need no image."""
+    nodes = {name: node for name, node in state.nodes.items() if node.facts.runtime == "docker"}
+    engines = Suitability(nodes)
+    return [one for one in services if engines.count(one.task.placement, 1)]
 
 
 def _nodes_of(state: State, service: ServiceKey) -> Iterator[NodeName | None]:

@@ -15,6 +15,7 @@ from controlplane.state.tables import State
 from orb.errors import Conflict
 from orb.ids import AppKey, NodeName
 from orb.lifecycle import NodeStatus
+from orb.spec import Placement
 from orb.v1 import agent_pb2
 from orb.v1 import control_pb2 as pb
 from tests.agent.fake_images import FakeImages, identity_of
@@ -112,6 +113,20 @@ def test_a_node_that_is_down_counts_only_if_a_replica_waits_for_it() -> None:
 def test_a_service_on_a_node_without_an_engine_needs_no_image() -> None:
     assert is_refused(released(a_task(node="n1")), n1={}, n2={})
     assert not is_refused(released(a_task(node="n3")), n1={}, n2={})
+
+
+@pytest.mark.parametrize(("node", "needs_image"), [("n1", True), ("n3", False), ("gone", False)])
+def test_a_returning_service_needs_its_image_only_if_a_node_with_an_engine_suits_it(
+    node: str, *, needs_image: bool
+) -> None:
+    """It has no task now, as after a release that removed it by mistake."""
+    state = released()
+    first = state.releases[SHOP][1]
+    (web,) = first.spec.services
+    task = replace(web.task, placement=Placement(constraints=(f"node.name == {node}",)))
+    spec = replace(first.spec, services=(replace(web, task=task),))
+    state.releases[SHOP][1] = replace(first, spec=spec)
+    assert is_refused(state, n1={}, n2={}) is needs_image
 
 
 @pytest.mark.parametrize(("pin", "replicas"), [(NEW, 2), (f"app@{OLD}", 1), ("", 1), (OLD, 0)])
