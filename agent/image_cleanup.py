@@ -6,7 +6,7 @@ removed, nor are images whose entry in the ledger is unreadable.
 
 import asyncio
 import json
-import shutil
+import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
@@ -22,7 +22,8 @@ LOOK_EVERY_SECONDS: Final = 600.0
 ANSWER_SECONDS_MAX: Final = 60.0
 """A server that does not answer in this time does not support the question: nothing is removed."""
 LOW_SHARE: Final = 0.15
-"""If less than this share of the images' disk is free, unneeded images are removed early."""
+"""If less than this share of the images' disk or of its inodes is free, unneeded images are removed
+early."""
 FRESH_MS: Final = Millis(3_600_000)
 """An image may arrive before the release that needs it, so it is kept for at least this time."""
 ASKED_MAX: Final = 1_000
@@ -163,12 +164,14 @@ class ImageCleanup:
 
 
 def _free_share(folder: str) -> float:
-    """The free share of the disk of a folder, from 0 to 1; 1 if unknown."""
+    """The free share of the space or the inodes of a folder's disk, whichever is lower; 1 if
+    unknown. File systems without a limit report a total of 0, or -1 free."""
     try:
-        usage = shutil.disk_usage(folder)
+        disk = os.statvfs(folder)
     except OSError:
         return 1.0
-    return usage.free / usage.total
+    amounts = ((disk.f_bavail, disk.f_blocks), (disk.f_favail, disk.f_files))
+    return min((free / total for free, total in amounts if total > 0 and free >= 0), default=1.0)
 
 
 def _read(path: Path) -> dict[str, Brought]:

@@ -1,8 +1,11 @@
 """Old images go, and only those that Orb has brought and no release needs."""
 
 import asyncio
+import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+
+import pytest
 
 from agent.image_cleanup import DAY_MS, FILE, FRESH_MS, Brought, ImageCleanup, ImageLedger
 from orb.ids import Millis
@@ -107,6 +110,36 @@ def test_a_nearly_full_disk_does_not_wait_for_the_days(tmp_path: Path) -> None:
     bench = Bench(tmp_path, needed=set(), low_share=2.0)  # every disk has less free
     story(bench, tell)
     assert bench.left == [THEIRS]
+
+
+@pytest.mark.parametrize(
+    ("blocks", "inodes", "free", "is_low"),
+    [
+        (100, 9_000, 900, True),
+        (100, 9_000, 4_000, False),
+        (100, 0, 0, False),  # Btrfs
+        (100, 9, -1, False),  # CephFS
+        (0, 0, 0, False),  # ramfs
+    ],
+)
+def test_images_go_early_when_inodes_run_low(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    blocks: int,
+    inodes: int,
+    free: int,
+    is_low: bool,
+) -> None:
+    async def tell(bench: Bench) -> None:
+        await asyncio.sleep(FRESH_MS / 1000)
+        await bench.cleanup.clean()
+
+    disk = os.statvfs_result((1, 1, blocks, blocks, blocks, inodes, free, free, 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: disk)
+    bench = Bench(tmp_path, needed=set(), low_share=0.15)
+    story(bench, tell)
+    assert bench.left == ([THEIRS] if is_low else [OLD, NEW, THEIRS])
 
 
 def test_a_damaged_list_is_forgotten_and_its_images_stay(tmp_path: Path) -> None:
