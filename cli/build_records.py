@@ -4,10 +4,11 @@ The record is not a label of the image: a label would change its ID, and so repl
 """
 
 import contextlib
+import fcntl
 import hashlib
 import json
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cli.contexts import home
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     from orb.manifest import Loaded
 
 FILE: Final = "builds.json"
+LOCK: Final = "builds.lock"
 RECORDS_MAX: Final = 1_000
 """Builds that are remembered; the oldest are forgotten."""
 OF_SHELL: Final = ""
@@ -100,7 +102,17 @@ def read_records() -> Records:
 def remember(names: Iterable[str], identity: str, record: BuildRecord) -> None:
     """Store the record of a build, if that is possible."""
     new = {(name, identity): record for name in names}
-    older = {key: one for key, one in read_records().items() if key not in new}
-    rows = [(*key, *one) for key, one in (older | new).items()]
-    with contextlib.suppress(OSError, InvalidInput):
+    with contextlib.suppress(OSError, InvalidInput), _locked():
+        older = {key: one for key, one in read_records().items() if key not in new}
+        rows = [(*key, *one) for key, one in (older | new).items()]
         write_json(home() / FILE, rows[-RECORDS_MAX:])
+
+
+@contextlib.contextmanager
+def _locked() -> Iterator[None]:
+    """Makes parallel commands take turns, where files can be locked. Raises InvalidInput."""
+    with contextlib.ExitStack() as held:
+        with contextlib.suppress(OSError):
+            home().mkdir(mode=0o700, parents=True, exist_ok=True)
+            fcntl.flock(held.enter_context((home() / LOCK).open("a")), fcntl.LOCK_EX)
+        yield
