@@ -115,6 +115,9 @@ words_argument = click.argument(
 no_deps_option = click.option(
     "--no-deps", is_flag=True, help="With services: leave those that they depend on as they are."
 )
+from_here_option = click.option(
+    "--from-here", is_flag=True, help="Use the images of this machine, even if a registry has them."
+)
 take_over_option = click.option(
     "--take-over",
     is_flag=True,
@@ -140,11 +143,7 @@ release_option = click.option(
 @env_files_option
 @click.option("-m", "--message", "reason", default="", help="The reason, stored with the release.")
 @click.option("--build", is_flag=True, help="First build the images of services with `build`.")
-@click.option(
-    "--from-here",
-    is_flag=True,
-    help="Use the images of this machine, even if a registry has them.",
-)
+@from_here_option
 @click.option("--push", is_flag=True, help="With --build: push the images to their registries.")
 @click.option("--keep", is_flag=True, help="Keep services that are missing in the manifest.")
 @share_data_option

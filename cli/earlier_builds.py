@@ -53,17 +53,18 @@ class EarlierBuilds:
                     self._settings.setdefault(name, []).append(settings_of(build, whole))
 
     def checked(
-        self, found: Mapping[ImageQuestion, Pin], *, is_plan: bool
+        self, found: Mapping[ImageQuestion, Pin], *, only_look: bool
     ) -> dict[ImageQuestion, Pin]:
-        """The running images that a plan keeps in place of *found* ones; warns of doubtful ones.
+        """The running images that a preview shows in place of *found* ones; warns of doubts.
 
         A build with the same settings is deployed: people promote what they have tested. If one has
-        other settings, none is, or the app would get only a part of the other version. Outside a
-        plan that raises Conflict: a pipeline must not succeed with the old image.
+        other settings, none is, or the app would get only a part of the other version. That raises
+        Conflict: a pipeline must not succeed with the old image. A preview goes on, because `apply
+        --build` may follow.
         """
         foreign = {each: one for each, pin in found.items() if (one := self._check(each, pin))}
         unfit = {each: one for each, one in foreign.items() if one.differences and one.instead}
-        if unfit and not is_plan:
+        if unfit and not only_look:
             raise self._refusal(unfit)
         kept = {}
         for question, one in foreign.items():
@@ -72,8 +73,7 @@ class EarlierBuilds:
                 kept[question] = Pin(instead.digest, platform, is_shadowed=True)
                 note(
                     f"warning: {question.image}: this plan keeps the image that runs, because the "
-                    f"last build {one.why}. Without a saved plan, `apply` needs `--build` or "
-                    "`--from-here`"
+                    f"last build {one.why}. `apply` needs `--build` or `--from-here`"
                 )
             else:
                 note(
@@ -87,9 +87,9 @@ class EarlierBuilds:
         return Conflict(
             "\n".join(dict.fromkeys(lines)),
             remedy=(
-                f"nothing was applied. `--build` builds for {self._purpose.environment}, and "
-                "`--from-here` deploys that build anyway. To keep the images that run, save a plan "
-                "with `plan -o FILE` and apply that file"
+                f"nothing was changed. `apply --build` builds for {self._purpose.environment}, and "
+                "`--from-here` takes that build anyway. `apply --no-deps SERVICE` changes only a "
+                "service with another image"
             ),
         )
 

@@ -59,8 +59,6 @@ class ImageOptions:
     """Use this machine's images, even if a registry has them too."""
     only_look: bool = False
     """Build and distribute nothing, for a plan."""
-    is_plan: bool = False
-    """Keep the running images in place of builds with other settings, instead of refusing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +102,7 @@ async def resolve_images(
     if (loaded.whole or loaded).builds:
         earlier = EarlierBuilds(at, loaded, _purpose(client, environment, loaded), running)
         doubtful = {each: pin for each, pin in found.items() if not here.is_final(each, pin)}
-        found |= await asyncio.to_thread(earlier.checked, doubtful, is_plan=options.is_plan)
+        found |= await asyncio.to_thread(earlier.checked, doubtful, only_look=options.only_look)
     for question, pin in found.items():
         if pin.local is not None and not options.only_look:
             await send_image(client, at, question.image, pin.local)

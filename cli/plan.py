@@ -10,6 +10,7 @@ import click
 from cli.apply import (
     env_files_option,
     file_option,
+    from_here_option,
     load_manifest,
     no_deps_option,
     profile_option,
@@ -59,6 +60,7 @@ _COLOURS: Final = {"create": "green", "replace": "yellow", "move": "yellow", "re
 @click.option(
     "-m", "--message", "reason", default="", help="The reason, stored in the plan with -o."
 )
+@from_here_option
 @click.option("--keep", is_flag=True, help="Keep services that are missing in the manifest.")
 @share_data_option
 @no_deps_option
@@ -85,6 +87,7 @@ def plan(
     project: str | None,
     profiles: tuple[str, ...],
     reason: str,
+    from_here: bool,
     keep: bool,
     share_data: bool,
     no_deps: bool,
@@ -121,14 +124,8 @@ def plan(
                 services=arguments.services,
             )
             loaded = selected(loaded, arguments.services, with_needs=not no_deps)
-            wishes = _Wishes(
-                reason,
-                keep,
-                share_data,
-                take_over,
-                only=bool(arguments.services),
-                only_look=written is None,
-            )
+            only, only_look = bool(arguments.services), written is None
+            wishes = _Wishes(reason, keep, share_data, take_over, from_here, only, only_look)
             view, planned = _planned(scope, loaded, wishes)
         if written is not None:
             write(written, scope, planned, view)
@@ -159,6 +156,7 @@ class _Wishes(NamedTuple):
     keep: bool
     share_data: bool
     take_over: bool
+    from_here: bool
     only: bool
     """Whether services were named."""
     only_look: bool
@@ -186,9 +184,8 @@ def _planned(scope: Scope, loaded: "Loaded", wishes: _Wishes) -> "tuple[PlanView
 
         environment = scope.environment
         seen = await current_app(client, environment, loaded.app.name)
-        app = await resolve_images(
-            client, environment, loaded, ImageOptions(only_look=wishes.only_look, is_plan=True)
-        )
+        options = ImageOptions(from_here=wishes.from_here, only_look=wishes.only_look)
+        app = await resolve_images(client, environment, loaded, options)
         spec = with_other_services(
             seen, app, loaded, keep=wishes.keep, only=wishes.only, share=wishes.share_data
         )

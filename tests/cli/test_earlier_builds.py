@@ -1,12 +1,16 @@
 """A plain `apply` notices that the last build of this machine was made for something else."""
 
+import errno
+import fcntl
 import json
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from cli.build_records import BuildRecord, Purpose, read_records, remember
 from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import FakeCluster
@@ -23,7 +27,7 @@ STAGING = "the environment staging"
 def keeps(why: str, image: str = IMAGE) -> str:
     return (
         f"warning: {image}: this plan keeps the image that runs, because the last build was made "
-        f"for {why}. Without a saved plan, `apply` needs `--build` or `--from-here`"
+        f"for {why}. `apply` needs `--build` or `--from-here`"
     )
 
 
@@ -58,13 +62,17 @@ class Laptop:
         warnings = [line for line in result.stderr.splitlines() if line.startswith("warning")]
         return [one.task.container.image_digest for one in services], warnings
 
-    def to_prod_by_plan(self) -> tuple[list[str], list[str]]:
-        """The same for a saved plan, after a plain `apply` was refused."""
+    def refused(self) -> tuple[list[str], list[str]]:
+        """The same for a preview, after `apply` and a saved plan were refused."""
         applied = len(self.cluster.asked("Apply"))
         assert self.orbctl("apply", "-d", "-e", "prod").exit_code == 1
-        assert len(self.cluster.asked("Apply")) == applied
-        said = self.orbctl("plan", "-e", "prod", "-o", "saved.plan").stderr.splitlines()
-        return self.to_prod("saved.plan")[0], [line for line in said if line.startswith("warning")]
+        assert self.orbctl("plan", "-e", "prod", "-o", "saved.plan").exit_code == 1
+        assert (len(self.cluster.asked("Apply")), Path("saved.plan").exists()) == (applied, False)
+        result = self.orbctl("plan", "-e", "prod")
+        assert result.exit_code == 0, result.stderr
+        services = self.cluster.asked("Plan")[-1].apply.spec.services
+        warnings = [line for line in result.stderr.splitlines() if line.startswith("warning")]
+        return [one.task.container.image_digest for one in services], warnings
 
 
 @pytest.fixture
@@ -97,21 +105,38 @@ def test_a_build_with_the_settings_of_another_environment_does_not_replace_what_
     laptop.manifest("{args: {API: staging}}", in_prod)
     built = laptop.build("staging")
     warning = keeps(f"{STAGING}, with other settings ({differs})")
-    assert warning in laptop.orbctl("plan", "-e", "prod").stderr.splitlines()
-    assert laptop.to_prod_by_plan() == ([RUNS], [warning])
+    assert laptop.refused() == ([RUNS], [warning])
     assert laptop.to_prod("--from-here") == ([built], [])
 
 
-def test_a_pipeline_does_not_succeed_with_the_old_image(laptop: Laptop) -> None:
+@pytest.mark.parametrize("words", [("apply", "-o", "json"), ("plan", "-o", "saved.plan")])
+def test_a_pipeline_does_not_succeed_with_the_old_image(
+    laptop: Laptop, words: tuple[str, ...]
+) -> None:
     laptop.manifest(".", "{target: small}")
     laptop.build("staging")
-    result = laptop.orbctl("apply", "-e", "prod", "-o", "json")
+    result = laptop.orbctl(*words, "-e", "prod")
     error = (
         f"error: {IMAGE}: the last build was made for {STAGING}, with other settings (target)\n"
-        "  → nothing was applied. `--build` builds for prod, and `--from-here` deploys that build "
-        "anyway. To keep the images that run, save a plan with `plan -o FILE` and apply that file\n"
+        "  → nothing was changed. `apply --build` builds for prod, and `--from-here` takes that "
+        "build anyway. `apply --no-deps SERVICE` changes only a service with another image\n"
     )
     assert (result.exit_code, result.stdout, result.stderr) == (1, "", error)
+
+
+def test_a_saved_plan_takes_the_other_build_on_request(laptop: Laptop) -> None:
+    laptop.manifest(".", "{target: small}")
+    built = laptop.build("staging")
+    assert laptop.orbctl("plan", "-e", "prod", "--from-here", "-o", "saved.plan").exit_code == 0
+    assert laptop.to_prod("saved.plan") == ([built], [])
+
+
+def test_a_service_with_another_image_can_be_applied_alone(laptop: Laptop) -> None:
+    laptop.manifest(".", "{target: small}")
+    add_service(laptop.home, "db: {image: 'db:1'}")
+    database = laptop.engine.add("db:1", b"a database")
+    laptop.build("staging")
+    assert sorted(laptop.to_prod("--no-deps", "db")[0]) == sorted([database, RUNS])
 
 
 def test_the_variables_of_an_environment_count_and_are_not_stored(laptop: Laptop) -> None:
@@ -120,7 +145,7 @@ def test_the_variables_of_an_environment_count_and_are_not_stored(laptop: Laptop
         Path(f".env.{name}").write_text(f"HOST_OF_API={name}\nTOKEN_OF_API=hush-{name}\n")
     laptop.build("staging")
     why = f"{STAGING}, with other settings (args.API, args.TOKEN_OF_API)"
-    assert laptop.to_prod_by_plan() == ([RUNS], [keeps(why)])
+    assert laptop.refused() == ([RUNS], [keeps(why)])
     assert "hush" not in (laptop.home / "config/orb/builds.json").read_text()
 
 
@@ -153,7 +178,7 @@ def test_an_app_does_not_get_a_part_of_another_version(laptop: Laptop) -> None:
     laptop.build("staging")
     services_run(laptop.cluster, {"api": RUNS, "web": RUNS})
     laptop.cluster.description.spec.services[0].task.container.image = "shop-api"
-    pins, warnings = laptop.to_prod_by_plan()
+    pins, warnings = laptop.refused()
     assert (pins, sorted(warnings)) == (
         [RUNS] * 3,
         [keeps(f"{STAGING}, with other settings (target)"), keeps(STAGING, "shop-api")],
@@ -169,7 +194,7 @@ def test_a_pushed_build_is_known_by_its_digest(laptop: Laptop) -> None:
     laptop.cluster.images[IMAGE] = pb.ImageAnswer(pin=NEWER)
     services_run(laptop.cluster, {"web": OLDER})
     why = f"{STAGING}, with other settings (target)"
-    assert laptop.to_prod_by_plan() == ([OLDER], [keeps(why)])
+    assert laptop.refused() == ([OLDER], [keeps(why)])
 
 
 def test_another_app_and_another_cluster_are_named(laptop: Laptop) -> None:
@@ -215,3 +240,24 @@ def test_a_first_release_from_another_machine_warns_of_the_build_of_the_nodes(
         "another environment; `apply --build` builds it for this one"
     )
     assert laptop.to_prod() == ([RUNS], [warning])
+
+
+@pytest.mark.usefixtures("laptop")
+def test_parallel_builds_keep_all_records() -> None:
+    record = BuildRecord(Purpose("cluster", "prod", "shop"), "lab", {})
+    names = [f"app{number}" for number in range(100)]
+    with ThreadPoolExecutor(8) as builds:
+        list(builds.map(lambda name: remember([name], RUNS, record), names))
+    assert read_records() == {(name, RUNS): record for name in names}
+
+
+def test_a_build_is_recorded_also_where_files_cannot_be_locked(
+    laptop: Laptop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object) -> None:
+        raise OSError(errno.ENOLCK, "No locks available")
+
+    monkeypatch.setattr(fcntl, "flock", refuse)
+    laptop.manifest(".")
+    built = laptop.build("staging")
+    assert laptop.to_prod() == ([built], [uses(STAGING)])
