@@ -186,8 +186,10 @@ def meminfo(path: Path) -> Mapping[str, int]:
 
 
 def _lacks_room(folder: Path) -> bool:
+    """File systems without a limit report no size."""
     try:
-        return shutil.disk_usage(folder).free < FREE_BYTES_MIN or _lacks_inodes(folder)
+        space = shutil.disk_usage(folder)
+        return (space.total > 0 and space.free < FREE_BYTES_MIN) or _lacks_inodes(folder)
     except OSError:  # the engine is on another machine
         return False
 

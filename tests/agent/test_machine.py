@@ -203,6 +203,15 @@ def test_a_disk_without_inodes_is_full(
     assert facts.disk_full is is_full
 
 
+def test_a_disk_without_a_size_is_not_full(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A ramfs, or a tmpfs without a limit, reports 0 for everything."""
+    disk = os.statvfs_result((1, 1, 0, 0, 0, 0, 0, 0, 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: disk)
+    offer = Offer(name=NodeName("n1"), address="a")
+    facts = asyncio.run(MachineFacts(offer, Apart(SystemClock()), tmp_path).read())
+    assert not facts.disk_full
+
+
 class Storing(FakeRuntime):
     """Many volumes lie on its machine."""
 
