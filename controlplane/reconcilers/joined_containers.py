@@ -18,6 +18,7 @@ from controlplane.reconcilers.replica_tasks import (
     stops_first,
 )
 from controlplane.reconcilers.replicas import FINDS_ROOM_MS
+from controlplane.reconcilers.scaled_leaders import should_switch
 from controlplane.reconcilers.split_data import cannot_follow
 from controlplane.reconcilers.stranded_sidecars import moves_to_sidecars
 from controlplane.reconcilers.surplus_tasks import follows, may_replace, surplus_tasks
@@ -53,7 +54,7 @@ def joiners(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
             continue
         found = _as_it_is(survey, place)
         waiting = _not_joined_yet(survey, found, living)
-        if not waiting and (not living or _follows_already(survey, place, living)):
+        if not waiting and (not living or _follows_already(survey, found, living)):
             continue
         if starts_no_tasks(survey, place.service):  # it gives up its data: what it joins may go
             reason = f"makes way for {', '.join(each.name for each in leaders)}"
@@ -83,11 +84,15 @@ def _places(survey: Survey) -> Iterator[tuple[Place, Sequence[ReplicaKey]]]:
     """The replicas whose tasks join others, with these others; skips those that need no change."""
     state = survey.state
     for service, replica in chain(_following(state), _following_as_before(survey)):
-        if _is_at_rest(state, replica.key) or not survey.keeps(service, replica):
+        resting = _task_at_rest(state, replica.key)
+        is_right = resting is not None and not colocation.joins_other_replica(state, resting)
+        if is_right or not survey.keeps(service, replica):
             continue
         found = place_of(state, service, replica.key)
         leaders = colocation.leaders_of(state, found.wanted[-1]) if found and found.wanted else ()
-        if found is not None and leaders:
+        if found is None or not leaders:
+            continue
+        if resting is None or should_switch(survey, _as_it_is(survey, found), resting):
             yield found, leaders
 
 
@@ -109,13 +114,14 @@ def _following_as_before(survey: Survey) -> Iterator[tuple[Service, Replica]]:
                     yield place.service, place.replica
 
 
-def _is_at_rest(state: State, key: ReplicaKey) -> bool:
-    """Whether it has one task, which joined the only tasks of their replicas (the usual case)."""
+def _task_at_rest(state: State, key: ReplicaKey) -> Task | None:
+    """Its only task, if that has joined the only tasks of their replicas (the usual case)."""
     task = _only_wanted(state, key)
     if task is None or not task.beside:
-        return False
+        return None
     joined = (state.tasks.get(each) for each in task.beside)
-    return all(each is not None and _only_wanted(state, each.replica) is each for each in joined)
+    rests = all(each is not None and _only_wanted(state, each.replica) is each for each in joined)
+    return task if rests else None
 
 
 def _only_wanted(state: State, key: ReplicaKey) -> Task | None:
@@ -182,12 +188,14 @@ def _follows_already(survey: Survey, place: Place, living: Sequence[Task]) -> bo
     new = [task for task in living if task.revision == service.revision]
     keeps_old = survey.has_both(service) or survey.is_held(service)
     is_replaced = not keeps_old and any(may_replace(survey, task) for task in new)
-    return any(_needs_no_change(survey, task) for task in (new if is_replaced else living))
+    return any(_needs_no_change(survey, place, task) for task in (new if is_replaced else living))
 
 
-def _needs_no_change(survey: Survey, task: Task) -> bool:
+def _needs_no_change(survey: Survey, place: Place, task: Task) -> bool:
     has_joined = bool(task.beside) or not joined_by(survey.state.spec_of(task).container)
-    return task.state is TaskState.NEW or (has_joined and follows(survey, task))
+    if task.state is TaskState.NEW:
+        return True
+    return has_joined and follows(survey, task) and not should_switch(survey, place, task)
 
 
 def _not_joined_yet(survey: Survey, place: Place, living: Sequence[Task]) -> tuple[TaskId, ...]:

@@ -40,7 +40,7 @@ ARRIVE_MS: Final = Millis(5 * 60_000)
 PLACED_MS: Final = Millis(5_000)
 """How long a rebalanced task may wait for a node; there was room when it was created."""
 
-Rank = tuple[int, bool, bool, bool]
+Rank = tuple[int, bool, bool, bool, bool]
 """The preference for a task; see `rank_of`."""
 
 
@@ -298,12 +298,14 @@ def may_replace(survey: Survey, task: Task) -> bool:
 def rank_of(survey: Survey, place: Place, task: Task) -> Rank:
     """Prefers the newest revision (unless its release has failed) and any to a withdrawn one (if a
     good one can return), then the node with the data of the replica or of those that join it, then
-    tasks whose joined containers stay, then those that may stay on their node."""
+    tasks whose joined containers stay and are of the right replicas, then those that may stay on
+    their node."""
     is_new = survey.is_held(place.service) or task.revision == place.service.revision
     is_home = task.node is None or _data_home(survey, task) in {None, task.node}
     is_out = is_withdrawn(survey.state, place.service, task)
     version = -1 if is_out and survey.retained_revision(place.service) else int(is_new)
-    return version, is_home, follows(survey, task), not survey.is_leaving(task)
+    is_paired = not colocation.joins_other_replica(survey.state, task)
+    return version, is_home, follows(survey, task), is_paired, not survey.is_leaving(task)
 
 
 def _data_home(survey: Survey, task: Task) -> NodeName | None:

@@ -68,6 +68,19 @@ def leaders_of(state: State, task: Task) -> tuple[ReplicaKey, ...]:
     return tuple(found)
 
 
+def joins_other_replica(state: State, task: Task) -> bool:
+    """Whether scaling has paired its replica with another one than that which it has joined."""
+    key = task.replica
+    ties = state.ties.get(key.owner.owner) if task.beside else None
+    if ties is None:
+        return False
+    joined = (state.tasks[each].replica for each in task.beside if each in state.tasks)
+    others = [one for one in joined if ties.counts.get(one.service)]  # not global, not off
+    numbers = dict(ties.leaders(key.service, key.number)) if others else {}
+    is_other = any(numbers.get(one.service, one.number) != one.number for one in others)
+    return is_other and not joins_as_before(state, task)
+
+
 def followers(state: State, key: ReplicaKey) -> tuple[ReplicaKey, ...]:
     """The replicas whose containers join those of *key*."""
     ties = state.ties.get(key.owner.owner)

@@ -1,0 +1,85 @@
+"""A sidecar has had more replicas than the service that it joins, which is then scaled up."""
+
+from dataclasses import replace
+
+import pytest
+
+from orb.lifecycle import Availability, ReleaseStatus
+from orb.spec import Placement, RestartCondition, RestartPolicy, ServiceSpec
+from orb.traffic import RolloutSpec
+from tests.factories import a_service_spec, a_volume, joining
+from tests.reconcilers.test_joiners import Real, a_cluster
+
+STEPS = RolloutSpec(steps=(20, 50, 100), bake_ms=4_000)
+
+
+def web(replicas: int, image: str = "app:v1") -> ServiceSpec:
+    return replace(a_service_spec("web", replicas=replicas, image=image), rollout=STEPS)
+
+
+def sidecar(replicas: int, *volumes: str) -> ServiceSpec:
+    spec = joining("side", "web", replicas=replicas)
+    container = replace(spec.task.container, mounts=tuple(a_volume(v, f"/{v}") for v in volumes))
+    return replace(spec, task=replace(spec.task, container=container))
+
+
+def pairs(cluster: Real) -> list[str]:
+    tasks = cluster.state.tasks
+    return sorted(
+        f"{task.replica.name} in {tasks[other].replica.name}@{task.node}"
+        for task in tasks.values()
+        if task.wanted
+        for other in task.beside
+    )
+
+
+def scaled_up(side: ServiceSpec, before: int, after: int) -> Real:
+    cluster = a_cluster(web(before), side)
+    cluster.apply_app(web(after), side)
+    cluster.run(30)
+    return cluster
+
+
+@pytest.mark.parametrize(("volumes", "node"), [((), "n2"), (("logs",), "n1")])
+def test_the_added_replica_gets_its_sidecar(volumes: tuple[str, ...], node: str) -> None:
+    cluster = scaled_up(sidecar(2, *volumes), 1, 2)
+    assert pairs(cluster) == ["side/1 in web/1@n1", f"side/2 in web/2@{node}"]
+
+
+@pytest.mark.parametrize("volumes", [(), ("logs",)])
+def test_the_next_release_passes_its_steps(volumes: tuple[str, ...]) -> None:
+    cluster = scaled_up(sidecar(2, *volumes), 1, 2)
+    cluster.apply_app(web(2, "app:v2"), sidecar(2, *volumes))
+    cluster.run(120, step_ms=2_000)
+    assert cluster.release() == (3, ReleaseStatus.DONE, "")
+
+
+def test_a_sidecar_stays_with_its_data() -> None:
+    cluster = scaled_up(sidecar(4, "logs"), 2, 3)
+    assert pairs(cluster) == [
+        "side/1 in web/1@n1",
+        "side/2 in web/2@n2",
+        "side/3 in web/3@n1",
+        "side/4 in web/2@n2",
+    ]
+
+
+def test_a_sidecar_stays_if_it_does_not_fit_beside_the_other_replica() -> None:
+    side = sidecar(4)
+    side = replace(side, task=replace(side.task, placement=Placement(max_replicas_per_node=2)))
+    cluster = a_cluster(web(2), side)
+    cluster.set_availability("n1", Availability.CORDONED)
+    cluster.apply_app(web(3), side)
+    cluster.run(30)
+    assert pairs(cluster) == [
+        "side/1 in web/1@n1",
+        "side/2 in web/2@n2",
+        "side/3 in web/3@n3",
+        "side/4 in web/2@n2",
+    ]
+    assert len(cluster.living()) == 7
+
+
+def test_work_that_runs_once_is_not_interrupted() -> None:
+    side = replace(sidecar(2), restart=RestartPolicy(condition=RestartCondition.NONE))
+    assert pairs(scaled_up(side, 1, 2)) == ["side/1 in web/1@n1", "side/2 in web/1@n1"]
