@@ -17,6 +17,7 @@ from controlplane.scheduler.data_nodes import (
     has_its_data,
     joined_by_sharers,
     left_for,
+    node_of_old_sidecars,
     node_of_sharers,
     node_of_successor,
 )
@@ -218,7 +219,8 @@ class Units:
                     home,
                     f"goes where the data of {display_name(member)} lies",
                 )
-                break
+                return
+        request.preferred_node = node_of_old_sidecars(self.state, key)
 
     def finish(self) -> list[PlacementRequest]:
         """All requirements, including those of tasks that are still to come."""

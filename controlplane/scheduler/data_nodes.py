@@ -42,6 +42,19 @@ def _joined(state: State, task: Task) -> list[Task]:
     return found[1:]
 
 
+def node_of_old_sidecars(state: State, key: ReplicaKey) -> NodeName | None:
+    """The node with data that its sidecars lose with their update. They may have to wait for that
+    of the replica, and cannot run elsewhere until then."""
+    for one in colocation.all_followers(state, [key]):
+        last = next((task for task in reversed(state.tasks_in(one)) if task.node), None)
+        if last is None or one not in state.replicas or last.node not in state.nodes:
+            continue
+        is_old = last.revision != state.services[one.owner].revision
+        if is_old and homes.home_of(state, last) == last.node:
+            return last.node
+    return None
+
+
 def closest_members(state: State, key: ReplicaKey) -> Iterator[ReplicaKey]:
     """The members of its group whose data counts first, in that order."""
     yield from kept_sidecars(state, key)

@@ -72,10 +72,10 @@ def place(room: Room, request: PlacementRequest, count: int) -> list[int]:
 
 
 def _choose(room: Room, request: PlacementRequest, at: slice) -> int | None:
-    """The row for one task; its own cordoned node is preferred."""
-    if request.cordoned_node is not None:
+    """The row for one task; its own cordoned node is preferred, then its preferred one."""
+    for name in filter(None, (request.cordoned_node, request.preferred_node)):
         room.neighbours(request)  # count neighbours before adding the new task
-        row = room.candidates.row_of[request.cordoned_node]
+        row = room.candidates.row_of[name]
         if at.start <= row < at.stop and admitted(room, request, slice(row, row + 1)).all():
             return row
     return best(room, request, admitted(room, request, at), at)

@@ -68,6 +68,8 @@ class PlacementRequest:
     neighbours, so that an update leaves replicas on their nodes."""
     cordoned_node: NodeName | None = None
     """Its cordoned node, to which it may return although new tasks are refused there."""
+    preferred_node: NodeName | None = None
+    """The node with the data of its old sidecars, which it gets if it fits there."""
     alone: bool = False
     """Whether no other task of the service has a node."""
     reserved_node: NodeName | None = None
