@@ -27,8 +27,10 @@ from controlplane.state.shares import is_in_steps
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Release, Replica, Service, SpecKey, State, Task
 from controlplane.state.view import View
+from orb.colocation import joined_by
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
+from orb.spec import TaskSpec
 
 NO_NODE_MS: Final = Millis(10_000)
 """How long a task may wait for a node before releases no longer wait for its replica."""
@@ -262,8 +264,9 @@ class Survey(TaskSurvey):
             return found
         if self.status_for(service) is not ReleaseStatus.ROLLING or is_in_steps(service):
             return found
-        left = self.left_data(service, found)
-        if not left and not needs_no_more(service.spec.task, self.state.specs[service.key, found]):
+        new, old = service.spec.task, self.state.specs[service.key, found]
+        may_not_fit = not needs_no_more(new, old) or _gets_tied(new, old)
+        if may_not_fit and not self.left_data(service, found):
             return found  # only `rollout` checks whether the newest one fits
         return None if self.serves_newest(service) else found
 
@@ -308,6 +311,13 @@ class Survey(TaskSurvey):
 def look(view: View, now: Millis) -> Survey:
     """Create the input of a pass at *now*."""
     return Survey(view, now, Suitability(view.state.nodes))
+
+
+def _gets_tied(new: TaskSpec, old: TaskSpec) -> bool:
+    """Whether *new* adds a local volume, or has one and begins to join a container. Either may be
+    on another node than the one that a replica needs."""
+    begins_to_join = joined_by(new.container) and not joined_by(old.container)
+    return any(begins_to_join or one not in old.local_volumes for one in new.local_volumes)
 
 
 def _untried(state: State, service: Service) -> list[int]:

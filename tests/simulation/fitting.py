@@ -21,6 +21,8 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
     home, most = home_of(state, task, service.spec.task), placement.max_replicas_per_node
     there = [each for each in state.replicas_in(service.key) if each.home == home]
     bound = {home, *_homes_of_joined(state, task.replica)} - {None}
+    if home is not None and _joins_what_stays_elsewhere(state, task.replica, home):
+        return True
     if home is not None and most and len(there) > most:
         return True
     if home is not None and has_data_elsewhere(state, service, task, home):
@@ -155,6 +157,20 @@ def _homes_of_joined(state: State, key: ReplicaKey) -> Iterator[NodeName | None]
         service = state.services.get(other.owner)
         if service is not None and service.is_stateful and other in state.replicas:
             yield state.replicas[other].home
+
+
+def _joins_what_stays_elsewhere(state: State, key: ReplicaKey, home: NodeName) -> bool:
+    """Whether its new data is shared with a replica of another service at *home*, while the
+    container that it joins runs on another node and has no update ahead that would move it."""
+    sharers = (state.replicas.get(one) for one in colocation.sharing(state, key))
+    is_shared = any(one and one.key.owner != key.owner and one.home == home for one in sharers)
+    leaders = (state.tasks_in(one) for one in colocation.leaders(state, key))
+    joined = [task for tasks in leaders for task in tasks if task.wanted]
+    return (is_shared and bool(joined)) and all(
+        task.node not in {None, home}
+        and task.revision == state.services[task.replica.owner].revision
+        for task in joined
+    )
 
 
 def _has_room(state: State, spec: TaskSpec, replica: ReplicaKey, node: Node) -> bool:
