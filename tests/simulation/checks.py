@@ -205,7 +205,7 @@ def _is_held_up(state: State, task: Task) -> bool:
     service = state.services[task.replica.owner]
     is_old = task.revision != service.revision
     is_held = placements.is_awaited(state, task) or (is_old and fits_nowhere(state, service, task))
-    return task.wanted and (is_held or placements.has_stranded_sidecar(state, task.replica))
+    return task.wanted and is_held
 
 
 def _waits_for_others(state: State, service: Service) -> bool:
@@ -230,7 +230,6 @@ def _must_stay(state: State, task: Task) -> bool:
     """Whether its node does not come back, others join it, or its successor fits nowhere."""
     service = state.services[task.replica.owner]
     is_held = _waits_for_its_node(state, task) or placements.is_awaited(state, task)
-    is_held = is_held or placements.has_stranded_sidecar(state, task.replica)
     return is_held or (task.revision != service.revision and fits_nowhere(state, service, task))
 
 

@@ -201,14 +201,14 @@ def home_of(state: State, task: Task, spec: TaskSpec) -> NodeName | None:
     is_own = spec == state.spec_of(task)
     if service is not None and is_own and homes.has_other_data(state, service, task):
         return homes.home_of(state, task)
-    if is_own and (former := node_of_old_folders(state, task)) is not None:
+    if is_own and (former := _node_of_old_folders(state, task)) is not None:
         return former
     is_global = service is not None and service.spec.is_global
     is_tied = spec.local_volumes or (service is not None and service.keeps)
     return state.replicas[task.replica].home if is_global or is_tied else None
 
 
-def node_of_old_folders(state: State, task: Task) -> NodeName | None:
+def _node_of_old_folders(state: State, task: Task) -> NodeName | None:
     """The node with the unnamed volumes of an older task, if the newest version has none."""
     key, service = task.replica, state.services.get(task.replica.owner)
     if service is None or service.keeps or task.revision == service.revision:

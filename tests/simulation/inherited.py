@@ -18,8 +18,9 @@ class Inherited:
     def __init__(self) -> None:
         self._used: dict[tuple[str, int], dict[NodeName, None]] = {}
         self._seen: dict[TaskId, None] = {}
-        self._of_globals: set[tuple[str, NodeName]] = set()
-        """The copies that global services have written: none of them is the first."""
+        self._of_globals: dict[str, set[NodeName]] = {}
+        """The copies that global services have written: none of them is the first, until a
+        replicated service goes on with one."""
 
     def after(self, state: State) -> None:
         """Raise Violated if a service starts with an empty volume though its data is known."""
@@ -34,7 +35,7 @@ class Inherited:
                         _may_begin_apart(state, task, volume)
                         or is_shared_at(state, task, volume.partition(".")[2])
                         or _is_on_every_node(state, task, volume.partition(".")[2])
-                        or (volume, task.node) in self._of_globals
+                        or task.node in self._of_globals.get(volume, ())
                         or self._is_beside_a_copy(state, task, volume)
                         or _has_work_of_others(state, task, volume.partition(".")[2])
                     )
@@ -45,7 +46,9 @@ class Inherited:
                     if service is not None and task.revision == service.revision:
                         used[task.node] = None  # else it was about to be replaced
                         if service.spec.is_global:
-                            self._of_globals.add((volume, task.node))
+                            self._of_globals.setdefault(volume, set()).add(task.node)
+                        elif task.replica.number == 1:
+                            self._of_globals.pop(volume, None)
 
     def _is_beside_a_copy(self, state: State, task: Task, volume: str) -> bool:
         """Whether the task stays with the data of another volume, and shares this one there with a

@@ -20,12 +20,12 @@ from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
 from orb.colocation import joined_by
 from orb.ids import NodeName, ReplicaKey, ServiceKey
-from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
+from orb.lifecycle import ReleaseStatus, TaskState
 from orb.resources import Resources
 from orb.spec import MountKind, PublishMode, ServiceSpec, TaskSpec
 from tests.simulation.agents import Agent
 from tests.simulation.features import ENDING, WORKING, kind_of
-from tests.simulation.fitting import fits_nowhere, node_of_old_folders
+from tests.simulation.fitting import fits_nowhere
 from tests.simulation.machines import Container
 
 Possible = Callable[[State, Task, Iterable[NodeName]], Iterable[NodeName]]
@@ -149,14 +149,6 @@ def is_awaited(state: State, task: Task) -> bool:
         for other in state.tasks_in(key)
         if other.wanted and other.node and task.id in other.beside
     )
-
-
-def has_stranded_sidecar(state: State, key: ReplicaKey) -> bool:
-    """Whether an older version of its sidecar waits for a node that is down, because of its data.
-    The update of the other replicas waits for this one."""
-    tasks = (task for one in colocation.followers(state, key) for task in state.tasks_in(one))
-    homes = (node_of_old_folders(state, task) for task in tasks if task.wanted and not task.node)
-    return any(home and state.nodes[home].status is NodeStatus.DOWN for home in homes)
 
 
 def is_moved(state: State, service: Service) -> bool:
