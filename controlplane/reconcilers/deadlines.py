@@ -14,6 +14,7 @@ from controlplane.reconcilers.dependencies import is_opening, unmet, waits_for
 from controlplane.reconcilers.failing import Failure, has_failed_with_newest, why_failed
 from controlplane.reconcilers.first_data import awaited_services
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
+from controlplane.reconcilers.named_data import why_data_is_away
 from controlplane.reconcilers.recovery_wait import would_wait
 from controlplane.reconcilers.replica_tasks import (
     Place,
@@ -308,7 +309,7 @@ def why_it_stays(survey: Survey, place: Place) -> str:
     is_old = bool(place.wanted) and not place.count(service.revision)
     if not is_old or not service.stops_first or service.opened != service.revision:
         return ""
-    return why_it_fits_nowhere(survey, place, service.revision)
+    return why_it_fits_nowhere(survey, place, service.revision) or why_data_is_away(survey, place)
 
 
 def awaited_engine(survey: Survey, place: Place) -> str:

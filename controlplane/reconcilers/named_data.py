@@ -30,7 +30,7 @@ def by_home(
     state = survey.state
     if state.rules < OTHER_APPS_RULES or service.spec.is_global:
         return {None: list(numbers)}
-    own = _homes(survey, service, state.specs[service.key, revision], numbers)
+    own = _homes(survey, service, revision, numbers)
     of_sharers = _homes_of_sharers(survey, service) if revision == service.revision else []
     found: dict[NodeName | None, list[int]] = {}
     for number in numbers:
@@ -48,7 +48,7 @@ def _homes_of_sharers(survey: Survey, service: Service) -> list[Mapping[int, Nod
     for other in (state.services[key] for key in keys if key not in known):
         count = other.spec.replicas if creates_named_volume(other.spec.task) else 0
         numbers = [one for one in range(1, count + 1) if not _has_own_data(state, other, one)]
-        known[other.key] = _homes(survey, other, other.spec.task, numbers)
+        known[other.key] = _homes(survey, other, other.revision, numbers)
     return [known[key] for key in keys if known[key]]
 
 
@@ -63,19 +63,28 @@ def _has_own_data(state: State, service: Service, number: int) -> bool:
 
 
 def _homes(
-    survey: Survey, service: Service, task: TaskSpec, numbers: Sequence[int]
+    survey: Survey, service: Service, revision: int, numbers: Sequence[int]
 ) -> dict[int, NodeName]:
     """The node for each of these replicas whose own volumes have data of other apps."""
+    spec = (service.key, revision)
+    task = survey.state.specs[spec]
     if not numbers or not named_data(task, 1):
         return {}
-    common = {
-        other.key: _common(task, 1, named_data(other.spec.task, 1))
-        for other in survey.state.services.values()
-        if other.key != service.key
-    }
-    users = sorted((key for key, count in common.items() if count), key=lambda key: -common[key])
+    if spec not in survey.named_users:
+        survey.named_users[spec] = _other_users(survey.state, service.key, task)
+    users = survey.named_users[spec]
     found = ((number, next(_nodes(survey, users, task, number), None)) for number in numbers)
     return {number: node for number, node in found if node is not None}
+
+
+def _other_users(state: State, service: ServiceKey, task: TaskSpec) -> list[ServiceKey]:
+    """The other services with such volumes of *task*; those with most of them first."""
+    common = {
+        other.key: _common(task, 1, named_data(other.spec.task, 1))
+        for other in state.services.values()
+        if other.key != service
+    }
+    return sorted((key for key, count in common.items() if count), key=lambda key: -common[key])
 
 
 def _common(task: TaskSpec, number: int, there: Collection[str]) -> int:
@@ -98,6 +107,21 @@ def home_for(survey: Survey, place: Place) -> NodeName | None:
     if place.replica.home is not None or not is_open:
         return None
     return next(iter(by_home(survey, place.service, place.revision, (place.number,))))
+
+
+def why_data_is_away(survey: Survey, place: Place) -> str:
+    """Why a replica must not stop for the newest revision, which leads it to the data of another
+    app; empty if it may. It only gets that home with its next task."""
+    key, service = place.replica.key, place.service
+    if not survey.silent or place.replica.home is not None or survey.data_home(key) is not None:
+        return ""
+    (home,) = by_home(survey, service, service.revision, (key.number,))
+    if home not in survey.silent:
+        return ""
+    return (
+        f"{home}, which has the named volume that the new {key.name} must be with, does not "
+        "answer, so the old one stays: start that node, or give the volume another name"
+    )
 
 
 def _nodes(

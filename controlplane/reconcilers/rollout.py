@@ -15,6 +15,7 @@ from controlplane.reconcilers.fitting import (
     why_it_fits_nowhere,
 )
 from controlplane.reconcilers.growing import one_per_node
+from controlplane.reconcilers.named_data import why_data_is_away
 from controlplane.reconcilers.replica_tasks import (
     Place,
     came_since,
@@ -129,7 +130,7 @@ def _due(survey: Survey, stuck: list[Place]) -> Iterator[Place]:
         if room:
             yield from islice(_in_turn(survey, service, fresh), room)
         if len(due) < len(ready) and _room(survey, places, service):
-            stuck += (place for place in ready if place not in due)
+            stuck += (one for one in ready if one not in due and not why_data_is_away(survey, one))
 
 
 def _in_turn(survey: Survey, service: Service, places: Sequence[Place]) -> list[Place]:
@@ -252,7 +253,8 @@ def _fits(survey: Survey, place: Place) -> bool:
         return True
     if all(task.node is None for task in place.wanted):
         return finds_data(survey, place) and not prevents_return(survey, place)
-    return not why_it_fits_nowhere(survey, place, place.service.revision)
+    why = why_it_fits_nowhere(survey, place, place.service.revision)
+    return not (why or why_data_is_away(survey, place))
 
 
 def _room(survey: Survey, places: Sequence[Place], service: Service) -> int:

@@ -60,6 +60,8 @@ class Survey(TaskSurvey):
     """Caches the replicas that wait for their next task, by the node of their last one."""
     named_homes: dict[ServiceKey, Mapping[int, NodeName]] = field(default_factory=dict)
     """Caches where other apps have the data of a service's replicas, by number."""
+    named_users: dict[SpecKey, Sequence[ServiceKey]] = field(default_factory=dict)
+    """Caches which other services have volumes with the explicit names of a revision."""
     taken_room: dict[AppKey, tuple[Service, str] | None] = field(default_factory=dict)
     """Caches which service of a release keeps a replica down, and how."""
     _exchanges: dict[AppKey, Mapping[ServiceKey, int]] = field(default_factory=dict)

@@ -95,3 +95,25 @@ def test_the_former_data_of_the_database_comes_before_that_of_another_app() -> N
     apply_all(toy, "shop", having("backup", DUMPS), having("db", PGDATA, DUMPS))
     toy.run(20)
     assert toy.living() == ["backup/1@n2 r1 RUNNING", "db/1@n2 r1 RUNNING", "store/1@n3 r1 RUNNING"]
+
+
+@pytest.mark.parametrize("starts_later", [False, True, None])
+def test_a_running_service_does_not_stop_for_a_node_that_is_down(
+    *, starts_later: bool | None
+) -> None:
+    toy, database = shop_with(PGDATA), having("db", PGDATA, DUMPS)
+    apply_all(toy, "blog", having("api"), having("web"))
+    toy.do(DeleteApp(app=SHOP))
+    toy.run(20)
+    toy.silent = ["n2"]
+    toy.run(20)
+    database = replace(database, depends_on=(Dependency(service="web"),) if starts_later else ())
+    sharers = database, having("api", DUMPS), having("web", DUMPS)
+    takers = having("api", PGDATA), having("web", PGDATA)
+    apply_all(toy, "blog", *(takers if starts_later is None else sharers))
+    toy.run(30)
+    assert (toy.where("api/1"), toy.where("web/1")) == (["n1"], ["n1"])
+
+    toy.silent = []
+    toy.run(30)
+    assert (toy.where("web/1"), toy.state.unplaced) == (["n2"], {})
