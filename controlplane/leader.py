@@ -13,6 +13,7 @@ from controlplane.proposer import not_yet
 from controlplane.raft.log import ENTRY_BYTES_MAX, Log, LogStatus, Role
 from controlplane.reconcilers import RECONCILERS, Reconciler, decide_each
 from controlplane.reconcilers.isolation import FailedDecision, Isolation, in_steps, size_of
+from controlplane.routing.baselines import Baselines
 from controlplane.routing.outages import Outages
 from controlplane.routing.step_counts import StepCounts
 from controlplane.routing.traffic import Slice, Waiting, Window
@@ -116,6 +117,7 @@ class Leader:
         self._heard: dict[NodeName, Millis] = {}
         self._window = Window()
         self._steps = StepCounts(state)
+        self._baselines = Baselines(state)
         self._outages = Outages()
         self._workloads = Workloads()
         self._asked = Waiting()
@@ -145,6 +147,7 @@ class Leader:
             data_waited_at=self._data_waited_at,
             traffic=self._measured(),
             step_traffic=self._steps.sums(),
+            baselines=self._baselines.known,
             used=self._window.used,
             outages=self._outages.known(self._clock.now()),
             gains=self._gains,
@@ -245,6 +248,7 @@ class Leader:
         if self._leadership is None or self._leadership.term != status.term:
             await self._begin(status.term)
         self._notice_a_stall()
+        self._baselines.update(self._measured(), self._clock.now())
         with _timed(self._clock, _decide_seconds):
             now, view = self._clock.now(), self.view
             self._sample(view, now)
@@ -272,9 +276,8 @@ class Leader:
             _log.info("this server is no longer the leader", term=self._leadership.term, why=why)
         self._leadership = None
         self._heard.clear()
-        self._window.clear()
-        self._steps.clear()
-        self._outages.clear()
+        for counts in (self._window, self._steps, self._baselines, self._outages):
+            counts.clear()
         self._workloads.clear()
         self._asked.clear()
         self.totals.clear()

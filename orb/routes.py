@@ -187,6 +187,9 @@ class Traffic:
     hung: int = 0
     """Requests that have now waited for their response headers beyond the last latency bound. Each
     counts once here, and as a request when it ends."""
+    expired_ms: tuple[int, ...] = ()
+    """The part of `latency_ms` that are gRPC calls without an answer at their deadline; empty if
+    there are none. They are also errors, but a gate judges them apart: they may be long polls."""
 
     @property
     def has_only_dropped(self) -> bool:

@@ -42,15 +42,15 @@ SERVERS_MAX: Final = 20_000
 REVISIONS_MAX: Final = 50_000
 """Servers whose revisions are remembered; the oldest are dropped first."""
 EXPIRED_MAX_US: Final = 15_000_000
-"""A gRPC call that misses its deadline later than this is no error: it may be a long poll. By then
+"""A gRPC call that its client ends at a later deadline is no error: it may be a long poll. By then
 `agent.network.unanswered` has seen it."""
 _BOUNDS_US: Final = tuple(bound * 1_000 for bound in LATENCY_BOUNDS_MS)
 _ANSWERED: Final = frozenset({b"-", b"D", b"L"})
 """The termination state of a request whose target had sent response headers."""
 _NO_HTTP: Final = b"PH"
 """The termination state of a request whose answer has no HTTP headers."""
-_GIVEN_UP: Final = frozenset({b"CD", b"CH"})
-"""The termination states of a request that its client ended after a server had got it."""
+_SENT: Final = _ANSWERED | {b"H"}
+"""The termination state of a request that a server has got."""
 _NO_SERVER: Final = "<NOSRV>"
 """The server of a request that the proxy has answered before it chose one."""
 _CONNECTING: Final = b"C"
@@ -97,6 +97,8 @@ class TrafficLog:
         """The backends with ended TCP connections: short ones would go unnoticed otherwise."""
         self._counts: dict[tuple[ServiceKey, int], list[int]] = {}
         """Requests, errors and latency histogram."""
+        self._expired: dict[tuple[ServiceKey, int], list[int]] = {}
+        """The expired gRPC calls in each histogram."""
         self._rescued: Counter[str] = Counter()
         """The requests of each backend that were answered after a failed attempt."""
 
@@ -115,7 +117,7 @@ class TrafficLog:
         words = line.split()
         if len(words) not in {6, 8}:
             return
-        words = self._with_deadline(words[:6], *words[6:])
+        words, expired_us = words[:6], _expired_after(words)
         backend, server = (word.decode(errors="replace") for word in words[:2])
         if backend.count(".") == 3 and _is_refused(server, status=words[2], ended=words[4]):
             self._count((service_of(backend), NO_REVISION), words)
@@ -124,22 +126,25 @@ class TrafficLog:
         if key is not None and backend.endswith(TCP_END):
             if len(self._ended) < COUNTED_MAX:
                 self._ended.add(key)
+        elif key is not None and expired_us is not None:
+            self._count_expired(key, words, expired_us)
         elif key is not None:
             self._count(key, words)
 
-    def _with_deadline(
-        self, words: list[bytes], timeout: bytes = b"-", lasted: bytes = b"-"
-    ) -> list[bytes]:
+    def _count_expired(
+        self, key: tuple[ServiceKey, int], words: Sequence[bytes], lasted_us: int
+    ) -> None:
         """A gRPC call that got no answer until its deadline counts like a timeout of the proxy,
         unless its task is cold."""
-        backend, server, status, _, ended, retries = words
-        is_given_up = not status.isdigit() and ended[:2] in _GIVEN_UP and retries == b"0"
-        if not (is_given_up and lasted.isdigit() and has_expired(timeout, int(lasted))):
-            return words
+        backend, server, status, _, _, retries = words
         # Any such call begins the warm-up, or a task that answers none would stay cold.
-        if self._is_warm(server.decode(errors="replace")) and int(lasted) <= EXPIRED_MAX_US:
-            return [backend, server, b"504", lasted, b"sH", retries]
-        return words
+        is_warm = self._is_warm(server.decode(errors="replace"))
+        if not is_warm or (lasted_us > EXPIRED_MAX_US and not status.isdigit()):
+            return
+        self._count(key, (backend, server, b"504", b"%d" % lasted_us, b"sH", retries))
+        if key in self._counts:
+            expired = self._expired.setdefault(key, [0] * (len(_BOUNDS_US) + 1))
+            expired[bisect_left(_BOUNDS_US, lasted_us)] += 1
 
     def _count(self, key: tuple[ServiceKey, int], words: Sequence[bytes]) -> None:
         backend, server, status, took, ended, retries = words
@@ -179,6 +184,7 @@ class TrafficLog:
         """The counts and the open connections since the last call."""
         counts, self._counts = self._counts, {}
         ended, self._ended = self._ended, set()
+        expired, self._expired = self._expired, {}
         nothing = [0] * (2 + len(_BOUNDS_US) + 1)
         return tuple(
             Traffic(
@@ -188,6 +194,7 @@ class TrafficLog:
                 errors=found[1],
                 latency_ms=tuple(found[2:]),
                 sessions=sessions.get(key, 0) or int(key in ended),
+                expired_ms=tuple(expired.get(key, ())),
             )
             for key in sorted({*counts, *sessions, *ended})[:COUNTED_MAX]
         )
@@ -214,6 +221,15 @@ class TrafficLog:
         service = service_of(backend)
         revision = self._revision(service, server)
         return None if revision is None else (service, revision)
+
+
+def _expired_after(words: Sequence[bytes]) -> int | None:
+    """The microseconds of a gRPC call that has failed at its deadline; None for other requests.
+    Both sides know the deadline, so either may be the first to end the call."""
+    _, _, status, _, ended, retries, timeout, lasted = (*words, b"-", b"-")[:8]
+    has_failed = not status.isdigit() or int(status) >= 500
+    is_own = ended[1:2] in _SENT and retries == b"0" and lasted.isdigit()
+    return int(lasted) if has_failed and is_own and has_expired(timeout, int(lasted)) else None
 
 
 def _is_refused(server: str, *, status: bytes, ended: bytes) -> bool:

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Sequence
 from dataclasses import replace
+from operator import le
 from typing import Final, TypeVar
 
 from orb.address_blocks import ROUTED_MAX, span_of
@@ -143,10 +144,13 @@ def checked_size(rows: Sequence[Row]) -> Sequence[Row]:
 def checked_counts(counts: Traffic) -> Traffic:
     """The request counts of a proxy, if they are plausible. Raises InvalidInput."""
     numbers = (counts.revision, counts.requests, counts.errors, counts.sessions, *counts.latency_ms)
-    numbers += (counts.attempts, counts.dropped, counts.hung)
+    numbers += (counts.attempts, counts.dropped, counts.hung, *counts.expired_ms)
     buckets = len(counts.latency_ms)
     is_one = 0 <= min(numbers) <= max(numbers) <= COUNT_MAX and counts.errors <= counts.requests
     is_one = is_one and counts.dropped <= counts.attempts
+    if expired := counts.expired_ms:
+        is_one = is_one and len(expired) == buckets and sum(expired) <= counts.errors
+        is_one = is_one and all(map(le, expired, counts.latency_ms))
     if not is_one or buckets not in {0, len(LATENCY_BOUNDS_MS) + 1}:
         raise InvalidInput(f"the request counts of {counts.service.service} are out of range")
     return counts

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from math import exp, lgamma, log, log1p
 from typing import Final
 
-from controlplane.state.former_revisions import good_revisions
+from controlplane.state.former_revisions import good_revisions, in_last_done
 from controlplane.state.shares import is_in_steps, weight_of
 from controlplane.state.tables import Service, SpecKey
 from controlplane.state.view import Measured, View
@@ -54,25 +54,35 @@ def judge_view(view: View, service: Service) -> Verdict:
     """Judge the last minute, which shows a sudden change, and the whole step if it has more
     requests."""
     good = good_revisions(view.state, service)
-    lately = judge(service, view.traffic, good)
+    is_first = in_last_done(view.state, service) is None
+    baseline = None if is_first else view.baselines.get(service.key, _NOTHING)
+    lately = judge(service, view.traffic, good, baseline)
     both = (_new(service, traffic) for traffic in (view.step_traffic, view.traffic))
     in_step, in_window = (_begun(one) + one.unanswered.dropped for one in both)
     if lately.worse or in_step <= in_window:
         return lately
-    whole = judge(service, view.step_traffic, good)
+    whole = judge(service, view.step_traffic, good, baseline)
     return replace(whole, is_doubtful=whole.is_doubtful or lately.is_doubtful)
 
 
-def judge(service: Service, traffic: Mapping[SpecKey, Measured], good: Collection[int]) -> Verdict:
+def judge(
+    service: Service,
+    traffic: Mapping[SpecKey, Measured],
+    good: Collection[int],
+    baseline: Measured | None = _NOTHING,
+) -> Verdict:
     """Compare the newest revision of a service with the *good* older ones in the same period.
 
     If an old revision also gets requests, the new one must exceed the limit of the gate *and* be
     significantly worse: a failed database slows down both. Otherwise only the limit counts.
+    Expired calls are then compared with the *baseline*, the last minute of the old revision. It is
+    None if there has been no good one: they do not count, or long polls could never be released.
     """
     rollout = service.spec.rollout
     if rollout is None or (rollout.gate.errors is None and rollout.gate.p99_ms is None):
         return Verdict()
     gate, new, old = rollout.gate, _new(service, traffic), _old(service, traffic, good)
+    usual = None if baseline is None else _usual(service, old, baseline)
     # In a slow step the new revision may have enough requests first. The test allows for few.
     is_shared_step = bool(new.peaks) and weight_of(service) < WHOLE
     if old.requests < max(1, gate.min_requests) and not is_shared_step:
@@ -82,7 +92,9 @@ def judge(service: Service, traffic: Mapping[SpecKey, Measured], good: Collectio
         few = f"{new.requests} of the {gate.min_requests} requests that the gate needs"
         basis = f"by health checks only: there were {few}"
     else:
-        found += [*_errors(gate, new, old), *_slowness(gate, new, old)]
+        mine, theirs = _unexpired(new), _unexpired(old)
+        found += [*_errors(gate, mine, theirs), *_slowness(gate, mine, theirs)]
+        found += () if usual is None else _expired(gate, new, usual)
         beside = f"{old.requests} of the old one" if old.requests else "none of the old one"
         basis = f"by {new.requests} requests beside {beside}"
     if (new.unanswered.dropped or new.unanswered.hung) and is_in_steps(service):
@@ -121,8 +133,15 @@ def _sum(parts: Iterable[Measured]) -> Measured:
             errors=whole.errors + part.errors,
             latency_ms=tuple(one + other for one, other in counts),
             unanswered=whole.unanswered.plus(part.unanswered),
+            expired=whole.expired.plus(part.expired),
         )
     return whole
+
+
+def _unexpired(seen: Measured) -> Measured:
+    """The counts in which expired calls are neither errors nor slow."""
+    errors, latency_ms = seen.expired.taken_from(seen.errors, seen.latency_ms)
+    return replace(seen, errors=errors, latency_ms=tuple(latency_ms))
 
 
 def _padded(seen: Measured, wide: int) -> tuple[int, ...]:
@@ -160,6 +179,34 @@ def _slowness(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:
     first = 1 + _first_slower(gate.p99_ms)
     if not new.peaks or _counts_in_step(mine, theirs, SLOW_SHARE, new.peaks[first:]):
         yield _persistent(odds(mine, theirs, SLOW_SHARE), mine, new.spread[first:]), what
+
+
+def _usual(service: Service, old: Measured, baseline: Measured) -> Measured:
+    """The counts that show how many calls are meant to expire; empty if only the limit counts. At
+    100 % those of the old revision shrink to the calls that were open last."""
+    if old.requests and weight_of(service) < WHOLE:
+        return old
+    return next((one for one in (baseline, old) if one.expired.calls), _NOTHING)
+
+
+def _expired(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:
+    """Expired calls have the limits of errors and of slow requests. They are compared for each
+    other call: a share above 20 % cannot grow five times."""
+    limits = [] if gate.errors is None else [(gate.errors, 0, "")]
+    if gate.p99_ms is not None:
+        limits.append((SLOW_SHARE, _first_slower(gate.p99_ms), f" of more than {gate.p99_ms} ms"))
+    for allowed, first, how_long in limits:
+        mine, theirs = (Sample(sum(x.expired.latency_ms[first:]), x.requests) for x in (new, old))
+        usual = UNANSWERED_FACTOR * theirs.bad * (mine.total - mine.bad)
+        if theirs.bad and mine.bad * (theirs.total - theirs.bad) <= usual:
+            continue
+        beside = f", of the old version {_percent(theirs)}" if theirs.total else ""
+        what = (
+            f"{_percent(mine)} of {mine.total} calls had no answer at their deadline{how_long}"
+            f"{beside}; {100 * allowed:g} % are allowed"
+        )
+        if not new.peaks or _counts_in_step(mine, theirs, allowed, [new.expired.peak]):
+            yield _persistent(odds(mine, theirs, allowed), mine, [new.expired.slices]), what
 
 
 def _dropped(gate: Gate, new: Measured, old: Measured, least: float) -> Iterator[Finding]:

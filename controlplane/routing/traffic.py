@@ -4,13 +4,13 @@ Also tracks services without a ready task for which requests wait at a proxy. On
 this data.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import accumulate
 from typing import Final
 
 from controlplane.state.tables import SpecKey, State
-from controlplane.state.view import Measured, Unanswered
+from controlplane.state.view import Expired, Measured, Unanswered
 from orb.ids import Millis, ServiceKey
 from orb.routes import BEYOND_MS, LATENCY_BOUNDS_MS, NO_REVISION, Traffic
 
@@ -29,6 +29,7 @@ GONE_MS: Final = 3_500
 """Proxies report waiting requests once a second; after this time without a report, none wait."""
 SERVICES_MAX: Final = 50_000
 """Services that are remembered; more are ignored."""
+_NONE_EXPIRED: Final = Expired()
 
 
 @dataclass(slots=True)
@@ -41,6 +42,7 @@ class _Row:
     parts: int = 0
     """In a sum over slices: the number of slices that contain this key. The last one removes it."""
     unanswered: Unanswered = field(default_factory=Unanswered)
+    expired: Expired = _NONE_EXPIRED
     is_used: bool = False
     """In a slice: the revision had requests or open connections."""
 
@@ -52,9 +54,14 @@ class _Row:
 
     def add_report(self, part: "_Row", one: Traffic) -> None:
         """Add a report to this sum and to its current slice *part*."""
-        self.spread_by(part, one.errors, one.latency_ms)
+        expired = _NONE_EXPIRED
+        if any(one.expired_ms):
+            expired = Expired(latency_ms=one.expired_ms, slices=1 - part.expired.slices)
+        self.spread_by(part, *expired.taken_from(one.errors, one.latency_ms))
         for row in (part, self):
             row.add(one.requests, one.errors, one.latency_ms)
+            if expired.latency_ms:
+                row.expired = row.expired.plus(expired)
         if one.attempts or one.hung:
             more = Unanswered(
                 attempts=one.attempts,
@@ -68,9 +75,10 @@ class _Row:
 
     def spread_by(self, part: "_Row", errors: int, latency: Iterable[int]) -> None:
         """Count the errors and latencies that the slice *part* did not have yet."""
-        self.spread[0] += errors > 0 and not part.errors
+        had_errors, had = part.unexpired
+        self.spread[0] += errors > 0 and not had_errors
         for bucket, count in enumerate(latency):
-            if count and not part.latency[bucket]:
+            if count and not had[bucket]:
                 self.spread[1 + bucket] += 1
 
     def forget(self, part: "_Row") -> None:
@@ -78,8 +86,16 @@ class _Row:
         self.add(part.requests, part.errors, part.latency, -1)
         if part.unanswered.attempts or part.unanswered.hung:
             self.unanswered = self.unanswered.plus(part.unanswered, -1)
-        for place, count in enumerate((part.errors, *part.latency)):
+        if part.expired.latency_ms:
+            self.expired = self.expired.plus(part.expired, -1)
+        errors, latency = part.unexpired
+        for place, count in enumerate((errors, *latency)):
             self.spread[place] -= count > 0
+
+    @property
+    def unexpired(self) -> tuple[int, Sequence[int]]:
+        """The errors and latencies without those of expired calls."""
+        return self.expired.taken_from(self.errors, self.latency)
 
     @property
     def measured(self) -> Measured:
@@ -90,6 +106,7 @@ class _Row:
             latency_ms=tuple(self.latency),
             spread=tuple(self.spread),
             unanswered=self.unanswered,
+            expired=self.expired,
         )
 
 
@@ -100,21 +117,25 @@ class Total:
         self._whole = _Row(spread=[0] * (1 + BUCKETS))
         self._part, self._number = _Row(), 0
         self._peaks = (0,) * (1 + BUCKETS)
+        self._expired_peak = 0
 
     def add(self, one: Traffic, now: Millis) -> None:
         """Add what a proxy has counted since its last report."""
         if self._number != now // SLICE_MS:
             self._part, self._number, self._peaks = _Row(), now // SLICE_MS, self._peaks_so_far()
         self._whole.add_report(self._part, one)
+        self._expired_peak = max(self._expired_peak, self._part.expired.calls)
 
     @property
     def measured(self) -> Measured:
         """The current counts."""
-        return replace(self._whole.measured, peaks=self._peaks_so_far())
+        expired = replace(self._whole.expired, peak=self._expired_peak)
+        return replace(self._whole.measured, peaks=self._peaks_so_far(), expired=expired)
 
     def _peaks_so_far(self) -> tuple[int, ...]:
-        slower = reversed([*accumulate(reversed(self._part.latency))])
-        return tuple(map(max, self._peaks, (self._part.errors, *slower)))
+        errors, latency = self._part.unexpired
+        slower = reversed([*accumulate(reversed(latency))])
+        return tuple(map(max, self._peaks, (errors, *slower)))
 
 
 Slice = Mapping[SpecKey, _Row]

@@ -1,7 +1,9 @@
 """The input of decisions: the replicated state, and data that only the leader has."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import zip_longest
+from operator import sub
 
 from controlplane.autoscale.load import Workload
 from controlplane.state.tables import SpecKey, State
@@ -33,6 +35,36 @@ class Unanswered:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Expired:
+    """The gRPC calls to a revision that had no answer at their deadline."""
+
+    latency_ms: tuple[int, ...] = ()
+    """Counts like those of `Measured`; empty if there are none."""
+    slices: int = field(default=0, compare=False)
+    """The number of time slices with such calls."""
+    peak: int = field(default=0, compare=False)
+    """For a whole step: the most in one time slice."""
+
+    @property
+    def calls(self) -> int:
+        """Their number."""
+        return sum(self.latency_ms)
+
+    def plus(self, other: "Expired", sign: int = 1) -> "Expired":
+        """The sum, without a peak; the difference with a *sign* of -1."""
+        pairs = zip_longest(self.latency_ms, other.latency_ms, fillvalue=0)
+        counts = tuple(mine + sign * theirs for mine, theirs in pairs)
+        slices = self.slices + sign * other.slices
+        return Expired(latency_ms=counts if any(counts) else (), slices=slices)
+
+    def taken_from(self, errors: int, latency_ms: Sequence[int]) -> tuple[int, Sequence[int]]:
+        """The errors and latencies of the other requests, given those of all."""
+        if not self.latency_ms:
+            return errors, latency_ms
+        return errors - self.calls, tuple(map(sub, latency_ms, self.latency_ms))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Measured:
     """The request counts of one revision of a service, from all proxies. All revisions have the
     same period, so that they can be compared."""
@@ -47,6 +79,8 @@ class Measured:
     """For a whole step: the most errors in one time slice, and the most responses of each latency
     or a higher one."""
     unanswered: Unanswered = Unanswered()
+    expired: Expired = Expired()
+    """They are among the requests, errors and latencies, but not in `spread` and `peaks`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,6 +125,8 @@ class View:
     """The request counts by service and revision; unmeasured revisions are missing."""
     step_traffic: Mapping[SpecKey, Measured] = field(default_factory=dict)
     """The same since the current step of a rollout was reached, as far as this server has led."""
+    baselines: Mapping[ServiceKey, Measured] = field(default_factory=dict)
+    """The last minute in which the good version had a share, if gRPC calls expired in it."""
     used: Collection[SpecKey] = ()
     """The revisions with requests or open connections in the period of *traffic*."""
     outages: Mapping[ServiceKey, Outage] = field(default_factory=dict)

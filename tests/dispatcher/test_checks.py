@@ -113,6 +113,9 @@ def test_troubles_are_cut_and_bounded() -> None:
         checked_seen(Seen(troubles=(a_trouble(name="w" * 64),)), 0)
 
 
+REST = (0,) * len(LATENCY_BOUNDS_MS)
+
+
 @pytest.mark.parametrize(
     "wrong",
     [
@@ -121,6 +124,10 @@ def test_troubles_are_cut_and_bounded() -> None:
         {"latency_ms": (1, 2)},
         {"latency_ms": (-1, *[0] * len(LATENCY_BOUNDS_MS))},
         {"requests": 2**60},
+        {"expired_ms": (1,)},
+        {"latency_ms": (0, *REST), "expired_ms": (1, *REST)},
+        {"latency_ms": (1, *REST), "expired_ms": (-1, *REST)},
+        {"latency_ms": (10, *REST), "expired_ms": (10, *REST), "errors": 9},
     ],
 )
 def test_counts_that_cannot_be_true_are_refused(wrong: dict[str, Any]) -> None:

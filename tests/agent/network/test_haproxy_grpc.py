@@ -38,15 +38,15 @@ def test_calls_count_as_errors_if_the_service_fails_them_or_lets_them_expire(
 ) -> None:
     socket = f"orb-test-{free_port()}"
     wanted = {
-        "message": (Code.OK, 1, 0),
-        "NOT_FOUND": (Code.NOT_FOUND, 1, 0),
-        "UNIMPLEMENTED": (Code.UNIMPLEMENTED, 1, 0),
-        "UNKNOWN": (Code.UNKNOWN, 1, 1),
-        "INTERNAL": (Code.INTERNAL, 1, 1),
-        "UNAVAILABLE": (Code.UNAVAILABLE, 1, 1),
-        "hang": (Code.DEADLINE_EXCEEDED, 1, 1),
-        "message hang": (Code.DEADLINE_EXCEEDED, 1, 0),
-        "message INTERNAL": (Code.INTERNAL, 1, 0),  # HAProxy cannot read trailers
+        "message": (Code.OK, 1, 0, 0),
+        "NOT_FOUND": (Code.NOT_FOUND, 1, 0, 0),
+        "UNIMPLEMENTED": (Code.UNIMPLEMENTED, 1, 0, 0),
+        "UNKNOWN": (Code.UNKNOWN, 1, 1, 0),
+        "INTERNAL": (Code.INTERNAL, 1, 1, 0),
+        "UNAVAILABLE": (Code.UNAVAILABLE, 1, 1, 0),
+        "hang": (Code.DEADLINE_EXCEEDED, 1, 1, 1),
+        "message hang": (Code.DEADLINE_EXCEEDED, 1, 0, 0),
+        "message INTERNAL": (Code.INTERNAL, 1, 0, 0),  # HAProxy cannot read trailers
     }
 
     async def story(bench: Bench) -> None:
@@ -71,8 +71,8 @@ def test_calls_count_as_errors_if_the_service_fails_them_or_lets_them_expire(
                         pass
                 code = await call.code()
                 await lines.get()
-                rows = log.take({})
-                found[words] = (code, sum(r.requests for r in rows), sum(r.errors for r in rows))
+                (row,) = log.take({})
+                found[words] = (code, row.requests, row.errors, sum(row.expired_ms))
         await server.stop(0)
         listening.cancel()
         assert found == wanted

@@ -1,6 +1,7 @@
 import asyncio
 import os
 import socket
+from dataclasses import replace
 from itertools import count
 
 import pytest
@@ -190,3 +191,24 @@ def test_expired_calls_do_not_count_while_a_task_is_cold_but_begin_its_warm_up()
     for _ in range(3):
         log.add(b"default.shop.web.80 t1 - - CD-- 0 1S 1000000")
     assert [(one.requests, one.errors) for one in log.take({})] == [(1, 1)]
+
+
+@pytest.mark.parametrize(
+    ("end", "errors", "place", "is_expired"),
+    [
+        (b"- - CD-- 0 1S 999000", 1, 16, True),
+        (b"500 999000 ---- 0 1S 999000", 1, 16, True),
+        (b"502 - SH-- 0 1S 999000", 1, 16, True),
+        (b"500 60000000 ---- 0 1M 60000000", 1, len(LATENCY_BOUNDS_MS), True),
+        (b"500 1000 ---- 0 1S 1000", 1, 0, False),
+        (b"200 999000 ---- 0 1S 999000", 0, 16, False),
+    ],
+    ids=["by the client", "by a status", "by a reset", "long", "failed early", "answered late"],
+)
+def test_a_call_that_either_side_ends_at_its_deadline_is_marked_as_expired(
+    end: bytes, errors: int, place: int, *, is_expired: bool
+) -> None:
+    log = a_log()
+    log.add(b"default.shop.web.80 t1 " + end)
+    plain = Traffic(service=WEB, revision=4, requests=1, errors=errors, latency_ms=counts(place))
+    assert log.take({}) == (replace(plain, expired_ms=counts(place) if is_expired else ()),)
