@@ -68,9 +68,9 @@ def layout_of(table: Table, machine: Machine) -> Layout:
         for port in ports:
             binds = tuple(taken.left_of(ports.places(port, machine)))
             if binds:
-                frontends.append(
-                    _frontend(route, port, binds, _kind(ports, port, machine, service))
-                )
+                kind = _kind(ports, port, machine, service)
+                is_declared = ports.application(port) in _KINDS
+                frontends.append(_frontend(route, port, binds, kind, is_declared=is_declared))
     entrances = tuple(_entrances(table, machine, taken))
     used = [name for frontend in frontends for name in (frontend.http, frontend.tcp) if name]
     used += [choice.backend for entrance in entrances for choice in entrance.choices]
@@ -117,7 +117,9 @@ def service_of(backend: str) -> ServiceKey:
     return ServiceKey(environment, app, service)
 
 
-def _frontend(route: Route, port: int, binds: tuple[Place, ...], kind: Kind) -> Frontend:
+def _frontend(
+    route: Route, port: int, binds: tuple[Place, ...], kind: Kind, *, is_declared: bool
+) -> Frontend:
     http, tcp = (backend_name(route.service, port, is_http=is_http) for is_http in (True, False))
     return Frontend(
         name=f"{'.'.join(route.service)}.{port}{IN_END}",
@@ -126,6 +128,7 @@ def _frontend(route: Route, port: int, binds: tuple[Place, ...], kind: Kind) -> 
         binds=binds,
         http="" if kind is Kind.TCP else http,
         tcp="" if kind is Kind.CALLS else tcp,
+        is_declared=is_declared,
     )
 
 

@@ -100,6 +100,8 @@ class Frontend:
     """The backend for HTTP requests."""
     tcp: str = ""
     """The backend for plain TCP."""
+    is_declared: bool = False
+    """The manifest names the protocol."""
 
 
 @dataclass(frozen=True, slots=True, order=True)

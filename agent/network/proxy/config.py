@@ -235,7 +235,9 @@ def _frontend(frontend: Frontend, layout: Layout, setting: Setting) -> Iterator[
             yield f"    default_backend {frontend.http}"
         case Kind.SNIFFED | Kind.HTTP:
             on_demand = layout.backends[frontend.http].on_demand
-            yield from sniffing.rules(frontend, can_hold=setting.can_hold, on_demand=on_demand)
+            yield from sniffing.rules(
+                frontend, layout.network, can_hold=setting.can_hold, on_demand=on_demand
+            )
 
 
 def _binds(places: Iterable[Place], more: str) -> Iterator[str]:

@@ -35,12 +35,14 @@ _ANY_VERSION: Final = (
     r"^[\r\n]*(GET|HEAD|POST|PUT|PATCH|DELETE)\ +[^[:space:]]+(\ +[A-Z]+/[0-9.]+)?\r?\n",
 )
 """A further pattern for HTTP ports. Node.js also answers a request with another version or none."""
+_OTHER_HTTP: Final = r"^(PRI\ [*]\ HTTP/2[.]0\r\n\r\nSM\r\n\r\n|\x16\x03)"
+"""The first bytes of HTTP/2 and of TLS. A port that is declared as HTTP may speak these too."""
 _IS: Final = "{{ var(txn.first) -m str {} }}"
 
 
-def rules(frontend: Frontend, *, can_hold: bool, on_demand: bool) -> Iterator[str]:
+def rules(frontend: Frontend, network: str, *, can_hold: bool, on_demand: bool) -> Iterator[str]:
     """Send HTTP requests to one backend of a port and plain TCP to the other. *can_hold*: closed
-    sending sides can be detected."""
+    sending sides can be detected. *network* has the addresses of services."""
     is_http = frontend.kind is Kind.HTTP
     if is_http:
         yield "    tcp-request session set-var(sess.began) date(0,ms)"
@@ -56,6 +58,12 @@ def rules(frontend: Frontend, *, can_hold: bool, on_demand: bool) -> Iterator[st
     first = f"{{ var(txn.head),bytes(0,{SEEN_BYTES}),{nought} }}"
     fewer = f"{{ var(txn.head),length lt {SEEN_BYTES} }} {{ var(txn.head),{nought} }}"
     yield f"    tcp-request content set-var(txn.first) str(bytes) if {first} || {fewer}"
+    if frontend.is_declared:
+        # Servers accept more first lines than any pattern knows, such as one that ends with a
+        # space. Tasks need no such rule: they may name a client anyway.
+        sent = f"{{ var(txn.head),length gt 0 }} !{{ var(txn.head) -m reg {_OTHER_HTTP} }}"
+        outside = f" !{{ dst {network} }}" if network else ""
+        yield f"    tcp-request content set-var(txn.first) str(request) if {sent}{outside}"
     yield "    tcp-request content unset-var(txn.head)"  # it would persist for the connection
     is_request = _IS.format("request")
     if can_hold:

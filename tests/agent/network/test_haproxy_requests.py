@@ -1,7 +1,8 @@
 """A real HAProxy and requests that come as they should not: late, slowly, as something else."""
 
 import asyncio
-from contextlib import closing
+from contextlib import closing, suppress
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -250,6 +251,76 @@ def test_a_request_with_an_unusual_first_line_names_its_client(
             await bench.has_clients(1)
             writer.write(rest + b"\r\nX-Forwarded-For: 192.0.2.66\r\nHost: x\r\n\r\n")
             assert (await reader.read()).rpartition(b"\r\n")[2] == HERE.encode()
+        server.close()
+
+    with_bench(tmp_path, story)
+
+
+ODD_LINES = (
+    b"OPTIONS / RTSP/1.0",
+    b"SOURCE / ICE/1.0",
+    b"OPTIONS / HTTP/2.0",
+    b"GET / HTTP/1.1 ",
+    b"GET / HTTP/1.1\r",
+    b" GET / HTTP/1.1",
+    b"GET /\0 HTTP/1.1",
+    b"\r\n" * 60_000 + b"GET / HTTP/1.1",
+)
+"""nginx, Node.js or Python answer each of these."""
+TLS = (b"\x16\x03\x01\x00\x04\x01\x00\x00\x00",)
+
+
+def test_no_first_line_names_another_client_at_a_port_that_is_declared_as_http(
+    tmp_path: Path,
+) -> None:
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        said = (await reader.readuntil(b"host: x")) + await reader.readuntil(b"\r\n\r\n")
+        told = said.partition(b"x-forwarded-for: ")[2].partition(b"\r\n")[0]
+        writer.write(b"HTTP/1.0 200 OK\r\n\r\nclient " + told)
+
+    async def story(bench: Bench) -> None:
+        server = await start_server(serve, HERE, 0, limit=1_000_000)
+        target = a_target(1, server.sockets[0].getsockname()[1], address=HERE)
+        port = Listen(target=80, published=bench.port, application="http")
+        route = a_route("web", target, listens=[port])
+        await bench.proxy.put(layout_of(a_table(route), Machine(addresses=(HERE,))))
+        told: set[bytes] = set()
+        for line in ODD_LINES:
+            reader, writer = await asyncio.open_connection(HERE, bench.port)
+            with closing(writer), suppress(ConnectionError):
+                writer.write(line + b"\r\nhost: x\r\nx-forwarded-for: 192.0.2.66\r\n\r\n")
+                told.update((await reader.read()).split(b"client ")[1:])
+        server.close()
+        assert told == {HERE.encode()}
+
+    with_bench(tmp_path, story)
+
+
+@pytest.mark.parametrize(
+    ("network", "protocols"),
+    [("", (HTTP2, TLS)), ("127.0.0.0/16", (HTTP2, TLS, RTSP, LOG))],
+    ids=["from outside", "from tasks"],
+)
+def test_what_passes_unchanged_at_a_port_that_is_declared_as_http(
+    tmp_path: Path, network: str, protocols: tuple[tuple[bytes, ...], ...]
+) -> None:
+    async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while data := await reader.read(1_000):
+            writer.write(data)
+
+    async def story(bench: Bench) -> None:
+        server = await start_server(echo, HERE, 0)
+        target = a_target(1, server.sockets[0].getsockname()[1], address=HERE)
+        port = Listen(target=80, published=bench.port, application="http")
+        route = a_route("web", target, listens=[port])
+        layout = layout_of(a_table(route), Machine(addresses=(HERE,)))
+        await bench.proxy.put(replace(layout, network=network))
+        for messages in protocols:
+            reader, writer = await asyncio.open_connection(HERE, bench.port)
+            with closing(writer):
+                for message in messages:
+                    writer.write(message)
+                    assert await reader.readexactly(len(message)) == message
         server.close()
 
     with_bench(tmp_path, story)
