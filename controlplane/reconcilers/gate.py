@@ -54,8 +54,8 @@ def judge_view(view: View, service: Service) -> Verdict:
     """Judge the last minute, which shows a sudden change, and the whole step if it has more
     requests."""
     good = good_revisions(view.state, service)
-    is_first = in_last_done(view.state, service) is None
-    baseline = None if is_first else view.baselines.get(service.key, _NOTHING)
+    is_added = in_last_done(view.state, service) is None
+    baseline = None if is_added else view.baselines.get(service.key, _NOTHING)
     lately = judge(service, view.traffic, good, baseline)
     both = (_new(service, traffic) for traffic in (view.step_traffic, view.traffic))
     in_step, in_window = (_begun(one) + one.unanswered.dropped for one in both)
@@ -76,13 +76,13 @@ def judge(
     If an old revision also gets requests, the new one must exceed the limit of the gate *and* be
     significantly worse: a failed database slows down both. Otherwise only the limit counts.
     Expired calls are then compared with the *baseline*, the last minute of the old revision. It is
-    None if there has been no good one: they do not count, or long polls could never be released.
+    None for a service that the release adds.
     """
     rollout = service.spec.rollout
     if rollout is None or (rollout.gate.errors is None and rollout.gate.p99_ms is None):
         return Verdict()
     gate, new, old = rollout.gate, _new(service, traffic), _old(service, traffic, good)
-    usual = None if baseline is None else _usual(service, old, baseline)
+    usual = _NOTHING if baseline is None else _usual(service, old, baseline)
     # In a slow step the new revision may have enough requests first. The test allows for few.
     is_shared_step = bool(new.peaks) and weight_of(service) < WHOLE
     if old.requests < max(1, gate.min_requests) and not is_shared_step:
@@ -94,7 +94,9 @@ def judge(
     else:
         mine, theirs = _unexpired(new), _unexpired(old)
         found += [*_errors(gate, mine, theirs), *_slowness(gate, mine, theirs)]
-        found += () if usual is None else _expired(gate, new, usual)
+        # Otherwise a service with long polls could never be added.
+        if baseline is not None or new.expired.calls == new.requests:
+            found += _expired(gate, new, usual)
         beside = f"{old.requests} of the old one" if old.requests else "none of the old one"
         basis = f"by {new.requests} requests beside {beside}"
     if (new.unanswered.dropped or new.unanswered.hung) and is_in_steps(service):

@@ -160,12 +160,18 @@ def test_calls_that_expire_before_p99_pass_a_gate_without_a_limit_of_errors() ->
 
 
 @pytest.mark.parametrize(
-    ("errors", "worse"), [(0, ""), (20, "20 % of 300 requests failed; 1 % are allowed")]
+    ("new", "worse"),
+    [
+        (calls(1, 90), ""),
+        (calls(1, 50, 20), "20 % of 300 requests failed; 1 % are allowed"),
+        (calls(1, 100), "100 % of 300 calls had no answer at their deadline; 1 % are allowed"),
+    ],
+    ids=["polls", "fails", "hangs"],
 )
-def test_only_other_errors_fail_a_first_release(errors: int, worse: str) -> None:
+def test_a_service_without_an_old_version_may_have_long_polls(new: Traffic, worse: str) -> None:
     service = Service()
     service.is_judged = True
-    assert service.failure(12, lambda _: [calls(1, 50, errors)]) == worse
+    assert service.failure(12, lambda _: [new]) == worse
 
 
 def test_only_the_limit_counts_for_a_leader_that_has_not_seen_the_old_version() -> None:
