@@ -28,7 +28,7 @@ tests:
           - exp_labels: { severity: warning, node: n1 }
             exp_annotations:
               summary: The node n1 does not answer
-              description: Its tasks have been replaced on other nodes, except those with local volumes. See `orbctl describe n1`.
+              description: Its tasks are replaced on other nodes, unless they have local data or evictions are paused. See `orbctl describe n1`.
       - alertname: OrbServiceNotReady
         eval_time: 12m
         exp_alerts:
@@ -199,3 +199,24 @@ tests:
             exp_annotations:
               summary: Nodes belong to another cluster
               description: The servers may have lost their data. Tasks on these nodes keep running, but are neither restarted nor monitored. See `orbctl status`.
+
+  # The old leader is gone before the new one is scraped, or has the measurements of its nodes.
+  - interval: 1m
+    input_series:
+      - { series: 'orb_node_disk_size_bytes{server="s1",node="n1",path="/"}', values: "100x7 stale" }
+      - { series: 'orb_node_disk_free_bytes{server="s1",node="n1",path="/"}', values: "1x7 stale" }
+      - { series: 'orb_node_disk_size_bytes{server="s2",node="n1",path="/"}', values: "_x9 100x9" }
+      - { series: 'orb_node_disk_free_bytes{server="s2",node="n1",path="/"}', values: "_x9 1x2 50x6" }
+    alert_rule_test:
+      - alertname: OrbNodeDiskFull
+        eval_time: 8m
+        exp_alerts: &n1_is_full
+          - exp_labels: { severity: warning, node: n1, path: / }
+            exp_annotations:
+              summary: n1 has less than 10 % free at /
+              description: On a full disk, tasks fail and images cannot be loaded. See `orbctl top nodes`.
+      - alertname: OrbNodeDiskFull
+        eval_time: 10m
+        exp_alerts: *n1_is_full
+      - alertname: OrbNodeDiskFull
+        eval_time: 14m
