@@ -226,11 +226,13 @@ class Mesh:
         return True
 
     def _progress(self, network: str) -> Iterator[tuple[int, NodeName]]:
-        """The versions that the ready nodes on machines with a network have applied."""
+        """The versions that the ready nodes on machines with a network have applied. One whose
+        engine does not answer applies nothing, so nobody waits for it."""
         have = [name for name in self._members[network] if network in self._networks_of(name)]
         for name in dict.fromkeys(mate for one in have for mate in self._on_machine_of(one)):
             node, part = self._state.nodes.get(name), self.part_of(name)
-            if part and part.endpoint and node is not None and node.status is NodeStatus.READY:
+            can_apply = node and node.status is NodeStatus.READY and not node.facts.trouble
+            if part and part.endpoint and can_apply:
                 yield part.version, name
 
     def _networks_of(self, node: NodeName) -> Iterator[str]:

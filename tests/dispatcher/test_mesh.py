@@ -276,6 +276,20 @@ def test_nobody_waits_for_a_node_that_does_not_answer() -> None:
     assert mesh.settle()
 
 
+def test_nobody_waits_for_a_node_whose_engine_does_not_answer() -> None:
+    """It applies nothing meanwhile, so every start on other nodes would wait in vain."""
+    state = three_nodes()
+    mesh = Mesh(state)
+    mesh.heard(N2, part(network("a", "10.9.0.96/27")))
+    part_of_n1 = part(network("a", "10.9.0.0/27"))
+    part_of_n1.number = 1
+    mesh.heard(N1, part_of_n1)
+    assert not mesh.settle()
+    facts = replace(state.nodes[N2].facts, trouble="the Docker Engine does not answer")
+    indexes.put_node(state, replace(state.nodes[N2], facts=facts))
+    assert mesh.settle()
+
+
 def test_the_report_of_a_node_without_blocks_is_kept() -> None:
     """A node that cannot take part gives the reason once, perhaps before it gets its blocks."""
     state = three_nodes()
