@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import colocation, indexes, own_copies
+from controlplane.state import colocation, indexes, left_data, own_copies
 from controlplane.state.former_folders import (
     UNNAMED_VOLUMES_STAY_RULES,
     contents_of,
@@ -274,6 +274,7 @@ def from_before(state: State, key: ReplicaKey) -> NodeName | None:
     if len(there) != spec.replicas and (len(there), key.number) != (1, 1):
         return None
     taken = {replica.home: None for replica in state.replicas_in(key.owner)}
+    taken |= left_data.nodes_of_others(state, key, names)
     return next((name for name in sorted(there) if name not in taken), None)
 
 

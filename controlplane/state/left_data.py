@@ -1,13 +1,30 @@
 """Finds the data that deleted replicas and former versions have left on nodes."""
 
+from collections.abc import Sequence
+from typing import Final
+
 from controlplane.state.tables import State
 from orb.ids import NodeName, ReplicaKey
 from orb.spec import TaskSpec
+
+OTHERS_KEEP_NODES_RULES: Final = 3
+"""Since these rules, a replica without recorded data does not get the node of another replica."""
 
 
 def nodes_with(state: State, data: str) -> list[NodeName]:
     """The nodes with such data of deleted replicas."""
     return sorted(state.left_on.get(data, ()))
+
+
+def nodes_of_others(state: State, key: ReplicaKey, volumes: Sequence[str]) -> dict[NodeName, None]:
+    """The nodes to which the other replicas of the service return for these volumes."""
+    if state.rules < OTHERS_KEEP_NODES_RULES:
+        return {}
+    numbers = range(1, state.services[key.owner].spec.replicas + 1)
+    data = (
+        f"{volume}/{number}" for volume in volumes for number in numbers if number != key.number
+    )
+    return {node: None for one in data for node in nodes_with(state, one)}
 
 
 def node_with_external(state: State, key: ReplicaKey) -> NodeName | None:
