@@ -28,7 +28,7 @@ groups:
           max by (member) (orb_raft_member_up and ignoring (member) orb_raft_is_leader == 1) == 0
           or max by (member) (orb_raft_member_up) == 0
         for: 2m
-        keep_firing_for: 1m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: The server {{ $labels.member }} does not answer
@@ -37,7 +37,7 @@ groups:
       - alert: OrbNodeDown
         expr: max by (node) (orb_node_up) == 0
         for: 1m
-        keep_firing_for: 1m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: The node {{ $labels.node }} does not answer
@@ -47,7 +47,7 @@ groups:
       - alert: OrbForeignNodes
         expr: max(orb_foreign_nodes) > 0
         for: 2m
-        keep_firing_for: 1m
+        keep_firing_for: 2m
         labels: { severity: critical }
         annotations:
           summary: Nodes belong to another cluster
@@ -56,7 +56,7 @@ groups:
       - alert: OrbNodeEngineDown
         expr: max by (node) (orb_node_runtime_up) == 0 and max by (node) (orb_node_up) == 1
         for: 2m
-        keep_firing_for: 1m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: The engine of the node {{ $labels.node }} does not answer
@@ -65,7 +65,7 @@ groups:
       - alert: OrbEvictionsPaused
         expr: max(orb_brake_engaged) == 1
         for: 1m
-        keep_firing_for: 1m
+        keep_firing_for: 2m
         labels: { severity: critical }
         annotations:
           summary: More than half of the nodes are unreachable
@@ -76,7 +76,7 @@ groups:
           max by (environment, app, service) (orb_service_ready_replicas)
           < max by (environment, app, service) (orb_service_desired_replicas)
         for: 5m
-        keep_firing_for: 1m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.app }}.{{ $labels.service }} in {{ $labels.environment }} has too few ready replicas"
@@ -100,7 +100,7 @@ groups:
       - alert: OrbReleaseFailed
         expr: max by (environment, app) (orb_app_release_failed) == 1
         for: 1m
-        keep_firing_for: 1m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: The release of {{ $labels.app }} in {{ $labels.environment }} has failed
@@ -109,7 +109,7 @@ groups:
       # It ends after an hour, because the good version runs again.
       - alert: OrbReleaseRolledBack
         expr: time() - max by (environment, app) (orb_app_rollback_timestamp_seconds) < 3600
-        keep_firing_for: 1m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: A release of {{ $labels.app }} in {{ $labels.environment }} has failed and is rolled back
@@ -125,7 +125,7 @@ groups:
       - alert: OrbNodeDiskFull
         expr: max by (node, path) (orb_node_disk_free_bytes / orb_node_disk_size_bytes) < 0.1
         for: 5m
-        keep_firing_for: 1m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.node }} has less than 10 % free at {{ $labels.path }}"
@@ -134,7 +134,7 @@ groups:
       - alert: OrbNodeInodesFull
         expr: max by (node, path) (orb_node_disk_inodes_used_ratio) > 0.9
         for: 5m
-        keep_firing_for: 1m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.node }} has less than 10 % of its inodes free at {{ $labels.path }}"
@@ -143,6 +143,7 @@ groups:
       - alert: OrbServerDiskFull
         expr: orb_server_disk_free_bytes < 0.1 * orb_server_disk_size_bytes or orb_raft_disk_full == 1
         for: 5m
+        keep_firing_for: 2m
         labels: { severity: critical }
         annotations:
           summary: The disk of the server {{ or $labels.server $labels.instance }} is nearly full
@@ -150,7 +151,7 @@ groups:
 
       - alert: OrbCertificateExpires
         expr: max by (kind, name) (orb_certificate_renewal_due) == 1
-        keep_firing_for: 1m
+        keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
           summary: The certificate of {{ $labels.kind }} {{ $labels.name }} expires soon

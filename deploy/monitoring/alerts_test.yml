@@ -219,4 +219,4 @@ tests:
         eval_time: 10m
         exp_alerts: *n1_is_full
       - alertname: OrbNodeDiskFull
-        eval_time: 14m
+        eval_time: 15m
