@@ -9,6 +9,7 @@ import numpy as np
 from controlplane.scheduler.amounts import Ints, Mask, listed, many
 from controlplane.scheduler.filters import (
     CHANGING,
+    CONSTRAINTS,
     FILTERS,
     FIXED,
     PORTS,
@@ -21,7 +22,10 @@ from controlplane.scheduler.room import Room
 from controlplane.state.indexes import spec_key
 
 STOP_FIRST: Final = "let the old task stop first (`order: stop-first` in `update_config`)"
-EMPTY: Final = ", or call its volume otherwise in the manifest: all its replicas then start empty"
+EMPTY: Final = (
+    ". If its data is lost, give a new machine that name, or see `Lost data of a node` in "
+    "docs/troubleshooting.md"
+)
 GROUPS_NAMED_MAX: Final = 5
 """Zones in one reason; the rest are counted."""
 
@@ -112,13 +116,17 @@ def _smallest_change(
     """What would satisfy all rules that reject the node with the fewest objections.
 
     With equal numbers, the node that lacks least is used, then the one that the scheduler prefers.
+    Nodes that meet the constraints come before all others: these may tie the task to its data.
     """
     if not len(broken) and request.home is None:
         return "add a node"
     if not len(broken):
         has_data = request.demand.volumes and not request.home_reason
         return f"bring {request.home} back{EMPTY if has_data else ''}"
-    nearest = np.lexsort((room.keys(request.demand)[at], _missing(room, request, at), broken))
+    excluded = [objects for rule, objects in objecting if rule is CONSTRAINTS]
+    nearest = np.lexsort(
+        (room.keys(request.demand)[at], _missing(room, request, at), broken, *excluded)
+    )
     place = int(nearest[0])
     rules = [rule for rule, objects in objecting if objects[place]]
     row = at.start + place

@@ -306,8 +306,30 @@ def test_a_replica_whose_data_is_lost_with_its_node_says_how_it_can_start_empty(
     )
     assert schedule(state, NOW).pending == {
         1: (
-            "n2, where its data lies: not in the cluster. To place it: bring n2 back, or call its "
-            "volume otherwise in the manifest: all its replicas then start empty."
+            "n2, where its data lies: not in the cluster. To place it: bring n2 back. If its data "
+            "is lost, give a new machine that name, or see `Lost data of a node` in "
+            "docs/troubleshooting.md."
+        )
+    }
+
+
+@pytest.mark.parametrize(
+    ("cpus", "change"),
+    [(4, "bring n2 back"), (1, "bring n2 back and add 1 CPU to n2, or reserve 1 CPU less")],
+)
+def test_the_remedy_keeps_a_constraint_that_a_node_meets(cpus: int, change: str) -> None:
+    """It may tie a database to the node with its bound folder: elsewhere it would start empty."""
+    pinned = Placement(constraints=("node.hostname == n2",))
+    state = a_state_with(
+        a_node("n1", cpus=4),
+        a_node("n2", cpus=cpus, status=NodeStatus.DOWN),
+        a_service(spec=a_service_spec(placement=pinned, needs=some_resources(cpus=2))),
+        a_task(1, "web/1"),
+    )
+    assert schedule(state, NOW).pending == {
+        1: (
+            "1 of 2 nodes: down; 1: constraint 'node.hostname == n2' not met. "
+            f"To place it: {change}."
         )
     }
 
