@@ -273,8 +273,8 @@ def from_before(state: State, key: ReplicaKey) -> NodeName | None:
     there = [node.name for node in nodes if all(name in node.facts.volumes for name in names)]
     if len(there) != spec.replicas and (len(there), key.number) != (1, 1):
         return None
-    taken = {replica.home: None for replica in state.replicas_in(key.owner)}
-    taken |= left_data.nodes_of_others(state, key, names)
+    taken = {replica.home for replica in state.replicas_in(key.owner)}
+    taken.update(left_data.nodes_of_others(state, key, names))
     return next((name for name in sorted(there) if name not in taken), None)
 
 

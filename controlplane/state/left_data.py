@@ -16,15 +16,15 @@ def nodes_with(state: State, data: str) -> list[NodeName]:
     return sorted(state.left_on.get(data, ()))
 
 
-def nodes_of_others(state: State, key: ReplicaKey, volumes: Sequence[str]) -> dict[NodeName, None]:
+def nodes_of_others(state: State, key: ReplicaKey, volumes: Sequence[str]) -> list[NodeName]:
     """The nodes to which the other replicas of the service return for these volumes."""
     if state.rules < OTHERS_KEEP_NODES_RULES:
-        return {}
+        return []
     numbers = range(1, state.services[key.owner].spec.replicas + 1)
     data = (
         f"{volume}/{number}" for volume in volumes for number in numbers if number != key.number
     )
-    return {node: None for one in data for node in nodes_with(state, one)}
+    return [node for one in data for node in nodes_with(state, one)]
 
 
 def node_with_external(state: State, key: ReplicaKey) -> NodeName | None:
