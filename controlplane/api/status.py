@@ -308,8 +308,8 @@ def _of_twins(twins: Twins) -> str:
         )
     return (
         f"{start}: {twins.first} keeps the name, and {twins.refused} is refused; stop the agent "
-        "of the one without the node's data, and create a certificate for it with `orbctl init "
-        "--node NAME`"
+        "of the one without the node's data, run `orb-agent leave` there, and give it its own name "
+        "and certificate with `orbctl init --node NAME`"
     )
 
 

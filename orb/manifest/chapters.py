@@ -94,8 +94,8 @@ BINDS: Final = (
 VOLUMES: Final = (
     "**Named volumes** stay on their node when an app is deleted or scaled down. A replica returns",
     "to the node with its data, and waits while that node is down. If the node is lost for good,",
-    "rename the volume in the manifest: the replica then starts with an empty volume on another",
-    "node. A volume on a network file system such as NFS does not tie a replica to a node, so it",
+    "see [Lost data of a node](troubleshooting.md#lost-data-of-a-node).",
+    "A volume on a network file system such as NFS does not tie a replica to a node, so it",
     "is replaced once its node is down, though it may still run there if that is only cut off.",
     "Nodes that run processes [need it mounted](agent.md#the-process-runtime).",
     "A volume with a `name` is the same for all apps, so a new app that uses it starts on the node",

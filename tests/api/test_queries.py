@@ -694,7 +694,7 @@ def test_two_machines_with_one_certificate_are_both_named() -> None:
     assert problem == (
         "two machines use the certificate of n1: 10.0.0.5 (machine a-1) keeps the name, "
         "and 10.0.0.7 (machine b-1) is refused; stop the agent of the one without the node's "
-        "data, and create a certificate for it with "
+        "data, run `orb-agent leave` there, and give it its own name and certificate with "
         "`orbctl init --node NAME`"
     )
 
