@@ -149,7 +149,9 @@ class Route:
 def routes(plan: Plan, card: str) -> Iterator[Route]:
     """The routes of a plan. *card* is the tunnel's interface; empty: there is none."""
     # Addresses that no network has are unreachable: they must not go to the internet or in circles.
-    yield from (Route(str(network), UNREACHABLE) for network in plan.ranges)
+    # A block from an older range is a range itself, and the kernel keeps only one route to it.
+    routed = {block for peer in plan.peers for block in peer.blocks}
+    yield from (Route(str(one), UNREACHABLE) for one in plan.ranges if one not in routed)
     for peer in plan.peers:
         gateway = {Way.WIREGUARD: "", Way.ROUTES: str(peer.endpoint), Way.VXLAN: str(peer.address)}
         for block in peer.blocks:
