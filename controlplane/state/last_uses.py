@@ -65,8 +65,22 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
         own = _not_replaced(state, spec, folders)
         uses += [Use(key=_unnamed_key(key, folder)) for folder in own]
         uses += _use_of_image(state, key, spec, own)
+    if uses and (home := _better_home(state, task)) is not None:
+        uses = [use for use in uses if node_with(state, use.key) != home]
     if uses:
         record(state, task.node, uses)
+
+
+def _better_home(state: State, task: Task) -> NodeName | None:
+    """The home of the replica, if the task is a surplus copy on another node. It may have started
+    with empty volumes while its node was silent, so the data at the home counts."""
+    replica = state.replicas.get(task.replica)
+    if replica is None or replica.home in {None, task.node}:
+        return None
+    revisions = {task.revision, state.services[task.replica.owner].revision}
+    there = (one for one in state.tasks_in(task.replica) if one.node == replica.home)
+    is_replaced = any(one.wanted and one.revision in revisions for one in there)
+    return replica.home if is_replaced or task.desired is not Desired.RUN else None
 
 
 def shows_folders(state: State, task: Task) -> bool:
