@@ -207,7 +207,10 @@ def _why_many(_: Room, request: PlacementRequest, rows: Sequence[int]) -> list[R
 
 def _allow_more(_: Room, request: PlacementRequest, __: int) -> str:
     change = f"raise max_replicas_per_node to {request.demand.per_node_max + 1}"
-    return change if request.home is not None else f"add a node, or {change}"
+    if request.home is not None:
+        return change
+    # A higher limit would put two replicas on one volume.
+    return "add a node that suits it" if request.demand.volumes else f"add a node, or {change}"
 
 
 # --- host ports ---------------------------------------------------------------------------------

@@ -174,6 +174,17 @@ def test_the_most_replicas_on_a_node_are_said() -> None:
     )
 
 
+def test_a_higher_limit_is_not_advised_where_replicas_would_share_a_volume() -> None:
+    spec = placed_by(max_replicas_per_node=1)
+    container = replace(spec.task.container, mounts=(a_volume("data", "/data"),))
+    spec = replace(spec, task=replace(spec.task, container=container))
+
+    assert why_pending(spec, a_node("n1"), a_task(1, "web/2", node="n1")) == (
+        "1 of 1 node: already 1 of web, the most allowed on a node."
+        " To place it: add a node that suits it."
+    )
+
+
 @pytest.mark.parametrize(
     ("limit", "ports", "reason"),
     [
