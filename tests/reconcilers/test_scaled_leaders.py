@@ -59,7 +59,7 @@ def test_a_sidecar_stays_with_its_data() -> None:
     assert pairs(cluster) == [
         "side/1 in web/1@n1",
         "side/2 in web/2@n2",
-        "side/3 in web/3@n1",
+        "side/3 in web/1@n1",
         "side/4 in web/2@n2",
     ]
 
@@ -83,3 +83,32 @@ def test_a_sidecar_stays_if_it_does_not_fit_beside_the_other_replica() -> None:
 def test_work_that_runs_once_is_not_interrupted() -> None:
     side = replace(sidecar(2), restart=RestartPolicy(condition=RestartCondition.NONE))
     assert pairs(scaled_up(side, 1, 2)) == ["side/1 in web/1@n1", "side/2 in web/1@n1"]
+
+
+def test_work_that_runs_once_in_a_sidecar_is_not_interrupted() -> None:
+    once = RestartPolicy(condition=RestartCondition.NONE)
+    others = (sidecar(2), replace(joining("log", "side", replicas=2), restart=once))
+    cluster = a_cluster(web(1), *others)
+    before = pairs(cluster)
+    cluster.apply_app(web(2), *others)
+    cluster.run(30)
+    assert pairs(cluster) == before
+
+
+def test_all_sidecars_with_data_run_after_a_release_that_cannot_keep_them() -> None:
+    side = sidecar(4, "logs")
+    cluster = scaled_up(side, 2, 3)
+    cluster.apply_app(web(3, "app:v2"), side)
+    cluster.run(1_900, step_ms=10_000)
+    assert [one.rpartition("@")[2] for one in pairs(cluster)] == ["n1", "n2", "n1", "n2"]
+
+
+def test_a_sidecar_stays_with_the_data_of_its_own_sidecar() -> None:
+    log = joining("log", "side", replicas=4)
+    container = replace(log.task.container, mounts=(a_volume("logs", "/logs"),))
+    others = (sidecar(4), replace(log, task=replace(log.task, container=container)))
+    cluster = a_cluster(web(2), *others)
+    before = pairs(cluster)
+    cluster.apply_app(web(3), *others)
+    cluster.run(90)
+    assert pairs(cluster) == before
