@@ -183,7 +183,7 @@ BUGS = (
     ),
     Bug(
         "grows-into-the-room-of-others",
-        "controlplane/reconcilers/fitting.py",
+        "controlplane/reconcilers/successor.py",
         " or self.displaces(node):",
         ":",
         FULL_NODES,
@@ -197,7 +197,7 @@ BUGS = (
     ),
     Bug(
         "a-sidecar-needs-no-room",
-        "controlplane/reconcilers/fitting.py",
+        "controlplane/reconcilers/successor.py",
         "chain(there, joining)",
         "there",
         FULL_NODES,

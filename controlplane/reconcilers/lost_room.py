@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.reconcilers.dependencies import starts_no_tasks
-from controlplane.reconcilers.fitting import Planned, allowed_nodes, would_fit
+from controlplane.reconcilers.fitting import allowed_nodes, would_fit
 from controlplane.reconcilers.replica_tasks import (
     Place,
     came_since,
@@ -18,6 +18,7 @@ from controlplane.reconcilers.replica_tasks import (
     next_try_at,
 )
 from controlplane.reconcilers.returning import cannot_start, has_finished_with, was_scaled_away
+from controlplane.reconcilers.successor import Planned
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
 from controlplane.state import bound_paths, colocation

@@ -9,9 +9,10 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import chain
 
-from controlplane.reconcilers.fitting import Planned, allowed_nodes, would_fit
+from controlplane.reconcilers.fitting import allowed_nodes, would_fit
 from controlplane.reconcilers.growing import between_tasks, missing_globals
 from controlplane.reconcilers.replica_tasks import Place, is_over, needs_no_more
+from controlplane.reconcilers.successor import Planned
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
 from controlplane.scheduler.data_nodes import data_node

@@ -1,0 +1,242 @@
+"""A task that would replace that of a replica, and why a node would not take it."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from itertools import chain
+from typing import NamedTuple
+
+from controlplane.reconcilers.growing import claims, grows, joiners_between_tasks
+from controlplane.reconcilers.recovery_wait import why_recovery_holds
+from controlplane.reconcilers.replica_tasks import Place
+from controlplane.reconcilers.split_data import (
+    why_data_is_apart,
+    why_it_cannot_join,
+    why_it_cannot_leave,
+)
+from controlplane.reconcilers.survey import Survey
+from controlplane.scheduler.affinity import tasks_joining
+from controlplane.scheduler.own_data import is_spared
+from controlplane.scheduler.process_volumes import missing_on, remote_volumes
+from controlplane.state import bound_paths, colocation
+from controlplane.state.cordons import takes
+from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.homes import data_home, home_of
+from controlplane.state.tables import Node, Task
+from orb.ids import NodeName, ReplicaKey, TaskId
+from orb.lifecycle import Desired
+from orb.resources import Resources
+from orb.spec import PublishMode, TaskSpec
+
+
+class Planned(NamedTuple):
+    """A new task with its planned node."""
+
+    node: NodeName
+    replica: ReplicaKey
+    spec: TaskSpec
+
+
+def tasks_of(places: Iterable[Place]) -> dict[TaskId, None]:
+    """The tasks that will have ended once these replicas have stopped."""
+    return {task.id: None for each in places for task in (*each.wanted, *each.stopping)}
+
+
+def _former_home(survey: Survey, place: Place, revision: int) -> NodeName | None:
+    """The node with the data of an older revision; the newest one may have other data, or none."""
+    old = (task for task in place.wanted if task.revision == revision != place.service.revision)
+    return next((home_of(survey.state, task) for task in old), None)
+
+
+@dataclass(frozen=True)
+class Successor:
+    """A task that would replace that of a replica."""
+
+    survey: Survey
+    place: Place
+    revision: int
+    going: Mapping[TaskId, None]
+    """The tasks that will have stopped: those of this replica, and of those that stop with it."""
+    planned: tuple[Planned, ...] = ()
+    """The new tasks of the group that already have a planned node."""
+    is_patient: bool = False
+    """Whether it may wait until its only allowed node takes tasks again."""
+    is_repair: bool = False
+    """Whether it may take the room of replicas that are down: their failed versions claim that."""
+
+    @cached_property
+    def spec(self) -> TaskSpec:
+        """The spec of the new task."""
+        return self.survey.state.specs[self.place.service.key, self.revision]
+
+    @cached_property
+    def home(self) -> NodeName | None:
+        """The only allowed node, because of data, a global service, or containers that it joins;
+        None if there are several."""
+        if self.place.service.spec.is_global:
+            return self.place.replica.home
+        state, former = self.survey.state, _former_home(self.survey, self.place, self.revision)
+        own = former or data_home(state, self.key)
+        leaders = (state.tasks_in(each) for each in colocation.leaders(state, self.key))
+        joined = {task.node: None for tasks in leaders for task in tasks if task.wanted}
+        node = next(iter(joined)) if len(joined) == 1 else None
+        if node is not None and own in {None, node}:  # the data of others may be elsewhere
+            return node
+        home = former or self.survey.data_home(self.key)
+        return home or bound_paths.own_node(state, self.key, self.spec)
+
+    @property
+    def key(self) -> ReplicaKey:
+        """Its replica."""
+        return self.place.replica.key
+
+    @property
+    def nodes(self) -> Iterator[Node]:
+        """The allowed nodes."""
+        nodes = self.survey.state.nodes
+        if self.home is None:
+            return iter(nodes.values())
+        return iter([nodes[self.home]] if self.home in nodes else [])
+
+    def is_held_up_by(self, place: Place) -> bool:
+        """Whether a task of *place* is on a node that would suit this one."""
+        there = {task.node: None for task in place.wanted}
+        placement, suitability = self.spec.placement, self.survey.suitability
+        return any(n.name in there and suitability.suits(placement, n.name) for n in self.nodes)
+
+    def fits_without(self, place: Place) -> bool:
+        """Whether it fits on a node of *place* once that has stopped too."""
+        there = {task.node: None for task in place.wanted}
+        then = replace(self, going={**self.going, **tasks_of([place])})
+        return any(node.name in there and not then.of_node(node) for node in self.nodes)
+
+    @cached_property
+    def why_data_is_apart(self) -> str:
+        """Why no node has the data of all its volumes; empty if one has."""
+        if self.home is None or self.place.service.spec.is_global:
+            return ""
+        why = why_it_cannot_join(self.survey.state, self.place, self.revision)
+        why = why or why_data_is_apart(self.survey, self.place, self.revision, self.home)
+        return why or why_it_cannot_leave(self.survey.state, self.place, self.home)
+
+    @property
+    def objection(self) -> str:
+        """Why no allowed node takes the task, by the last one's reason; empty if one does."""
+        key, home = self.key, self.home
+        held = self.why_data_is_apart or why_recovery_holds(self.survey, self.place, self.revision)
+        if held:
+            return held
+        why = "the cluster has no node"
+        for node in self.nodes:
+            why = self.of_node(node)
+            if not why:
+                return ""
+        where = "no node has a" if home is None else f"{home}, where its data lies, has no"
+        return f"{where} place for the new {key.name}, so the old one stays: {why}"
+
+    def of_node(self, node: Node) -> str:
+        """Why the node does not take the task; empty if it does."""
+        survey, spec = self.survey, self.spec
+        may_wait = self.is_patient and self.home is not None
+        if not may_wait and not takes(survey.state, node, self.key, self.going):
+            return f"{node.name} takes no tasks now"
+        if not may_wait and node.facts.disk_full:
+            return f"the disk of {node.name} is full"
+        if why := self.why_unsuitable(node):
+            return why
+        if not spec.reservations.fits(node.facts.capacity):
+            return f"it reserves more than {node.name} has"
+        if not self.has_room(node) or self.displaces(node):
+            return f"{node.name} has too little room left"
+        if taken := next(self.taken_ports(node), None):
+            return f"port {taken} of {node.name} is taken"
+        most = spec.placement.max_replicas_per_node
+        if most and self.neighbours(node) >= most:
+            return f"{node.name} has {most} of {self.place.service.key.service}, the most allowed"
+        return ""
+
+    def why_unsuitable(self, node: Node) -> str:
+        """Why the node could not run the task even without others; empty if it could."""
+        if not self.survey.suitability.suits(self.spec.placement, node.name):
+            return f"{node.name} does not satisfy its constraints or platform"
+        volume = missing_on(node, remote_volumes(self.key.owner, self.spec))
+        return volume and f"{node.name} runs processes, and has no folder for the volume {volume}"
+
+    def others(self, node: Node) -> Iterator[Task]:
+        """The tasks that would remain on the node."""
+        for task in self.survey.state.tasks_at(node.name):
+            if task.id not in self.going and task.desired is Desired.RUN:
+                yield task
+
+    def promised(self, node: Node) -> Resources:
+        """The resources of planned tasks on the node, and of those that would follow it there."""
+        there = (each.spec.reservations for each in self.planned if each.node == node.name)
+        joining = (needs for task, needs in self.followers if task.node != node.name)
+        return sum(chain(there, joining), Resources())
+
+    @cached_property
+    def followers(self) -> Sequence[tuple[Task, Resources]]:
+        """A task of each replica that has joined its container and stays or returns, with the least
+        that the next one reserves."""
+        state, found = self.survey.state, {}
+        names = tasks_joining(state, (task.id for task in self.place.wanted))
+        down = joiners_between_tasks(self.survey, self.place)
+        for task in chain(down, (state.tasks[name] for name in names)):
+            owner = task.replica.owner
+            if task.node and task.id not in self.going and not is_outgoing(state, owner):
+                old, new = state.spec_of(task), state.services[owner].spec.task
+                least = new if new.reservations.fits(old.reservations) else old
+                found[task.replica] = task, least.reservations
+        return [] if self.place.service.spec.is_global else list(found.values())
+
+    def room_on(self, node: Node) -> Resources:
+        """The free resources after the old task has stopped. Tasks of lower priority count as free
+        only on a node that takes new tasks, where preemption works."""
+        state, mine = self.survey.state, max((t.priority for t in self.place.wanted), default=0)
+        held = self.promised(node)
+        for task in self.others(node):
+            stays = task.priority >= mine or is_spared(state, task.replica.owner, self.key.owner)
+            if stays or not node.schedulable:
+                held += state.spec_of(task).reservations
+        return node.facts.capacity - held
+
+    def has_room(self, node: Node) -> bool:
+        """Whether the node has enough resources, now or after the old task has stopped."""
+        needs, reserved = self.spec.reservations, self.survey.state.reserved[node.name]
+        free = node.facts.capacity - reserved - self.promised(node)
+        return needs.fits(free) or needs.fits(self.room_on(node))
+
+    def displaces(self, node: Node) -> bool:
+        """Whether it grows into room that others need for their next task."""
+        survey = self.survey
+        if self.is_repair or not grows(survey, self.place, self.revision):
+            return False
+        room = self.room_on(node)
+        own = (task for task in self.place.wanted if task.node in {None, node.name})
+        now = room - sum((survey.state.spec_of(task).reservations for task in own), Resources())
+        return not self.spec.reservations.fits(room - claims(survey, node, self.key, now))
+
+    def taken_ports(self, node: Node) -> Iterator[int]:
+        """The ports that the task needs on the node and others use."""
+        wanted = host_ports(self.spec)
+        planned = (each.spec for each in self.planned if each.node == node.name)
+        specs = (self.survey.state.spec_of(task) for task in self.others(node))
+        for spec in chain(planned, specs) if wanted else ():
+            both = wanted.keys() & host_ports(spec).keys()
+            yield from (number for number, _ in sorted(both))
+
+    def neighbours(self, node: Node) -> int:
+        """The number of other replicas of its service on the node."""
+        key = self.place.replica.key
+        planned = (each.replica for each in self.planned if each.node == node.name)
+        there = chain(planned, (task.replica for task in self.others(node)))
+        return len({each: None for each in there if each.owner == key.owner and each != key})
+
+
+def host_ports(spec: TaskSpec) -> dict[tuple[int, int], None]:
+    """The ports of its node that a task needs, with their protocols."""
+    return {
+        (port.published, int(port.protocol)): None
+        for port in spec.ports
+        if port.mode is PublishMode.HOST and port.published
+    }
