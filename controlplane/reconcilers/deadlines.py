@@ -309,7 +309,7 @@ def why_it_stays(survey: Survey, place: Place) -> str:
     is_old = bool(place.wanted) and not place.count(service.revision)
     if not is_old or not service.stops_first or service.opened != service.revision:
         return ""
-    return why_it_fits_nowhere(survey, place, service.revision) or why_data_is_away(survey, place)
+    return why_data_is_away(survey, place) or why_it_fits_nowhere(survey, place, service.revision)
 
 
 def awaited_engine(survey: Survey, place: Place) -> str:

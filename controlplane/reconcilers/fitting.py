@@ -54,7 +54,7 @@ def finds_node(survey: Survey, place: Place) -> bool:
     is the same for all replicas of the service that may run on any node."""
     revision = place.service.revision
     successor = Successor(survey, place, revision, tasks_of([place]))
-    if successor.home is not None:
+    if successor.only_node is not None:
         return not successor.objection
     key = (place.service.key, revision)
     if key not in survey.finds_node:
@@ -101,7 +101,7 @@ def would_fit(
     *added* ones. If it is the only allowed node, it counts although it is away."""
     gone = {**tasks_of([place]), **{task.id: None for task in going}}
     then = Successor(survey, place, revision, gone, added, is_patient=True)
-    return then.home in {None, node.name} and not then.of_node(node)
+    return then.only_node in {None, node.name} and not then.of_node(node)
 
 
 def takes_all(survey: Survey, members: Sequence[ReplicaKey], node: Node) -> bool:

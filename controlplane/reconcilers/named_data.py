@@ -109,13 +109,19 @@ def home_for(survey: Survey, place: Place) -> NodeName | None:
     return next(iter(by_home(survey, place.service, place.revision, (place.number,))))
 
 
-def why_data_is_away(survey: Survey, place: Place) -> str:
-    """Why a replica must not stop for the newest revision, which leads it to the data of another
-    app; empty if it may. It only gets that home with its next task."""
+def next_home(survey: Survey, place: Place) -> NodeName | None:
+    """The node to which the newest revision leads a replica, for the data of another app. It only
+    gets that home with its next task."""
     key, service = place.replica.key, place.service
-    if not survey.silent or place.replica.home is not None or survey.data_home(key) is not None:
-        return ""
+    if place.replica.home is not None or survey.data_home(key) is not None:
+        return None
     (home,) = by_home(survey, service, service.revision, (key.number,))
+    return home
+
+
+def why_data_is_away(survey: Survey, place: Place) -> str:
+    """Why a replica must not stop while its next home is silent; empty if it may."""
+    key, home = place.replica.key, next_home(survey, place) if survey.silent else None
     if home not in survey.silent:
         return ""
     return (

@@ -7,6 +7,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from controlplane.reconcilers.growing import claims, grows, joiners_between_tasks
+from controlplane.reconcilers.named_data import next_home
 from controlplane.reconcilers.recovery_wait import why_recovery_holds
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.split_data import (
@@ -19,7 +20,7 @@ from controlplane.scheduler.affinity import tasks_joining
 from controlplane.scheduler.own_data import is_spared
 from controlplane.scheduler.process_volumes import missing_on, remote_volumes
 from controlplane.state import bound_paths, colocation
-from controlplane.state.cordons import takes
+from controlplane.state.cordons import keeps_data_users, takes
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import data_home, home_of
 from controlplane.state.tables import Node, Task
@@ -85,6 +86,17 @@ class Successor:
         home = former or self.survey.data_home(self.key)
         return home or bound_paths.own_node(state, self.key, self.spec)
 
+    @cached_property
+    def next_home(self) -> NodeName | None:
+        """The node with a named volume of another app, if the replica has no home yet."""
+        is_newest = self.revision == self.place.service.revision
+        return next_home(self.survey, self.place) if is_newest and self.home is None else None
+
+    @property
+    def only_node(self) -> NodeName | None:
+        """Its present or next home; None if several nodes are allowed."""
+        return self.home or self.next_home
+
     @property
     def key(self) -> ReplicaKey:
         """Its replica."""
@@ -93,10 +105,10 @@ class Successor:
     @property
     def nodes(self) -> Iterator[Node]:
         """The allowed nodes."""
-        nodes = self.survey.state.nodes
-        if self.home is None:
+        nodes, only = self.survey.state.nodes, self.only_node
+        if only is None:
             return iter(nodes.values())
-        return iter([nodes[self.home]] if self.home in nodes else [])
+        return iter([nodes[only]] if only in nodes else [])
 
     def is_held_up_by(self, place: Place) -> bool:
         """Whether a task of *place* is on a node that would suit this one."""
@@ -122,7 +134,7 @@ class Successor:
     @property
     def objection(self) -> str:
         """Why no allowed node takes the task, by the last one's reason; empty if one does."""
-        key, home = self.key, self.home
+        key, home = self.key, self.only_node
         held = self.why_data_is_apart or why_recovery_holds(self.survey, self.place, self.revision)
         if held:
             return held
@@ -136,9 +148,9 @@ class Successor:
 
     def of_node(self, node: Node) -> str:
         """Why the node does not take the task; empty if it does."""
-        survey, spec = self.survey, self.spec
-        may_wait = self.is_patient and self.home is not None
-        if not may_wait and not takes(survey.state, node, self.key, self.going):
+        spec = self.spec
+        may_wait = self.is_patient and self.only_node is not None
+        if not may_wait and not self.may_use(node):
             return f"{node.name} takes no tasks now"
         if not may_wait and node.facts.disk_full:
             return f"the disk of {node.name} is full"
@@ -154,6 +166,13 @@ class Successor:
         if most and self.neighbours(node) >= most:
             return f"{node.name} has {most} of {self.place.service.key.service}, the most allowed"
         return ""
+
+    def may_use(self, node: Node) -> bool:
+        """Whether the node takes tasks of the replica. A closed one does if it has their data."""
+        state = self.survey.state
+        if node.name == self.next_home and keeps_data_users(state, node):
+            return True
+        return takes(state, node, self.key, self.going)
 
     def why_unsuitable(self, node: Node) -> str:
         """Why the node could not run the task even without others; empty if it could."""
