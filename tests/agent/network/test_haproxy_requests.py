@@ -157,6 +157,7 @@ def test_a_request_to_a_server_that_speaks_first_does_not_close_its_port_to_othe
     with_bench(tmp_path, story, log_socket=socket)
 
 
+Messages = tuple[bytes, ...]
 RTSP = (
     b"OPTIONS rtsp://camera/door RTSP/1.0\r\nCSeq: 1\r\n\r\n",
     b"PLAY rtsp://camera/door RTSP/1.0\r\nCSeq: 2\r\n\r\n",
@@ -169,26 +170,38 @@ SYSLOG = (b"<134>Jan  5 10:00:00 web: GET / HTTP/1.1\n",)
 LOG = (b"2026-01-05T10:00:00Z INFO GET /cart HTTP/1.1\n",)
 
 
-@pytest.mark.parametrize("port", [80, 8554])
-def test_protocols_that_look_like_http_pass_unchanged(tmp_path: Path, port: int) -> None:
+async def echo_at(bench: Bench, port: Listen, network: str = "") -> asyncio.Server:
+    """A server behind this port that sends back what it gets."""
+
     async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while data := await reader.read(1_000):
             writer.write(data)
 
-    async def story(bench: Bench) -> None:
-        server = await start_server(echo, HERE, 0)
-        target = a_target(1, server.sockets[0].getsockname()[1], address=HERE, container=port)
-        route = a_route("web", target, listens=[Listen(target=port, published=bench.port)])
-        await bench.proxy.put(layout_of(a_table(route), Machine(addresses=(HERE,))))
-        for messages in (HTTP2, RTSP, SIP, ICAP, SYSLOG, LOG):
+    server = await start_server(echo, HERE, 0)
+    target = a_target(1, server.sockets[0].getsockname()[1], address=HERE, container=port.target)
+    route = a_route("web", target, listens=[replace(port, published=bench.port)])
+    layout = layout_of(a_table(route), Machine(addresses=(HERE,)))
+    await bench.proxy.put(replace(layout, network=network))
+    return server
+
+
+async def assert_unchanged(
+    bench: Bench, port: Listen, *protocols: Messages, network: str = ""
+) -> None:
+    """The messages of each protocol pass the port in both directions, on one connection."""
+    with closing(await echo_at(bench, port, network)):
+        for messages in protocols:
             reader, writer = await asyncio.open_connection(HERE, bench.port)
             with closing(writer):
                 for message in messages:
                     writer.write(message)
                     assert await reader.readexactly(len(message)) == message
-        server.close()
 
-    with_bench(tmp_path, story)
+
+@pytest.mark.parametrize("port", [80, 8554])
+def test_protocols_that_look_like_http_pass_unchanged(tmp_path: Path, port: int) -> None:
+    protocols = (HTTP2, RTSP, SIP, ICAP, SYSLOG, LOG)
+    with_bench(tmp_path, lambda bench: assert_unchanged(bench, Listen(target=port), *protocols))
 
 
 @pytest.mark.parametrize("first", [b"\r\n", b"\n\r\nGE", b"\r\nGET / HTTP/1.1\r\n"])
@@ -268,6 +281,7 @@ ODD_LINES = (
 )
 """nginx, Node.js or Python answer each of these."""
 TLS = (b"\x16\x03\x01\x00\x04\x01\x00\x00\x00",)
+HTTP = Listen(target=80, application="http")
 
 
 def test_no_first_line_names_another_client_at_a_port_that_is_declared_as_http(
@@ -302,25 +316,6 @@ def test_no_first_line_names_another_client_at_a_port_that_is_declared_as_http(
     ids=["from outside", "from tasks"],
 )
 def test_what_passes_unchanged_at_a_port_that_is_declared_as_http(
-    tmp_path: Path, network: str, protocols: tuple[tuple[bytes, ...], ...]
+    tmp_path: Path, network: str, protocols: tuple[Messages, ...]
 ) -> None:
-    async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        while data := await reader.read(1_000):
-            writer.write(data)
-
-    async def story(bench: Bench) -> None:
-        server = await start_server(echo, HERE, 0)
-        target = a_target(1, server.sockets[0].getsockname()[1], address=HERE)
-        port = Listen(target=80, published=bench.port, application="http")
-        route = a_route("web", target, listens=[port])
-        layout = layout_of(a_table(route), Machine(addresses=(HERE,)))
-        await bench.proxy.put(replace(layout, network=network))
-        for messages in protocols:
-            reader, writer = await asyncio.open_connection(HERE, bench.port)
-            with closing(writer):
-                for message in messages:
-                    writer.write(message)
-                    assert await reader.readexactly(len(message)) == message
-        server.close()
-
-    with_bench(tmp_path, story)
+    with_bench(tmp_path, lambda bench: assert_unchanged(bench, HTTP, *protocols, network=network))
