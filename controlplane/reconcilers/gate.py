@@ -7,7 +7,7 @@ from math import exp, lgamma, log, log1p
 from typing import Final
 
 from controlplane.state.former_revisions import good_revisions, in_last_done
-from controlplane.state.shares import is_in_steps, weight_of
+from controlplane.state.shares import is_in_steps, steps_of, weight_of
 from controlplane.state.tables import Service, SpecKey
 from controlplane.state.view import Measured, View
 from orb.routes import LATENCY_BOUNDS_MS
@@ -188,7 +188,11 @@ def _usual(service: Service, old: Measured, baseline: Measured) -> Measured:
     100 % those of the old revision shrink to the calls that were open last."""
     if old.requests and weight_of(service) < WHOLE:
         return old
-    return next((one for one in (baseline, old) if one.expired.calls), _NOTHING)
+    known = [one for one in (baseline, old) if one.expired.calls] or [_NOTHING]
+    if steps_of(service):
+        return known[0]
+    # Both revisions serve side by side for a while, and a failed database makes both hang.
+    return max(known, key=lambda one: Sample(one.expired.calls, one.requests).share)
 
 
 def _expired(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:

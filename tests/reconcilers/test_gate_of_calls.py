@@ -125,6 +125,25 @@ def test_a_hang_of_both_versions_in_a_step_is_no_fault() -> None:
     assert service.failure(60, lambda n: both[n > 20]) == ""
 
 
+@pytest.mark.parametrize("strays", [0, 1, 50])
+def test_a_hang_of_both_versions_without_steps_is_no_fault(strays: int) -> None:
+    service = Service(())
+    service.failure(12, lambda n: [calls(1, strays if n == 9 else 0)])
+    service.release()
+    both = [[calls(one, expired) for one in (1, 2)] for expired in (0, 60)]
+    assert service.failure(36, lambda n: both[n >= 12]) == ""
+
+
+@pytest.mark.parametrize("steps", [(100,), ()])
+def test_the_last_polls_of_the_old_version_do_not_hide_a_hang(steps: tuple[int, ...]) -> None:
+    service = switched(30, steps)
+    assert service.failure(12, lambda _: [calls(2, 30)]) == ""
+    assert service.failure(12, lambda _: [calls(2, 100)]) == (
+        "70.8 % of 1200 calls had no answer at their deadline, of the old version 30 %; "
+        "1 % are allowed"
+    )
+
+
 def test_the_baseline_follows_the_good_version_while_it_has_a_share() -> None:
     service = Service((50, 100))
     service.failure(12, lambda _: [calls(1, 10)])
