@@ -37,7 +37,7 @@ class FakeMaster:
     def __init__(self) -> None:
         self.sessions, self.check = 0, "L4OK"
         self.retries, self.limit = 0, 0
-        self.chances = 3
+        self.chances, self.status = 3, "UP"
         self.told: list[str] = []
 
     async def ask(self, commands: Sequence[str]) -> list[str]:
@@ -46,8 +46,8 @@ class FakeMaster:
             f"{','.join(KEY)},0,{self.sessions},{self.retries},{self.check},{self.limit or ''}",
             f"{','.join(TCP)},0,0,0,{self.check},",
         ]
-        heading = "# pxname,svname,qcur,scur,wretr,check_status,slim,check_health"
-        return ["\n".join((heading, *(f"{row},{self.chances}" for row in rows)))]
+        heading = "# pxname,svname,qcur,scur,wretr,check_status,slim,check_health,status"
+        return ["\n".join((heading, *(f"{row},{self.chances},{self.status}" for row in rows)))]
 
     async def order(self, worker: int, orders: Sequence[Order]) -> list[str]:
         assert worker == 7
@@ -84,6 +84,14 @@ def test_a_server_at_work_is_not_asked_and_gets_less_until_it_has_finished() -> 
         f"set maxconn server {HTTP_NAME} {NO_LIMIT}",
         f"enable health {TCP_NAME}",
     ]
+
+
+@pytest.mark.parametrize("worker", [WORKER, TWO], ids=["alone", "beside another"])
+def test_a_server_that_is_down_keeps_its_checks_although_it_seems_at_work(worker: Worker) -> None:
+    """Only a check can bring it back."""
+    master = FakeMaster()
+    master.sessions, master.check, master.status = 8, "L4TOUT", "DOWN"
+    assert look(BusyServers(connection), master, worker) == []
 
 
 def limits(busy: BusyServers, master: FakeMaster, looks: int = 1) -> list[int | None]:
