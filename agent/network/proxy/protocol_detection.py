@@ -37,6 +37,12 @@ _ANY_VERSION: Final = (
 """A further pattern for HTTP ports. Node.js also answers a request with another version or none."""
 _OTHER_HTTP: Final = r"^(PRI\ [*]\ HTTP/2[.]0\r\n\r\nSM\r\n\r\n|\x16\x03)"
 """The first bytes of HTTP/2 and of TLS. A port that is declared as HTTP may speak these too."""
+_UNDECIDED: Final = " ".join(
+    start[:length].hex()
+    for start in (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", b"\x16\x03")
+    for length in range(1, len(start))
+)
+"""Their incomplete forms. These are compared as bytes: a pattern sees nothing after a zero byte."""
 _IS: Final = "{{ var(txn.first) -m str {} }}"
 
 
@@ -61,9 +67,11 @@ def rules(frontend: Frontend, network: str, *, can_hold: bool, on_demand: bool) 
     if frontend.is_declared:
         # Servers accept more first lines than any pattern knows, such as one that ends with a
         # space. Tasks need no such rule: they may name a client anyway.
-        sent = f"{{ var(txn.head),length gt 0 }} !{{ var(txn.head) -m reg {_OTHER_HTTP} }}"
+        sent = f"{{ req.len gt 0 }} !{{ var(txn.head) -m reg {_OTHER_HTTP} }}"
         outside = f" !{{ dst {network} }}" if network else ""
         yield f"    tcp-request content set-var(txn.first) str(request) if {sent}{outside}"
+        undecided = f"{{ var(txn.head) -m bin {_UNDECIDED} }}"
+        yield f"    tcp-request content set-var(txn.first) str(beginning) if {undecided}{outside}"
     yield "    tcp-request content unset-var(txn.head)"  # it would persist for the connection
     is_request = _IS.format("request")
     if can_hold:

@@ -1,7 +1,8 @@
 """A real HAProxy and requests that come as they should not: late, slowly, as something else."""
 
 import asyncio
-from contextlib import closing, suppress
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -319,3 +320,51 @@ def test_what_passes_unchanged_at_a_port_that_is_declared_as_http(
     tmp_path: Path, network: str, protocols: tuple[Messages, ...]
 ) -> None:
     with_bench(tmp_path, lambda bench: assert_unchanged(bench, HTTP, *protocols, network=network))
+
+
+@asynccontextmanager
+async def begun_with(
+    bench: Bench, first: bytes
+) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
+    """The only connection of the proxy, which has got its *first* bytes."""
+    await bench.has_clients(0)
+    reader, writer = await asyncio.open_connection(HERE, bench.port)
+    with closing(writer):
+        writer.write(first)
+        await bench.has_clients(1)
+        yield reader, writer
+
+
+def test_http2_and_tls_pass_a_port_that_is_declared_as_http_if_their_first_bytes_come_apart(
+    tmp_path: Path,
+) -> None:
+    async def story(bench: Bench) -> None:
+        with closing(await echo_at(bench, HTTP)):
+            for message, *_ in (TLS, HTTP2):
+                for cut in range(1, len(message)):
+                    async with begun_with(bench, message[:cut]) as (reader, writer):
+                        writer.write(message[cut:])
+                        assert (cut, await reader.readexactly(len(message))) == (cut, message)
+
+    with_bench(tmp_path, story)
+
+
+@pytest.mark.parametrize(
+    ("first", "rest"),
+    [
+        (b"", b"\0GET / HTTP/1.1"),
+        (b"\x16", b"\0 / HTTP/1.1"),
+        (b"PRI", b"\0 / HTTP/1.1"),
+        (b"PRI * HTTP/2.0\r\n\r\n", b"GET / HTTP/1.1"),
+    ],
+)
+def test_other_first_bytes_are_refused_at_a_port_that_is_declared_as_http(
+    tmp_path: Path, first: bytes, rest: bytes
+) -> None:
+    async def story(bench: Bench) -> None:
+        with closing(await echo_at(bench, HTTP)):
+            async with begun_with(bench, first) as (reader, writer):
+                writer.write(rest + b"\r\nhost: x\r\n\r\n")
+                assert await reader.readexactly(12) == b"HTTP/1.1 400"
+
+    with_bench(tmp_path, story)
