@@ -20,6 +20,7 @@ from agent.network.layout import (
     Place,
     shown_by,
 )
+from agent.network.proxy.entrance import TRUSTED
 from agent.network.proxy.lists import TO_HTTPS
 from agent.network.route_ports import EVERYWHERE, Ports
 from agent.network.route_table import Table
@@ -187,12 +188,21 @@ def troubles(table: Table, circles: Mapping[str, str]) -> Iterator[Trouble]:
     for service in sorted(table.routes) if circles else ():
         for host in dict.fromkeys(rule.host for rule in table.routes[service].rules):
             if balancer := _balancer_of(host, circles):
-                what = (
-                    f"visitors of {host} are redirected in a loop: {balancer} takes HTTPS and asks "
-                    "this node by HTTP; if it is your CDN or balancer, name it in "
-                    "`proxy-behind-http` of the agents"
-                )
+                what = f"visitors of {host} are redirected in a loop: {_cause(balancer)}"
                 yield Trouble(service=service, message=what)
+
+
+def _cause(balancer: str) -> str:
+    """The cause of a loop, with its remedy."""
+    if balancer == TRUSTED:
+        return (
+            "a balancer in `proxy-behind-http` asks this node by HTTP; let it send "
+            "`X-Forwarded-Proto: https` if the visitor uses HTTPS"
+        )
+    return (
+        f"{balancer} takes HTTPS and asks this node by HTTP; if it is your CDN or balancer, name "
+        "it in `proxy-behind-http` of the agents"
+    )
 
 
 def _balancer_of(host: str, circles: Mapping[str, str]) -> str:

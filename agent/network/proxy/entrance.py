@@ -13,6 +13,8 @@ NOWHERE: Final = "nowhere"
 service is down."""
 CIRCLES_MIN: Final = 5
 """A visitor who is redirected to HTTPS from one page this often within ten seconds is in a loop."""
+TRUSTED: Final = "trusted"
+"""Stands for a trusted balancer in the log of a loop: the request has the visitor's address."""
 WITHOUT_SERVERS: Final = f"""
 backend {NOWHERE}
     mode http
@@ -26,6 +28,8 @@ backend {TO_HTTPS}
     http-request set-var(txn.status) var(txn.host) \
 if {{ sc1_http_req_rate ge {CIRCLES_MIN} }} {{ var(txn.host) -m reg ^[a-z0-9.-]+$ }}
     http-request set-var(txn.took) src if {{ var(txn.status) -m found }}
+    http-request set-var(txn.took) str({TRUSTED}) \
+if {{ var(txn.status) -m found }} {{ var(txn.told) -m bool }}
     http-request redirect prefix https://%[var(txn.host)] code 307
 """.rstrip().split("\n")
 """The redirect is temporary: browsers remember permanent ones, and `tls: false` would not undo

@@ -14,7 +14,7 @@ import pytest
 
 from agent.network.layout import Machine, layout_of
 from agent.network.parts import pool_word
-from agent.network.problems import Circles
+from agent.network.problems import Circles, troubles
 from agent.network.proxy.config import Balancers
 from agent.network.proxy.forwarded_headers import CLIENT_HEADERS
 from agent.network.traffic_log import listen
@@ -465,6 +465,31 @@ def test_who_is_redirected_behind_a_balancer_that_is_not_named_is_told_of(tmp_pa
         hearing.cancel()
 
     with_bench(tmp_path, story, log_socket=name)
+
+
+@needs_root
+def test_a_loop_behind_a_named_balancer_is_not_blamed_on_the_visitor(tmp_path: Path) -> None:
+    """People would add the address in the message to those that are trusted."""
+    name = f"orb-test-{free_port()}"
+
+    async def story(bench: Bench) -> None:
+        circles = Circles()
+        hearing = asyncio.ensure_future(listen(name, circles.add))
+        rules = [Rule(host="a.example", target=80, certificate=a_certificate(tmp_path))]
+        table = a_table(a_route("web", a_target(1, bench.target, address=HERE), rules=rules))
+        machine = Machine(addresses=(ADDRESS,), certificates=frozenset({"a" * 64}))
+        await bench.proxy.put(layout_of(table, machine))
+        await ask(80, *[a_request("/", f"X-Forwarded-For: {FAKED}")] * 6, address=ADDRESS)
+        await until(lambda: bool(circles.found()))
+        hearing.cancel()
+        told = (
+            "visitors of a.example are redirected in a loop: a balancer in `proxy-behind-http` "
+            "asks this node by HTTP; let it send `X-Forwarded-Proto: https` if the visitor uses "
+            "HTTPS"
+        )
+        assert [one.message for one in troubles(table, circles.found())] == [told]
+
+    with_bench(tmp_path, story, Balancers(by_header=(HERE,)), log_socket=name)
 
 
 def test_each_call_at_a_published_port_is_balanced(tmp_path: Path) -> None:
