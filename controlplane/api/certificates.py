@@ -61,13 +61,18 @@ def first_to_expire(look: Look, host: str) -> Certificate | None:
     """The certificate of a host that expires first, whether the cluster has obtained it or it is in
     a secret; None if the host uses none."""
     own = look.state.certificates.get(host)
-    found = [own] if own is not None and own.digest and own.unwanted_since is None else []
+    found = [own] if own is not None and _is_in_use(look.state, own) else []
     for tls, key in _sources(look.state, host, Filter()):
         if tls != TLS_AUTO:
             digest, read = _in_secret(look.state, tls, key)
             if not isinstance(read, str):
                 found.append(Certificate(host=host, digest=digest, span=read.span))
     return min(found, key=lambda one: one.span.not_after, default=None)
+
+
+def _is_in_use(state: State, one: Certificate) -> bool:
+    """Whether nodes show a certificate that the cluster has obtained; a secret takes its place."""
+    return bool(one.digest) and one.unwanted_since is None and not kept.is_named(state, one.host)
 
 
 def problems(look: Look) -> Iterator[str]:
@@ -94,7 +99,7 @@ def trusted_until(look: Look) -> Millis | None:
     certificates; None if no host uses one."""
     own = look.state.authority
     if own is None or not any(
-        one.digest and one.source == OWN and one.unwanted_since is None
+        one.source == OWN and _is_in_use(look.state, one)
         for one in look.state.certificates.values()
     ):
         return None

@@ -6,13 +6,24 @@ import pytest
 
 from controlplane.exposition.server_tables import certificate_table
 from controlplane.raft.log import Role
+from controlplane.state.own_commands import PutAuthority
 from orb import pem
 from orb.certificates import DAY_MS
 from orb.contents import SecretSpec, digest_of
 from orb.ids import Millis
 from orb.traffic import Ingress
 from tests.api.looks import a_look, an_agreement
-from tests.api.test_certificates import AUTHORITY, HOST, PAIR, SPAN, a_state, shop
+from tests.api.test_certificates import (
+    AUTHORITY,
+    AUTHORITY_SPAN,
+    HOST,
+    PAIR,
+    SPAN,
+    a_state,
+    do,
+    had,
+    shop,
+)
 from tests.factories import NOW, a_node, a_state_with
 
 OWN = [["server", "s1"], ["ca", ""]]
@@ -42,3 +53,14 @@ def test_certificates_in_secrets_are_reported_too(days: int, is_due: int) -> Non
     state = a_state(shop(*rules, secrets=secrets), *contents.values())
     table = certificate_table(replace(a_look(state), now=Millis(NOW + days * DAY_MS)))
     assert list(table.rows) == [(["host", HOST], [SPAN.not_after / 1000, is_due])]
+
+
+def test_a_certificate_that_a_secret_has_replaced_is_not_reported() -> None:
+    """Another rule of the host still has `tls: auto`, but nothing shows or renews that one."""
+    bought, span = pem.issue(AUTHORITY, HOST, Millis(NOW + 60 * DAY_MS))
+    rules = (Ingress(host=HOST), Ingress(host=HOST, path="/api", tls="cert"))
+    secret = SecretSpec(name="cert", digest=digest_of(bought))
+    state = a_state(shop(*rules, secrets=(secret,)), bought)
+    do(state, PutAuthority(replaces="", pem=AUTHORITY, span=AUTHORITY_SPAN), had())
+    table = certificate_table(replace(a_look(state), now=Millis(NOW + 100 * DAY_MS)))
+    assert list(table.rows) == [(["host", HOST], [span.not_after / 1000, 0])]
