@@ -218,8 +218,14 @@ def _kept(
         expires_at=one.span.not_after if one.digest else None,
         next_at=tried if tried and one.unwanted_since is None else None,
         users=users,
-        message=one.message or _without_directory(look, one),
+        message=_failure(look, one) or _without_directory(look, one),
     )
+
+
+def _failure(look: Look, one: Certificate) -> str:
+    """Why the last request failed. Empty if it is not repeated because the certificate is not due:
+    it only seemed so while a clock was ahead."""
+    return "" if one.retry_at <= look.now < kept.due_at(look.state, one) else one.message
 
 
 def _without_directory(look: Look, one: Certificate) -> str:
@@ -259,6 +265,8 @@ def _of_secret(look: Look, host: str, name: str, key: ServiceKey) -> Certificate
         one = Certificate(host=host, digest=digest, span=read.span)
         why = "" if read.covers(host) else f"it is for {', '.join(read.names[:3])}"
         status = "mismatched" if why else _state_of(one, look.now)
+        if not why and one.is_late(look.now):
+            why = f"put a new one into the secret {name}"
         expires_at = read.span.not_after
     return CertificateView(
         environment=key.environment,

@@ -112,6 +112,14 @@ def test_what_cannot_be_had_or_renewed_is_a_problem_with_its_reason() -> None:
     assert told(state, 80) == [f"the certificate of {HOST} expires in 10 days: the CA says no"]
 
 
+def test_a_failure_is_no_problem_once_no_request_follows() -> None:
+    """It seemed due only while the leader's clock was ahead; the next request is in two months."""
+    why = FailCertificate(host=HOST, message="check the clocks")
+    state = do(a_state(shop(Ingress(host=HOST))), had(), why)
+    assert (told(state, 1), views(state, days=1)) == ([], [view()])
+    assert told(state, 61) == [f"the certificate of {HOST} cannot be renewed: check the clocks"]
+
+
 def test_a_certificate_by_the_cluster_where_the_directory_refuses_is_named() -> None:
     why = FailCertificate(host=HOST, message="the CA says no")
     state = do(a_state(shop(Ingress(host=HOST))), had(), SetIssuer(directory=DIRECTORY), why)
@@ -174,7 +182,9 @@ def test_a_certificate_of_a_secret_is_looked_at_too() -> None:
     ]
     wrong = f"b.example.com uses a certificate for another name: it is for {HOST}"
     assert told(state) == [wrong]
-    assert told(state, 80)[1] == f"the certificate of {HOST} expires in 10 days"
+    remedy = "put a new one into the secret cert"
+    assert told(state, 80)[1] == f"the certificate of {HOST} expires in 10 days: {remedy}"
+    assert told(state, 90)[1] == f"the certificate of {HOST} has expired: {remedy}"
 
 
 def test_a_host_whose_certificate_a_rule_names_waits_for_no_other() -> None:
