@@ -49,8 +49,13 @@ class BuildRecord(NamedTuple):
     def differences(self, settings: Mapping[str, str]) -> list[str]:
         """The names of the *settings* that it was not built with."""
         keys = {*self.settings, *settings}
-        pairs = {key: {self.settings.get(key), settings.get(key)} for key in keys}
-        return sorted(key for key, both in pairs.items() if len(both) > 1 and OF_SHELL not in both)
+        return sorted(key for key in keys if _differ(self.settings.get(key), settings.get(key)))
+
+
+def _differ(one: str | None, other: str | None) -> bool:
+    if OF_SHELL in {one, other}:
+        return False
+    return one is None or other is None or set(one.split()).isdisjoint(other.split())
 
 
 Records = Mapping[tuple[str, str], BuildRecord]
@@ -58,33 +63,39 @@ Records = Mapping[tuple[str, str], BuildRecord]
 
 
 def settings_of(build: BuildSpec, loaded: "Loaded") -> dict[str, str]:
-    """Hashes of the settings that decide what the image contains; arguments may be passwords. They
-    are the same in every checkout."""
+    """Hashes of the settings that decide what the image contains; arguments may be passwords.
+
+    A path has two hashes, of which one must match: relative to the manifest, it is the same in
+    every checkout; absolute, it is the same for manifests in different folders.
+    """
     folder = folder_of(loaded.files[0]).absolute()
 
-    def relative(path: str) -> str:
-        return path if is_fetched(path) else os.path.relpath(path, folder)
+    def of_path(path: str) -> str:
+        if is_fetched(path):
+            return _hash(path)
+        return f"{_hash(os.path.relpath(path, folder))} {_hash(path)}"
 
     dockerfile = build.dockerfile or "Dockerfile"
-    dockerfile = (
-        relative(dockerfile) if dockerfile.startswith("/") else os.path.normpath(dockerfile)
-    )
-    values = {
-        "context": relative(build.context),
-        "dockerfile": build.dockerfile_inline or dockerfile,
-        "target": build.target,
-        **{f"args.{name}": value for name, value in build.args.items()},
+    if build.dockerfile_inline or not dockerfile.startswith("/"):
+        of_dockerfile = _hash(build.dockerfile_inline or os.path.normpath(dockerfile))
+    else:
+        of_dockerfile = of_path(dockerfile)
+    hashes = {
+        "context": of_path(build.context),
+        "dockerfile": of_dockerfile,
+        "target": _hash(build.target),
+        **{f"args.{name}": _hash(value) for name, value in build.args.items()},
         **{
-            f"additional_contexts.{name}": relative(path)
+            f"additional_contexts.{name}": of_path(path)
             for name, path in build.additional_contexts.items()
         },
     }
-    hashes = {
-        key: hashlib.sha256(value.encode(errors="replace")).hexdigest()[:16]
-        for key, value in values.items()
-    }
     of_shell = (name for name, used in build.arg_variables.items() if used & os.environ.keys())
     return hashes | {f"args.{name}": OF_SHELL for name in of_shell}
+
+
+def _hash(text: str) -> str:
+    return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:16]
 
 
 def read_records() -> Records:

@@ -163,6 +163,30 @@ def test_a_tested_build_is_promoted_also_if_the_shell_gave_it_an_argument(
     assert laptop.to_prod() == ([built], [])
 
 
+@pytest.mark.parametrize(("folder", "is_same"), [("../..", True), ("..", False)])
+def test_a_manifest_in_another_folder_may_name_the_same_paths(
+    laptop: Laptop, folder: str, *, is_same: bool
+) -> None:
+    def build(root: str) -> str:
+        return f"{{context: {root}, dockerfile: Dockerfile, additional_contexts: [a={root}/a]}}"
+
+    laptop.manifest(build("."))
+    Path("a").mkdir()
+    built = laptop.build("staging")
+    deeper = Path("deploy/prod/compose.yaml")
+    deeper.parent.mkdir(parents=True)
+    deeper.write_text(
+        f"name: shop\nservices: {{web: {{image: '{IMAGE}', build: {build(folder)}}}}}"
+    )
+    if is_same:
+        assert laptop.to_prod("-f", str(deeper)) == ([built], [uses(STAGING)])
+    else:
+        result = laptop.orbctl("apply", "-d", "-e", "prod", "-f", str(deeper))
+        why = f"{STAGING}, with other settings (additional_contexts.a, context)"
+        error = f"error: {IMAGE}: the last build was made for {why}"
+        assert (result.exit_code, result.stderr.splitlines()[-2]) == (1, error)
+
+
 def test_a_new_service_gets_the_other_build_with_a_warning(laptop: Laptop) -> None:
     laptop.manifest(".", "{target: small}")
     built = laptop.build("staging")
