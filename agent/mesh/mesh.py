@@ -23,6 +23,7 @@ from agent.mesh.port import Port
 from agent.mesh.reach import Reach
 from agent.mesh.requirements import have_bridges, have_settings, have_trust, obstacle
 from agent.mesh.routes import (
+    drop_routes,
     have_address,
     have_card,
     have_neighbours,
@@ -208,6 +209,8 @@ class Mesh:
         if why or not self._sole.is_ours():
             self.state = MeshState(obstacle=why, is_by_other=not why)
             return
+        if not only_rules:
+            await self._drop_former_routes(plan)
         try:
             # Apply the firewall first: without it, containers of all networks reach each other.
             remember(self._folder, plan)
@@ -234,6 +237,16 @@ class Mesh:
             await self._failed(plan, failure, plan.version)
         else:
             self.state = await self._described(plan, version=plan.version)
+
+    async def _drop_former_routes(self, plan: Plan) -> None:
+        """Remove the routes into ranges that the plan no longer has, while the traces still name
+        them. Other routes with our mark may belong to another cluster on this machine."""
+        traces = recall(self._folder)
+        if traces and (former := sorted({*traces.ranges} - {*plan.ranges})):
+            try:
+                await drop_routes(former, self._commands, but=plan.ranges)
+            except MeshFailure as failure:  # the network works all the same
+                log.warning("routes to former addresses of containers stay", why=str(failure))
 
     async def _failed(self, plan: Plan, failure: MeshFailure, version: int) -> None:
         if str(failure) != self.state.failure:

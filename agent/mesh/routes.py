@@ -190,11 +190,14 @@ async def have_service_route(plan: Plan, commands: Commands) -> None:
         await commands.run("ip", "-4", "route", "replace", *local)
 
 
-async def drop_routes(networks: Sequence[IPv4Network], commands: Commands) -> None:
-    """Remove our routes into *networks*."""
+async def drop_routes(
+    networks: Sequence[IPv4Network], commands: Commands, *, but: Sequence[IPv4Network] = ()
+) -> None:
+    """Remove our routes into *networks*, except those into *but*. Raises MeshFailure."""
     shown = json.loads(await commands.run(*_SHOW, "proto", PROTOCOL))
     there = (_shown(each, each.get("dev", "")) for each in shown)
-    lines = [f"route del {' '.join(one.words())}\n" for one in there if _is_in(one, networks)]
+    old = (one for one in there if _is_in(one, networks) and not _is_in(one, but))
+    lines = [f"route del {' '.join(one.words())}\n" for one in old]
     if lines:
         await commands.run("ip", "-4", "-batch", "-", text="".join(lines))
 

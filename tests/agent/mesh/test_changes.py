@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from agent.mesh.plan import Way
-from tests.agent.mesh.builders import shop_task
+from agent.mesh.routes import PROTOCOL
+from tests.agent.mesh.builders import RANGE, shop_task
 from tests.agent.mesh.cluster import a_cluster
 from tests.agent.mesh.lab import needs_root
 
@@ -29,3 +30,23 @@ def test_a_machine_with_another_first_block_is_still_reached(tmp_path: Path, way
         cluster.agents[2].put(cluster.plan(2, way=way, address=moved.address, blocks=moved.blocks))
 
         assert cluster.ask("shop1", shop_task(2)) == ["shop2 10.234.1.34"]
+
+
+@pytest.mark.parametrize("way", Way)
+def test_no_route_stays_to_a_range_that_no_node_uses(tmp_path: Path, way: Way) -> None:
+    """As when a node with a block from an older range is forgotten, or the range has changed."""
+    needs_root()
+    with a_cluster(2, tmp_path, way=way) as cluster:
+        machine, agent, peer = cluster.machines[1], cluster.agents[1], cluster.peers[1]
+        foreign = ("unreachable", "10.99.0.0/16", "proto", PROTOCOL)  # of another cluster
+        machine.run("ip", "route", "add", *foreign)
+        before = machine.run("ip", "route", "show")
+        block, older = IPv4Network("10.88.0.0/24"), IPv4Network("10.89.0.0/16")
+        cluster.peers[1] = replace(peer, blocks=(*peer.blocks, block))
+        agent.put(cluster.plan(1, way=way, ranges=(RANGE, block, older)))
+        assert machine.run("ip", "route", "show", str(block))
+
+        cluster.peers[1] = peer
+        agent.put(cluster.plan(1, way=way))
+
+        assert machine.run("ip", "route", "show") == before
