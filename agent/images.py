@@ -12,6 +12,7 @@ from agent.receiving import Receiving
 from agent.restarts import restart_on_failure
 from agent.runtime.base import ImageStore, RuntimeFailure, without_room
 from orb.clock import Clock
+from orb.contents import digest_of
 from orb.errors import InvalidInput
 from orb.ids import TaskId
 from orb.images import Login, host_of, is_identity, pinned_name, read_login, short, with_tag
@@ -60,6 +61,17 @@ class _Wait:
     """Why the last transfer failed on this node."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Answer:
+    """What a registry answered to a pull."""
+
+    why: str
+    """Why it refused; empty if it did not."""
+    login: str
+    """The digest of the login that was used; empty for none."""
+    at_s: float
+
+
 class Images:
     """Tracks waiting tasks, images in transfer, and requests to the servers."""
 
@@ -80,7 +92,7 @@ class Images:
         self._receiving: dict[str, Receiving] = {}
         self._waits: list[_Wait] = []
         self._logins: dict[tuple[TaskId, str], asyncio.Future[bytes]] = {}
-        self._refusals: dict[tuple[str, str], str] = {}
+        self._refusals: dict[tuple[str, str], _Answer] = {}
         """Why a registry refuses images to this node, by environment and host."""
         self._outbox: list[pb.AgentMessage] = []
         self._ledger = ImageLedger(partials.folder)
@@ -132,19 +144,20 @@ class Images:
         container, environment = assignment.spec.container, assignment.replica.environment
         image, pin = with_tag(container.image), container.image_digest
         host = host_of(image)
-        login = await self._login(assignment.task, host)
+        login, used = await self._login(assignment.task, host)
         say(f"pulling the image {image} from {host}")
         try:
             await store.pull(pinned_name(image, pin), assignment.spec.placement.platform, login)
         except RuntimeFailure as failure:
             if failure.temporary and not failure.image_missing:  # an error of the engine
                 raise
-            self._registry_answers(environment, host, "" if failure.image_unknown else str(failure))
+            why = "" if failure.image_unknown else str(failure)
+            self._registry_answers(environment, host, why, used)
             if not pin:
                 raise
             await self._receive_instead(assignment, say, failure)
         else:
-            self._registry_answers(environment, host, "")
+            self._registry_answers(environment, host, "", used)
             if pin:
                 self._ledger.brought(pin, pinned_name(image, pin), self._clock.now())
 
@@ -250,8 +263,8 @@ class Images:
     def restart(self) -> None:
         """Request everything again: a new session knows nothing of earlier requests."""
         self._outbox.clear()
-        for (environment, host), why in self._refusals.items():
-            self._tell_answer(environment, host, why)
+        for (environment, host), refusal in self._refusals.items():
+            self._tell_answer(environment, host, refusal)
         for wait in self._waits:
             self._ask(wait)
         for task, host in self._logins:
@@ -315,8 +328,9 @@ class Images:
         if image and self._is_received_as(pin, image):
             await store.tag(pin, with_tag(image))
 
-    async def _login(self, task: TaskId, host: str) -> Login | None:
-        """The credentials for the registry. Waits until a server answers. Raises RuntimeFailure."""
+    async def _login(self, task: TaskId, host: str) -> tuple[Login | None, str]:
+        """The credentials for the registry, and their digest. Waits until a server answers. Raises
+        RuntimeFailure."""
         key = task, host
         answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
         self._logins[key] = answer
@@ -328,24 +342,30 @@ class Images:
         finally:
             del self._logins[key]
         try:
-            return read_login(content) if content else None
+            return (read_login(content), digest_of(content)) if content else (None, "")
         except InvalidInput as error:
             raise RuntimeFailure(f"{host}: {error.message}", image_missing=True) from None
 
-    def _registry_answers(self, environment: str, host: str, why: str) -> None:
+    def _registry_answers(self, environment: str, host: str, why: str, login: str) -> None:
         """Report to the servers that a registry refuses this node, or no longer does."""
-        key = environment, host
-        if self._refusals.pop(key, "") == why and not why:
+        key, answer = (environment, host), _Answer(why, login, self._clock.monotonic())
+        if self._refusals.pop(key, None) is None and not why:
             return
         if why:
-            self._refusals[key] = why
+            self._refusals[key] = answer
             while len(self._refusals) > REFUSALS_MAX:
                 del self._refusals[next(iter(self._refusals))]
-        self._tell_answer(environment, host, why)
+        self._tell_answer(environment, host, answer)
 
-    def _tell_answer(self, environment: str, host: str, why: str) -> None:
-        answer = pb.RegistryAnswer(environment=environment, host=host, why=why)
-        self._put(pb.AgentMessage(registry_answer=answer))
+    def _tell_answer(self, environment: str, host: str, answer: _Answer) -> None:
+        told = pb.RegistryAnswer(
+            environment=environment,
+            host=host,
+            why=answer.why,
+            login=answer.login,
+            age_seconds=int(self._clock.monotonic() - answer.at_s),
+        )
+        self._put(pb.AgentMessage(registry_answer=told))
 
     def _ask(self, wait: _Wait) -> None:
         wait.asked_s = self._clock.monotonic()

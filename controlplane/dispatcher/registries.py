@@ -41,11 +41,13 @@ class Registries:
         self._refusals.pop(key, None)
         if not answer.why or answer.environment not in self._state.environments:
             return
+        login = self._login(answer.environment, answer.host)
+        if answer.HasField("login") and answer.login != login:
+            return
         if len(self._refusals) >= REFUSALS_MAX:
             del self._refusals[next(iter(self._refusals))]
-        login = self._login(answer.environment, answer.host)
-        why = answer.why[:MESSAGE_CHARACTERS_MAX]
-        self._refusals[key] = Refusal(answer.environment, answer.host, why, login, now_s)
+        why, at_s = answer.why[:MESSAGE_CHARACTERS_MAX], now_s - answer.age_seconds
+        self._refusals[key] = Refusal(answer.environment, answer.host, why, login, at_s)
 
     def refusals(self, now_s: float) -> Iterator[tuple[NodeName, Refusal]]:
         """The refusals that still apply; a changed login has not been tried yet."""
