@@ -68,6 +68,8 @@ class Blocks:
         """How many blocks it needs; 0: none."""
         self.routed: tuple[str, ...] = ()
         """The networks that the machine reached at the last check."""
+        self._foreign: set[IPv4Network] = set()
+        """The same before they were merged."""
         self.zones: Final = Zones()
         """The networks that are part of the container network."""
         self._may_come = False
@@ -77,11 +79,14 @@ class Blocks:
         """Request one more block."""
         if self.wanted > len(self.known) or self.wanted >= BLOCKS_PER_NODE_MAX:
             return
-        found = {one for one in self._reaches() if not self._is_own(one)}
-        largest = sorted(collapse_addresses(found), key=lambda one: one.prefixlen)[:ROUTED_MAX]
-        self.routed = tuple(str(one) for one in sorted(largest))
+        self._note_routes(self._reaches())
         self.wanted = len(self.known) + 1
         self._wake()
+
+    def _note_routes(self, routes: Iterable[IPv4Network]) -> None:
+        self._foreign = {one for one in routes if not self._is_own(one)}
+        largest = sorted(collapse_addresses(self._foreign), key=lambda one: one.prefixlen)
+        self.routed = tuple(str(one) for one in sorted(largest[:ROUTED_MAX]))
 
     def free(self, prefix: int, taken: Iterable[IPv4Network]) -> IPv4Network | None:
         """The first free subnet with that prefix; None: there is none."""
@@ -115,7 +120,10 @@ class Blocks:
             raise InvalidInput(f"the servers give a block that is none: {error}") from None
         if known != self.known:
             log.info("this node has blocks of addresses", blocks=", ".join(known))
+        is_first = not self.known
         self.known, self._may_come = known, True
+        if is_first:  # after a restart, it could not tell its own routes from others until now
+            self._note_routes(self._foreign)
         self.wanted = max(self.wanted, len(known))
         self._changed.set()
 

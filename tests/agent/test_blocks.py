@@ -247,6 +247,16 @@ def test_what_the_machine_reaches_is_told_without_what_is_its_own() -> None:
     assert (blocks.wanted, blocks.routed) == (2, ("10.7.0.0/24",))
 
 
+def test_a_restarted_agent_takes_back_its_own_routes_once_it_knows_its_blocks() -> None:
+    """Else the next block of any node would lie beyond the reserved part, and so double it."""
+    routes = ("198.18.0.0/20", "198.18.0.32/27", "198.18.16.0/20")
+    blocks = Blocks(reaches=lambda: map(IPv4Network, routes))
+    blocks.ask()
+    blocks.take(["198.18.0.0/26"])
+
+    assert (blocks.wanted, blocks.routed) == (1, ("198.18.16.0/20",))
+
+
 def test_a_block_that_is_none_is_refused() -> None:
     with pytest.raises(InvalidInput, match="the servers give a block that is none"):
         Blocks().take(["198.18.0.1/26"])
