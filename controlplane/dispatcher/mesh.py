@@ -67,8 +67,8 @@ class Mesh:
         """Nodes with subnets that others may not have applied yet."""
         self._early: dict[NodeName, pb.MeshPart] = {}
         """Reports of connected nodes that are not in the state yet; agents do not repeat them."""
-        self._last = 0
-        """The last address of all blocks."""
+        self._last, self._last_of = 0, ""
+        """The last address of all blocks in a network, and that network."""
         self._made: Sequence[pb.ServerMessage] = ()
         self._made_at, self._made_for = 0, ""
         """The version and the transport for which the messages were built."""
@@ -116,7 +116,18 @@ class Mesh:
         elif (known.blocks, known.is_lost) == (blocks, is_lost):
             return
         known.blocks, known.is_lost, known.at = blocks, is_lost, self._touch(name)
-        self._last = max([self._last, *(span_of(block).last for block in blocks)])
+        if self._last_of:
+            self._last = max(self._last, _last_address(blocks, self._last_of))
+
+    def _ranges(self) -> list[str]:
+        """The part of the network that nodes reserve."""
+        network = self._state.container_network
+        if network in {"", OFF}:
+            return []
+        if network != self._last_of:
+            blocks = (block for known in self._known.values() for block in known.blocks)
+            self._last, self._last_of = _last_address(blocks, network), network
+        return [used_part(network, self._last)]
 
     def _touch(self, name: NodeName) -> int:
         self.version += 1
@@ -313,7 +324,6 @@ class Mesh:
     def _parts(
         self, found: list[pb.MeshNode], gone: list[NodeName], way: str, *, is_full: bool
     ) -> Iterator[pb.ServerMessage]:
-        network = self._state.container_network
         for start in range(0, max(1, len(found)), NODES_PER_MESSAGE_MAX):
             is_last = start + NODES_PER_MESSAGE_MAX >= len(found)
             yield pb.ServerMessage(
@@ -322,11 +332,17 @@ class Mesh:
                     full=is_full,
                     more=not is_last,
                     way=way,
-                    ranges=[used_part(network, self._last)] if network not in {"", OFF} else [],
+                    ranges=self._ranges(),
                     set=found[start : start + NODES_PER_MESSAGE_MAX],
                     remove=gone if is_last else (),
                 )
             )
+
+
+def _last_address(blocks: Iterable[str], network: str) -> int:
+    """That of the blocks in *network*: nodes keep those of a former one."""
+    whole = span_of(network)
+    return max((one.last for one in map(span_of, blocks) if one.overlaps(whole)), default=0)
 
 
 def _outside(part: pb.MeshPart) -> tuple[object, ...]:

@@ -319,6 +319,21 @@ def test_nodes_reserve_only_the_part_of_the_network_that_blocks_use() -> None:
     assert ranges == [["10.9.0.0/20"], ["10.9.0.0/19"], ["10.9.0.0/16"]]
 
 
+def test_blocks_of_a_former_network_reserve_nothing_of_the_present_one() -> None:
+    state = three_nodes()
+    mesh, told, ranges = Mesh(state), Told(), []
+    mesh.heard(N1, part())
+    mesh.catch_up()
+    for network, block in (("10.8.0.0/16", 0), ("10.8.0.0/16", 16), ("10.9.0.0/16", 32)):
+        state.container_network = network
+        indexes.put_node(state, replace(state.nodes[N2], blocks=(f"10.8.{block}.0/26",)))
+        mesh.catch_up()
+        *_, message = mesh.messages(N1, told, "wireguard")
+        ranges.append(list(message.mesh.ranges))
+
+    assert ranges == [["10.8.0.0/20"], ["10.8.0.0/19"], ["10.9.0.0/20"]]
+
+
 def test_a_report_that_comes_before_its_node_is_registered_counts_afterwards() -> None:
     """The agent reports only changes, and the node gets no list of the others without a report."""
     state = three_nodes()
