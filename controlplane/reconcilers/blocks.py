@@ -14,11 +14,12 @@ def blocks(survey: Survey) -> Iterator[SetContainerNetwork | GiveBlocks]:
     """Give each node the blocks that it needs, from a network that is chosen once."""
     state = survey.state
     asking = [node for node in state.nodes.values() if is_asking(node)]
-    if not asking or state.container_network == OFF:
-        return
     network = state.container_network
+    former = "" if network else _former_network(state.nodes.values())
+    if not (asking or former) or network == OFF:
+        return
     if not network:
-        network = _network_for(state.nodes.values())
+        network = former or _network_for(state.nodes.values())
         yield SetContainerNetwork(
             network=network, block=state.container_block, way=state.container_way
         )
@@ -38,6 +39,13 @@ def routes_all(node: Node, network: Span) -> bool:
     """Whether a node already routes all of *network*, so that it may reach other machines there."""
     spans = map(span_of, node.facts.routed)
     return any(one.first <= network.first and network.last <= one.last for one in spans)
+
+
+def _former_network(nodes: Iterable[Node]) -> str:
+    """The default network of the blocks that nodes have brought to servers that lost their data;
+    empty if there are none."""
+    held = (span_of(block) for node in nodes for block in node.blocks)
+    return next((one for block in held for one in NETWORKS if span_of(one).overlaps(block)), "")
 
 
 def _network_for(nodes: Iterable[Node]) -> str:

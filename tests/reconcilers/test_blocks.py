@@ -45,6 +45,19 @@ def test_the_first_node_that_asks_decides_where_all_blocks_come_from() -> None:
     ]
 
 
+def test_servers_that_lost_their_data_return_to_the_network_of_the_blocks_that_nodes_have() -> None:
+    """Without a network there are no direct connections, and nobody may ask for a block again."""
+    back = asking("n1", 1, "10.88.0.0/26", routed=("10.88.0.64/26",))
+    chosen = SetContainerNetwork(network="10.88.0.0/13")
+
+    assert seen_by(blocks, a_state_with(back)) == [chosen]
+    assert seen_by(blocks, a_state_with(back, asking("new"))) == [
+        chosen,
+        GiveBlocks(blocks={"10.88.0.128/26": NodeName("new")}),
+    ]
+    assert seen_by(blocks, in_network("off", back)) == []
+
+
 def test_nothing_is_given_to_who_has_enough_or_where_it_is_off() -> None:
     assert seen_by(blocks, a_state_with(a_node())) == []
     assert seen_by(blocks, in_network("10.9.0.0/16", asking("n1", 1, "10.9.0.0/26"))) == []
