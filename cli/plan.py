@@ -1,5 +1,6 @@
 """`orbctl plan`: shows what an apply would do."""
 
+import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from pathlib import Path
@@ -131,7 +132,7 @@ def plan(
             write(written, scope, planned, view)
         show(view, output if written is None else "table")
     if written is not None:
-        note(f"saved as {written}; run it with `orbctl apply {written}`")
+        note(f"saved as {written}; run it with `orbctl apply {shlex.quote(str(written))}`")
     if by_exit_code and view.changed:
         raise SystemExit(EXIT_CHANGES)
 

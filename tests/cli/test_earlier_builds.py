@@ -131,6 +131,13 @@ def test_a_saved_plan_takes_the_other_build_on_request(laptop: Laptop) -> None:
     assert laptop.to_prod("saved.plan") == ([built], [])
 
 
+def test_the_command_for_a_saved_plan_can_be_pasted(laptop: Laptop) -> None:
+    laptop.manifest(".")
+    laptop.build("default")
+    last = laptop.orbctl("plan", "-o", "my shop.plan").stderr.splitlines()[-1]
+    assert last == "saved as my shop.plan; run it with `orbctl apply 'my shop.plan'`"
+
+
 def test_a_service_with_another_image_can_be_applied_alone(laptop: Laptop) -> None:
     laptop.manifest(".", "{target: small}")
     add_service(laptop.home, "db: {image: 'db:1'}")
