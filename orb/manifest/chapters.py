@@ -102,6 +102,7 @@ VOLUMES: Final = (
     "with the data. If a release removes its user from another app, the new one waits until that",
     "release is done. Its copy can be empty if it shares another volume with a service that",
     "already has data on another node, or whose `constraints` exclude the node with the data.",
+    "A running service that gets such a volume keeps its old task while that node cannot start it.",
     "",
     "Each node has its own volume of a name. Replicas on the same node share it. Replicas on other",
     "nodes have other data, and requests go to all of them. So run a single replica of a database,",

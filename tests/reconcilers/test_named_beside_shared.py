@@ -7,8 +7,7 @@ import pytest
 from controlplane.state.commands import DeleteApp, RegisterNode
 from orb.ids import AppKey, NodeName
 from orb.lifecycle import Availability
-from orb.resources import Resources
-from orb.spec import Dependency, Mount, ServiceSpec, UpdateConfig, UpdateOrder, VolumeSpec
+from orb.spec import Dependency, Mount, ServiceSpec, VolumeSpec
 from tests.factories import a_service_spec
 from tests.reconcilers.test_data_of_other_apps import PGDATA, apply_all
 from tests.reconcilers.test_external_after_delete import DUMPS, mounted
@@ -118,53 +117,3 @@ def test_a_running_service_does_not_stop_for_a_node_that_is_down(
     toy.silent = []
     toy.run(30)
     assert (toy.where("web/1"), toy.state.unplaced) == (["n2"], {})
-
-
-def large(toy: Real, name: str, *mounts: Mount) -> ServiceSpec:
-    """No node has room for two of these."""
-    memory = toy.state.nodes[NodeName("n2")].facts.capacity.memory_bytes
-    return a_service_spec(
-        name, replicas=1, mounts=mounts, needs=Resources(memory_bytes=memory * 2 // 3)
-    )
-
-
-def beside_left_data() -> Real:
-    toy = shop_with(PGDATA)
-    toy.do(DeleteApp(app=SHOP))
-    toy.run(20)
-    return toy
-
-
-def test_a_running_service_does_not_stop_for_a_node_that_is_full() -> None:
-    toy = beside_left_data()
-    apply_all(toy, "wiki", on("n2", large(toy, "filler")))
-    apply_all(toy, "blog", large(toy, "api"))
-    toy.run(20)
-    apply_all(toy, "blog", large(toy, "api", PGDATA))
-    toy.run(30)
-    assert toy.living() == ["api/1@n1 r1 RUNNING", "filler/1@n2 r1 RUNNING"]
-
-    toy.do(DeleteApp(app=AppKey("default", "wiki")))
-    toy.run(30)
-    assert toy.living() == ["api/1@n2 r2 RUNNING"]
-
-
-def test_it_exchanges_nodes_with_a_service_of_its_release() -> None:
-    toy, first = beside_left_data(), UpdateConfig(order=UpdateOrder.STOP_FIRST)
-    web = replace(large(toy, "web"), update=first)
-    apply_all(toy, "blog", on("n1", large(toy, "api")), on("n2", web))
-    toy.run(20)
-    apply_all(toy, "blog", large(toy, "api", PGDATA), on("n1", web))
-    toy.run(30)
-    assert toy.living() == ["api/1@n2 r2 RUNNING", "web/1@n1 r2 RUNNING"]
-
-
-@pytest.mark.parametrize("closed", [Availability.CORDONED, Availability.DRAINING])
-def test_it_follows_the_data_to_a_closed_node(closed: Availability) -> None:
-    toy = beside_left_data()
-    toy.set_availability("n2", closed)
-    apply_all(toy, "blog", having("api"))
-    toy.run(20)
-    apply_all(toy, "blog", having("api", PGDATA))
-    toy.run(30)
-    assert toy.living() == ["api/1@n2 r2 RUNNING"]

@@ -1,0 +1,115 @@
+"""A running service gets a named volume of another app, whose node answers but cannot start it."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.commands import DeleteApp, RegisterNode
+from orb.ids import AppKey, NodeName
+from orb.lifecycle import Availability
+from orb.spec import Mount, Port, Priority, PublishMode, ServiceSpec, UpdateConfig, UpdateOrder
+from tests.factories import a_service_spec
+from tests.reconcilers.test_data_of_other_apps import PGDATA, apply_all
+from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_named_beside_shared import SHOP, having, shop_with
+from tests.reconcilers.test_removed_data_user import on
+
+N2 = NodeName("n2")
+
+
+def data_left_on_n2() -> Real:
+    toy = shop_with(PGDATA)
+    toy.do(DeleteApp(app=SHOP))
+    toy.run(20)
+    return toy
+
+
+def whole_node(toy: Real, name: str, *mounts: Mount) -> ServiceSpec:
+    return a_service_spec(name, replicas=1, mounts=mounts, needs=toy.state.nodes[N2].facts.capacity)
+
+
+@pytest.mark.parametrize("fault", [{"trouble": "the engine does not answer"}, {"disk_full": True}])
+def test_it_keeps_running_until_that_node_is_well(fault: dict[str, object]) -> None:
+    toy = data_left_on_n2()
+    apply_all(toy, "blog", having("web"))
+    toy.run(20)
+    facts = toy.state.nodes[N2].facts
+    toy.do(RegisterNode(facts=replace(facts, **fault)))
+    apply_all(toy, "blog", having("web", PGDATA))
+    toy.run(30)
+    assert toy.living() == ["web/1@n1 r1 RUNNING"]
+
+    toy.do(RegisterNode(facts=facts))
+    toy.run(30)
+    assert toy.living() == ["web/1@n2 r2 RUNNING"]
+
+
+def test_it_keeps_running_until_another_app_leaves_room() -> None:
+    toy = data_left_on_n2()
+    apply_all(toy, "blog", on("n1", whole_node(toy, "web")))
+    apply_all(toy, "wiki", on("n2", whole_node(toy, "filler")))
+    toy.run(20)
+    apply_all(toy, "blog", whole_node(toy, "web", PGDATA))
+    toy.run(30)
+    assert toy.living() == ["filler/1@n2 r1 RUNNING", "web/1@n1 r1 RUNNING"]
+
+    toy.do(DeleteApp(app=AppKey("default", "wiki")))
+    toy.run(30)
+    assert toy.living() == ["web/1@n2 r2 RUNNING"]
+
+
+def test_it_keeps_running_while_its_own_app_has_the_room() -> None:
+    toy = data_left_on_n2()
+    cache = on("n2", whole_node(toy, "cache"))
+    apply_all(toy, "blog", cache, on("n1", whole_node(toy, "web")))
+    toy.run(20)
+    apply_all(toy, "blog", cache, whole_node(toy, "web", PGDATA))
+    toy.run(30)
+    assert toy.living() == ["cache/1@n2 r1 RUNNING", "web/1@n1 r1 RUNNING"]
+
+
+def with_port(service: ServiceSpec) -> ServiceSpec:
+    port = Port(target=80, published=8080, mode=PublishMode.HOST)
+    return replace(service, task=replace(service.task, ports=(port,)))
+
+
+def test_it_keeps_running_while_its_port_is_taken_there() -> None:
+    toy = data_left_on_n2()
+    other = on("n2", with_port(having("other")))
+    apply_all(toy, "blog", other, on("n1", with_port(having("web"))))
+    toy.run(20)
+    apply_all(toy, "blog", other, with_port(having("web", PGDATA)))
+    toy.run(30)
+    assert toy.living() == ["other/1@n2 r1 RUNNING", "web/1@n1 r1 RUNNING"]
+
+
+def test_it_displaces_a_lower_priority() -> None:
+    toy = data_left_on_n2()
+    apply_all(toy, "blog", on("n1", whole_node(toy, "web")))
+    apply_all(toy, "wiki", on("n2", replace(whole_node(toy, "filler"), priority=Priority.LOW)))
+    toy.run(20)
+    apply_all(toy, "blog", whole_node(toy, "web", PGDATA))
+    toy.run(30)
+    assert toy.living() == ["filler/1@None r1 NEW", "web/1@n2 r2 RUNNING"]
+
+
+def test_it_exchanges_nodes_with_a_service_of_its_app_that_stops_first() -> None:
+    toy = data_left_on_n2()
+    web, stop_first = whole_node(toy, "web"), UpdateConfig(order=UpdateOrder.STOP_FIRST)
+    cache = replace(whole_node(toy, "cache"), update=stop_first)
+    apply_all(toy, "blog", on("n2", cache), on("n1", web))
+    toy.run(20)
+    apply_all(toy, "blog", on("n1", cache), whole_node(toy, "web", PGDATA))
+    toy.run(60)
+    assert toy.living() == ["cache/1@n1 r2 RUNNING", "web/1@n2 r2 RUNNING"]
+
+
+@pytest.mark.parametrize("availability", [Availability.CORDONED, Availability.DRAINING])
+def test_a_closed_node_takes_it(availability: Availability) -> None:
+    toy = data_left_on_n2()
+    apply_all(toy, "blog", having("web"))
+    toy.run(20)
+    toy.set_availability("n2", availability)
+    apply_all(toy, "blog", having("web", PGDATA))
+    toy.run(30)
+    assert toy.living() == ["web/1@n2 r2 RUNNING"]
