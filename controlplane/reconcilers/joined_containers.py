@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cache
 from itertools import chain
 from typing import Final
 
@@ -18,7 +19,7 @@ from controlplane.reconcilers.replica_tasks import (
     stops_first,
 )
 from controlplane.reconcilers.replicas import FINDS_ROOM_MS
-from controlplane.reconcilers.scaled_leaders import should_switch
+from controlplane.reconcilers.scaled_leaders import may_switch, should_switch
 from controlplane.reconcilers.split_data import cannot_follow
 from controlplane.reconcilers.stranded_sidecars import moves_to_sidecars
 from controlplane.reconcilers.surplus_tasks import follows, may_replace, surplus_tasks
@@ -43,7 +44,7 @@ ARRIVE_MS: Final = Millis(30_000)
 def joiners(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     """Replace tasks that have joined a container that stops or has ended."""
     room: dict[ServiceKey, int] = {}
-    for place, leaders in _places(survey):
+    for place, leaders in _places(survey, room):
         dead = [task for task in place.wanted if _is_dead(survey.state, task)]
         if dead:
             ended = ", ".join(each.name for each in leaders)
@@ -80,13 +81,21 @@ def _moves(survey: Survey, room: dict[ServiceKey, int]) -> Iterator[CreateTasks 
             yield from replacements(survey.state, Cause.FOLLOW, [(place, reason)])
 
 
-def _places(survey: Survey) -> Iterator[tuple[Place, Sequence[ReplicaKey]]]:
-    """The replicas whose tasks join others, with these others; skips those that need no change."""
+def _places(
+    survey: Survey, room: Mapping[ServiceKey, int]
+) -> Iterator[tuple[Place, Sequence[ReplicaKey]]]:
+    """The replicas whose tasks join others, with these others; skips those that need no change.
+    *room* is that of `_takes_its_turn`, and shrinks while the caller goes through them."""
     state = survey.state
+    movable = cache(lambda key: may_switch(state, state.services[key]))
     for service, replica in chain(_following(state), _following_as_before(survey)):
         resting = _task_at_rest(state, replica.key)
-        is_right = resting is not None and not colocation.joins_other_replica(state, resting)
-        if is_right or not survey.keeps(service, replica):
+        if resting is not None:
+            has_no_turn = room.get(service.key, 1) <= 0 and service.stops_first
+            may_move = movable(service.key) and not has_no_turn
+            if not may_move or not colocation.joins_other_replica(state, resting):
+                continue
+        if not survey.keeps(service, replica):
             continue
         found = place_of(state, service, replica.key)
         leaders = colocation.leaders_of(state, found.wanted[-1]) if found and found.wanted else ()
