@@ -89,7 +89,7 @@ class Units:
             and not request.blocked
             and not self._has_running_leaders(task, request, leaders)
         ):
-            request.blocked = why_it_waits(self.state, request.home, leaders[0])
+            request.blocked = why_it_waits(self.state, task.replica, request.home, leaders[0])
 
     def _add_second(self, task: Task, request: PlacementRequest) -> None:
         """Add another task of a replica whose first one is pending too: it is placed separately,
@@ -98,7 +98,7 @@ class Units:
         if not leaders:
             self._begin_unit(task, request)
         elif not self._has_running_leaders(task, request, leaders):
-            request.blocked = why_it_waits(self.state, request.home, leaders[0])
+            request.blocked = why_it_waits(self.state, task.replica, request.home, leaders[0])
 
     def _add_to_unit(self, task: Task, request: PlacementRequest) -> None:
         leaders = colocation.leaders(self.state, task.replica)
@@ -136,7 +136,8 @@ class Units:
         unit = None if is_removed else self._unit_of.get(missing)
         if unit is not None and not unit.blocked and request.home in {None, unit.home}:
             return unit
-        request.blocked = why_it_waits(self.state, None if is_first else request.home, missing)
+        home = None if is_first else request.home
+        request.blocked = why_it_waits(self.state, task.replica, home, missing)
         return request
 
     def _has_running_leaders(

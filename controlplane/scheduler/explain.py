@@ -116,16 +116,18 @@ def _smallest_change(
     """What would satisfy all rules that reject the node with the fewest objections.
 
     With equal numbers, the node that lacks least is used, then the one that the scheduler prefers.
-    Nodes that meet the constraints come before all others: these may tie the task to its data.
+    Nodes that meet the constraints, also those of its companions, come before all others: these may
+    tie a task to its data.
     """
     if not len(broken) and request.home is None:
         return "add a node"
     if not len(broken):
         has_data = request.demand.volumes and not request.home_reason
         return f"bring {request.home} back{EMPTY if has_data else ''}"
-    excluded = [objects for rule, objects in objecting if rule is CONSTRAINTS]
+    met = (CONSTRAINTS.admits(room, each, at) for each in (request, *request.companions))
+    excluded = sum((~mask for mask in met if mask is not None), np.zeros_like(broken))
     nearest = np.lexsort(
-        (room.keys(request.demand)[at], _missing(room, request, at), broken, *excluded)
+        (room.keys(request.demand)[at], _missing(room, request, at), broken, excluded)
     )
     place = int(nearest[0])
     rules = [rule for rule, objects in objecting if objects[place]]

@@ -13,6 +13,7 @@ from typing import Final
 import numpy as np
 
 from controlplane.scheduler.amounts import Ints, Mask, amount, listed
+from controlplane.scheduler.own_data import has_one_copy_per_node, related
 from controlplane.scheduler.placement_request import PlacementRequest
 from controlplane.scheduler.process_volumes import missing_on
 from controlplane.scheduler.room import Room
@@ -205,12 +206,15 @@ def _why_many(_: Room, request: PlacementRequest, rows: Sequence[int]) -> list[R
     return [(f"already {most} of {name}, the most allowed on a node", len(rows))]
 
 
-def _allow_more(_: Room, request: PlacementRequest, __: int) -> str:
+def _allow_more(room: Room, request: PlacementRequest, _: int) -> str:
+    """A higher limit, unless that puts two replicas on one volume or bound folder."""
+    state, key = room.state, request.service
     change = f"raise max_replicas_per_node to {request.demand.per_node_max + 1}"
     if request.home is not None:
-        return change
-    # A higher limit would put two replicas on one volume.
-    return "add a node that suits it" if request.demand.volumes else f"add a node, or {change}"
+        is_second = request.home_reason and has_one_copy_per_node(state.services[key])
+        return f"run fewer replicas of {key.service}" if is_second else change
+    is_shared = request.demand.volumes or any(map(has_one_copy_per_node, related(state, key)))
+    return "add a node that suits it" if is_shared else f"add a node, or {change}"
 
 
 # --- host ports ---------------------------------------------------------------------------------

@@ -1,5 +1,6 @@
 """Explains why a task cannot be placed beside the container that it joins."""
 
+from controlplane.scheduler.amounts import listed
 from controlplane.scheduler.data_nodes import data_node, data_nodes
 from controlplane.state import colocation, last_uses
 from controlplane.state.tables import State, Task
@@ -37,8 +38,8 @@ def why_global_waits(state: State, task: Task) -> str:
     return ""
 
 
-def _how_to_unite(state: State, home: NodeName, leader: ReplicaKey) -> str:
-    """What keeps *leader* from the data of its sidecar at *home*, and what helps."""
+def _how_to_unite(state: State, key: ReplicaKey, home: NodeName, leader: ReplicaKey) -> str:
+    """What keeps *leader* from the data of its sidecar *key* at *home*, and what helps."""
     first = next(iter(colocation.firsts(state, leader)), leader)
     service = state.services.get(first.owner)
     if service is None or service.spec.is_global:
@@ -46,15 +47,25 @@ def _how_to_unite(state: State, home: NodeName, leader: ReplicaKey) -> str:
     empty = "give the sidecar another key for its volume, which is then empty"
     for one in (first, *colocation.group(state, first)):
         if (there := data_node(state, one)) not in {None, home}:
-            return f". {one.name} has its data on {there}: remove what ties them, or {empty}"
+            remedy = _same_numbers(state, key, leader) or f"remove what ties them, or {empty}"
+            return f". {one.name} has its data on {there}: {remedy}"
     return (
         f". Once {home} takes tasks and has room for {first.name} with all its sidecars, "
         f"`orbctl restart {first.service}` moves them there. Or {empty}"
     )
 
 
-def why_it_waits(state: State, home: NodeName | None, leader: ReplicaKey) -> str:
-    """The reason for a task with its data at *home*, if it has any."""
+def _same_numbers(state: State, key: ReplicaKey, leader: ReplicaKey) -> str:
+    """The remedy for a sidecar that has no container of its own to join; empty for any other."""
+    chain = [key, leader, *colocation.all_leaders(state, leader)]
+    if all(one.number == key.number for one in chain):
+        return ""
+    names = listed(list(dict.fromkeys(one.service for one in chain)))
+    return f"give {names} the same number of replicas"
+
+
+def why_it_waits(state: State, key: ReplicaKey, home: NodeName | None, leader: ReplicaKey) -> str:
+    """The reason for a task of *key* with its data at *home*, if it has any."""
     name, tasks = display_name(leader), state.tasks_in(leader)
     placed = [task.node for task in tasks if task.wanted and task.node is not None]
     ended = [task for task in tasks if task.ended]
@@ -65,7 +76,7 @@ def why_it_waits(state: State, home: NodeName | None, leader: ReplicaKey) -> str
     node = placed[-1] if placed else done
     if node is not None and home is not None and home != node:
         apart = f"its data lies on {home}, and {name}, with which it must be, is on {node}"
-        return apart + _how_to_unite(state, home, leader)
+        return apart + _how_to_unite(state, key, home, leader)
     if placed:
         return f"{name}, with which it must be, is on {node}, which takes no new tasks"
     if ended:

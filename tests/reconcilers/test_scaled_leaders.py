@@ -4,8 +4,16 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.scheduler import schedule
 from orb.lifecycle import Availability, ReleaseStatus
-from orb.spec import Placement, RestartCondition, RestartPolicy, ServiceSpec
+from orb.spec import (
+    Placement,
+    RestartCondition,
+    RestartPolicy,
+    ServiceSpec,
+    UpdateConfig,
+    UpdateOrder,
+)
 from orb.traffic import RolloutSpec
 from tests.factories import a_service_spec, a_volume, joining
 from tests.reconcilers.test_joiners import Real, a_cluster
@@ -103,12 +111,54 @@ def test_all_sidecars_with_data_run_after_a_release_that_cannot_keep_them() -> N
     assert [one.rpartition("@")[2] for one in pairs(cluster)] == ["n1", "n2", "n1", "n2"]
 
 
-def test_a_sidecar_stays_with_the_data_of_its_own_sidecar() -> None:
+def log_with_data(image: str = "app:v1") -> ServiceSpec:
     log = joining("log", "side", replicas=4)
-    container = replace(log.task.container, mounts=(a_volume("logs", "/logs"),))
-    others = (sidecar(4), replace(log, task=replace(log.task, container=container)))
-    cluster = a_cluster(web(2), *others)
+    container = replace(log.task.container, image=image, mounts=(a_volume("logs", "/logs"),))
+    return replace(log, task=replace(log.task, container=container))
+
+
+@pytest.mark.parametrize("image", ["app:v1", "app:v2"], ids=["at rest", "stopped for an update"])
+def test_a_sidecar_stays_with_the_data_of_its_own_sidecar(image: str) -> None:
+    cluster = a_cluster(web(2), sidecar(4), log_with_data())
     before = pairs(cluster)
-    cluster.apply_app(web(3), *others)
-    cluster.run(90)
+    cluster.stops_slowly = True
+    for log in (log_with_data(), log_with_data(image)):
+        cluster.apply_app(web(3), sidecar(4), log)
+        cluster.run(90, step_ms=2_000)
     assert pairs(cluster) == before
+
+
+@pytest.mark.parametrize("order", [UpdateOrder.START_FIRST, UpdateOrder.STOP_FIRST])
+def test_a_sidecar_stays_if_its_own_sidecar_does_not_fit_there(order: UpdateOrder) -> None:
+    log = joining("log", "side", replicas=4)
+    log = replace(log, task=replace(log.task, placement=Placement(max_replicas_per_node=2)))
+    others = (replace(sidecar(4), update=UpdateConfig(order=order)), log)
+    cluster = a_cluster(web(2), *others, nodes=2)
+    cluster.set_availability("n2", Availability.CORDONED)
+    cluster.apply_app(web(3), *others)
+    cluster.run(90, step_ms=2_000)
+    assert pairs(cluster) == [
+        "log/1 in side/1@n1",
+        "log/2 in side/2@n2",
+        "log/3 in side/3@n1",
+        "log/4 in side/4@n2",
+        "side/1 in web/1@n1",
+        "side/2 in web/2@n2",
+        "side/3 in web/3@n1",
+        "side/4 in web/2@n2",
+    ]
+
+
+@pytest.mark.parametrize("number", [1, 2])
+def test_the_same_number_is_advised_for_a_sidecar_apart_from_its_data(number: int) -> None:
+    cluster = a_cluster(web(2), sidecar(2, "logs"))
+    cluster.apply_app(web(1), sidecar(2, "logs"))
+    cluster.run(30)
+    (why,) = schedule(cluster.state, cluster.now).pending.values()
+    assert why == (
+        "its data lies on n2, and shop.web/1, with which it must be, is on n1. side/1 has its data "
+        "on n1: give side and web the same number of replicas"
+    )
+    cluster.apply_app(web(number), sidecar(number, "logs"))
+    cluster.run(30)
+    assert pairs(cluster) == ["side/1 in web/1@n1", "side/2 in web/2@n2"][:number]
