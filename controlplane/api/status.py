@@ -22,6 +22,7 @@ from controlplane.api.paused_services import why_no_return
 from controlplane.api.rollouts import under_way
 from controlplane.api.services import is_in_trouble, services, why_nowhere
 from controlplane.api.traffic import problems, refusal, unanswered
+from controlplane.api.unmoved_sidecars import why_unmoved
 from controlplane.dispatcher.cloned_machines import CLONE_WAITS_S, Twins
 from controlplane.raft.log import FIRST_RELEASE
 from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
@@ -239,10 +240,8 @@ def _of_service(look: Look, survey: Survey, view: ServiceView) -> Iterator[str]:
             yield f"{_name(view)}: {why}"
     elif again := _fails_repeatedly(look, view):
         yield f"{_name(view)}: {again}"
-    if misplaced := why_misplaced(look, key):
-        yield f"{_name(view)}: {misplaced}"
-    if nowhere := why_nowhere(look, key, view):
-        yield f"{_name(view)}: {nowhere}"
+    others = (why_misplaced(look, key), why_unmoved(look, key), why_nowhere(look, key, view))
+    yield from (f"{_name(view)}: {why}" for why in others if why)
 
 
 def _of_majorities(look: Look, views: tuple[ServiceView, ...]) -> Iterator[str]:
