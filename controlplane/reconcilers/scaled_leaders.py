@@ -11,7 +11,6 @@ from controlplane.reconcilers.replica_tasks import Place, repeats_work
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import tasks_joining
 from controlplane.state import colocation
-from controlplane.state.bound_paths import is_filled_by_siblings
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import data_home, has_local_data, home_of
 from controlplane.state.tables import Node, Service, State, Task
@@ -52,10 +51,21 @@ def _can_follow(survey: Survey, joining: Collection[Task], node: Node) -> bool:
     state = survey.state
     if any(repeats_work(state.services[task.replica.owner]) for task in joining):
         return False
-    away = {task.replica: state.spec_of(task) for task in joining if task.node != node.name}
-    if any(is_filled_by_siblings(state, key, spec, node.name) for key, spec in away.items()):
+    away = {task.replica: task for task in joining if task.node != node.name}
+    if any(_exceeds_limit(state, task, node) for task in away.values()):
         return False
     return not away or takes_all(survey, list(away), node)
+
+
+def _exceeds_limit(state: State, task: Task, node: Node) -> bool:
+    """Whether the node would have too many replicas of its service, with those that belong there
+    but are moving too, or are between two tasks."""
+    most = state.spec_of(task).placement.max_replicas_per_node
+    if not most:
+        return False
+    there = [one.replica for one in state.tasks_at(node.name) if one.wanted]
+    coming = {task.replica, *there, *colocation.all_followers(state, there)}
+    return sum(key.owner == task.replica.owner for key in coming) > most
 
 
 def _has_more_replicas(state: State, service: Service) -> bool:

@@ -19,6 +19,7 @@ from tests.factories import a_service_spec, a_volume, joining
 from tests.reconcilers.test_joiners import Real, a_cluster
 
 STEPS = RolloutSpec(steps=(20, 50, 100), bake_ms=4_000)
+STOP_FIRST = UpdateConfig(order=UpdateOrder.STOP_FIRST)
 
 
 def web(replicas: int, image: str = "app:v1") -> ServiceSpec:
@@ -147,6 +148,17 @@ def test_a_sidecar_stays_if_its_own_sidecar_does_not_fit_there(order: UpdateOrde
         "side/3 in web/3@n1",
         "side/4 in web/2@n2",
     ]
+
+
+def test_the_limit_counts_a_sidecar_that_is_between_two_tasks() -> None:
+    log = replace(joining("log", "side", replicas=5), update=STOP_FIRST)
+    log = replace(log, task=replace(log.task, placement=Placement(max_replicas_per_node=2)))
+    cluster = a_cluster(web(3), sidecar(5), log)
+    cluster.stops_slowly = True
+    cluster.apply_app(web(4), sidecar(5), log)
+    cluster.run(90, step_ms=3_000)
+    nodes = [one.rpartition("@")[2] for one in pairs(cluster) if one.startswith("log")]
+    assert nodes == ["n1", "n2", "n3", "n1", "n2"]
 
 
 @pytest.mark.parametrize("number", [1, 2])
