@@ -61,14 +61,17 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
     uses = [Use(key=data.key) for data in named(key, spec)]
     copies = [own_key(use.key, key.service) for use in uses]
     uses += [Use(key=one) for one in copies if one in state.used_on]  # they follow the replica
+    nameless: list[Use] = []
     if folders is not None and not service.spec.is_job and shows_folders(state, task):
         own = _not_replaced(state, spec, folders)
-        uses += [Use(key=_unnamed_key(key, folder)) for folder in own]
-        uses += _use_of_image(state, key, spec, own)
-    if uses and (home := _better_home(state, task)) is not None:
+        nameless += [Use(key=_unnamed_key(key, folder)) for folder in own]
+        nameless += _use_of_image(state, key, spec, own)
+    if (uses or nameless) and (home := _better_home(state, task)) is not None:
         uses = [use for use in uses if node_with(state, use.key) != home]
-    if uses:
-        record(state, task.node, uses)
+        # Without a record, the home may have them from before these rules.
+        nameless = [use for use in nameless if node_with(state, use.key) not in {None, home}]
+    if uses or nameless:
+        record(state, task.node, (*uses, *nameless))
 
 
 def _better_home(state: State, task: Task) -> NodeName | None:

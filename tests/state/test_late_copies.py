@@ -5,7 +5,8 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import ApplyApp, ReportTasks, StopTasks
-from controlplane.state.tables import State
+from controlplane.state.last_uses import LAST_USES_RULES
+from controlplane.state.tables import RULES, State
 from orb.ids import NodeName, TaskId
 from orb.lifecycle import TaskState
 from orb.spec import Mount, MountKind
@@ -29,11 +30,12 @@ def report(state: State, task: int, now: TaskState = TaskState.RUNNING) -> None:
     do(state, ReportTasks(node=NodeName(f"n{task}"), reports=(seen,)))
 
 
+@pytest.mark.parametrize("rules", [LAST_USES_RULES - 1, RULES], ids=["upgraded between", "new"])
 @pytest.mark.parametrize("is_stopped", [True, False], ids=["told to stop", "still wanted"])
 @pytest.mark.parametrize("mounts", [ANONYMOUS, ()], ids=["of the manifest", "of the image"])
 @pytest.mark.parametrize(("first", "late"), [(2, 1), (1, 2)], ids=["older", "newer"])
 def test_the_next_release_stays_with_the_data_of_the_copy_that_served(
-    first: int, late: int, mounts: tuple[Mount, ...], *, is_stopped: bool
+    first: int, late: int, mounts: tuple[Mount, ...], rules: int, *, is_stopped: bool
 ) -> None:
     spec = a_service_spec("db", mounts=mounts, replicas=1)
     state = a_state_with(
@@ -44,7 +46,9 @@ def test_the_next_release_stays_with_the_data_of_the_copy_that_served(
         *(a_task(one, "db/1", node=f"n{one}", state=TaskState.PREPARING) for one in (1, 2)),
     )
     stop = StopTasks(tasks=(TaskId(late),), reason="another copy runs")
+    state.rules = rules
     report(state, first)
+    state.rules = RULES
     if is_stopped:
         do(state, stop)
     report(state, late)
