@@ -21,6 +21,7 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.surplus_tasks import lasting_parts
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
+from controlplane.state.bound_paths import has_first_agent
 from controlplane.state.commands import COPIES_MAX, CreateTasks, LoseTasks, SetNodeStatus
 from controlplane.state.finishing import may_still_finish
 from controlplane.state.own_commands import SetBrake
@@ -195,6 +196,8 @@ def _stand_ins(survey: Survey) -> Iterator[CreateTasks]:
             continue
         if may_still_finish(place.service) or starts_no_tasks(survey, place.service):
             continue
+        if any(has_first_agent(survey.state, name) for name in silent):
+            continue  # it reports no anonymous volumes, and is silent during its upgrade
         if may_have_stand_in(place.service) and survey.now >= next_try_at(place):
             reason = f"stand-in for {', '.join(dict.fromkeys(out))}"
             yield creation(place, Cause.STAND_IN, reason, avoid=tuple(dict.fromkeys(silent)))

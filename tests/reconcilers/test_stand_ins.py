@@ -1,3 +1,5 @@
+from dataclasses import replace
+
 from controlplane.reconcilers.silent_nodes import stand_ins
 from controlplane.state.commands import CreateTasks
 from controlplane.state.records import Cause
@@ -65,6 +67,15 @@ def test_the_brake_holds_them_back() -> None:
     state = a_state_with(a_service(replicas=1), SUSPECT, a_node("n2"), a_task(1, node="n1"))
     state.brake_since = LATER
     assert seen_by(stand_ins, state) == []
+
+
+def test_a_replica_under_an_agent_of_the_first_release_gets_none() -> None:
+    """It may have anonymous volumes that nobody knows of, and the agent restarts to be upgraded."""
+    old = replace(SUSPECT, facts=replace(SUSPECT.facts, agent_version="0.1.0"))
+    new = a_node("n3", status=NodeStatus.SUSPECT)
+    tasks = (a_task(1, "web/1", node="n1"), a_task(2, "web/2", node="n3"))
+    made = made_for(a_service(replicas=2), *tasks, nodes=(old, new))
+    assert made == [stand_in(2, silent=("n3",))]
 
 
 def test_a_replica_with_data_gets_none() -> None:
