@@ -34,6 +34,9 @@ def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
         f"({packed.stderr.decode().strip()})"
     )
     subprocess.run(["tar", "x", "-C", folder], input=packed.stdout, check=True)
+    # Otherwise its agents would report the version that is installed.
+    (folder / "orb-0.1.0.dist-info").mkdir()
+    (folder / "orb-0.1.0.dist-info/METADATA").write_text("Name: orb\nVersion: 0.1.0\n")
     # Once, instead of by each of the processes that start together.
     packages = [folder / name for name in ("orb", "controlplane", "agent")]
     subprocess.run([sys.executable, "-m", "compileall", "-q", *packages], check=True)
@@ -60,6 +63,7 @@ async def test_servers_and_agents_are_upgraded_one_by_one(released: Path, tmp_pa
             view = await client.status()
             assert [one.version for one in view.servers] == [version("orb"), "0.1.0", "0.1.0"]
             assert [one for one in view.problems if "different versions of Orb" in one]
+            await patiently(lambda: agents_are(client, [version("orb"), "0.1.0"]))
 
             await restart(cluster, "s1")
             assert await cluster.leader() in {"s2", "s3"}
@@ -120,6 +124,10 @@ async def works(client: Client, app: str) -> None:
     await patiently(lambda: client.set_availability("n1", Availability.CORDONED))
     await patiently(lambda: client.set_availability("n1", Availability.ACTIVE))
     await patiently(lambda: runs(client, app, 2))
+
+
+async def agents_are(client: Client, versions: list[str]) -> bool:
+    return [one.agent_version for one in await client.nodes()] == versions
 
 
 async def runs(client: Client, app: str, replicas: int) -> bool:
