@@ -189,7 +189,8 @@ def _usual(service: Service, old: Measured, baseline: Measured) -> Measured:
     if old.requests and weight_of(service) < WHOLE:
         return old
     known = [one for one in (baseline, old) if one.expired.calls] or [_NOTHING]
-    if steps_of(service):
+    # The share of the old revision also grows when it ends: its polls outlast its other calls.
+    if steps_of(service) or old.expired.calls <= baseline.expired.calls:
         return known[0]
     # Both revisions serve side by side for a while, and a failed database makes both hang.
     return max(known, key=lambda one: Sample(one.expired.calls, one.requests).share)

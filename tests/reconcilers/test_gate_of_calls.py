@@ -144,6 +144,18 @@ def test_the_last_polls_of_the_old_version_do_not_hide_a_hang(steps: tuple[int, 
     )
 
 
+def test_the_shrinking_minute_of_the_old_version_does_not_hide_a_partial_hang() -> None:
+    """Its other calls end at once and its polls 15 s later, so their share grows."""
+    service = Service(())
+    service.failure(12, lambda _: [calls(1, 15)])
+    service.release()
+    assert service.failure(3, lambda _: [calls(1, 15, total=15), calls(2, 0, total=34)]) == ""
+    assert service.failure(6, lambda _: [calls(2, 66)]) == (
+        "49.3 % of 402 calls had no answer at their deadline, of the old version 15 %; "
+        "1 % are allowed"
+    )
+
+
 def test_the_baseline_follows_the_good_version_while_it_has_a_share() -> None:
     service = Service((50, 100))
     service.failure(12, lambda _: [calls(1, 10)])
