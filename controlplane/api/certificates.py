@@ -25,6 +25,9 @@ from orb.v1 import control_pb2 as pb
 CHAINS_MAX: Final = 1_024
 """Certificates in secrets whose parsed content is cached."""
 DAY_MS: Final = 86_400_000
+RETRY_TAKES_MS_MAX: Final = 3_600_000
+"""How long a repeated request may wait and run. Only the keeper knows that one is under way before
+the certificate is due, as when the directory is about to revoke it."""
 
 _READ: Final[dict[str, pem.Chain | str]] = {}
 
@@ -225,7 +228,8 @@ def _kept(
 def _failure(look: Look, one: Certificate) -> str:
     """Why the last request failed. Empty if it is not repeated because the certificate is not due:
     it only seemed so while a clock was ahead."""
-    return "" if one.retry_at <= look.now < kept.due_at(look.state, one) else one.message
+    is_over = one.retry_at + RETRY_TAKES_MS_MAX <= look.now < kept.due_at(look.state, one)
+    return "" if is_over else one.message
 
 
 def _without_directory(look: Look, one: Certificate) -> str:

@@ -7,6 +7,7 @@ from functools import partial
 
 import pytest
 
+from controlplane.api.certificates import problems
 from controlplane.certificates.keeper import AcmeOptions, Keeper
 from controlplane.certificates.web import Unreachable
 from controlplane.reconcilers.certificates import Need, certificates, needs
@@ -22,6 +23,7 @@ from orb.certificates import DAY_MS, OWN, Certificate, Span, digest_of_directory
 from orb.errors import NotLeader
 from orb.ids import AppKey, Millis
 from orb.traffic import Ingress
+from tests.api.looks import a_look
 from tests.certificates.scene import HOST, JumpClock, a_directory, outside
 from tests.factories import a_service_spec, an_app_spec
 from tests.virtual_time import EPOCH_MS, run
@@ -560,6 +562,26 @@ def test_a_certificate_is_renewed_when_its_directory_wants_that() -> None:
     assert renewed((70, 71), 65) == 1
     assert renewed((70, 71), 72) == 2
     assert renewed((200, 201), 89.5) == 2  # never so late that it ends
+
+
+def test_an_early_renewal_that_fails_stays_a_problem_while_it_is_repeated() -> None:
+    """A directory asks for one before it revokes the certificate."""
+    scene = Scene(directory_is_set=True)
+    scene.acme.window = Millis(EPOCH_MS + 2 * DAY_MS), Millis(EPOCH_MS + 3 * DAY_MS)
+    told: set[tuple[str, ...]] = set()
+
+    async def story() -> None:
+        await scene.declare(HOST)
+        await asyncio.sleep(30)
+        scene.has_proxy = False
+        await scene.days_later(4)
+        for _ in range(30):
+            await asyncio.sleep(15)
+            told.add(tuple(problems(replace(a_look(scene.state), now=scene.clock.now()))))
+
+    play(scene, story)
+    why = "no node has a proxy to answer the directory's challenge"
+    assert told == {(f"the certificate of {HOST} cannot be renewed: {why}",)}
 
 
 def test_a_short_certificate_is_renewed_at_half_its_life() -> None:
