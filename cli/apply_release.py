@@ -306,7 +306,10 @@ def _explain_outdated(app: str) -> "Iterator[None]":
 
 
 def _remedy(app: str) -> str:
-    return f"look at `orbctl rollout history {app}`, then plan and apply again"
+    return (
+        f"look at `orbctl rollout history {app}`, and add the changes that should stay to your "
+        "manifest; then plan and apply again"
+    )
 
 
 def _is_under_way(release: "ReleaseView") -> bool:

@@ -174,8 +174,8 @@ def test_a_pipeline_that_releases_the_same_service_is_refused(
         1,
         (
             "error: another release was made meanwhile: shop is at release 4 by user:ann, "
-            "not 2, and both change web\n  → look at `orbctl rollout history shop`, then "
-            "plan and apply again\n"
+            "not 2, and both change web\n  → look at `orbctl rollout history shop`, and "
+            "add the changes that should stay to your manifest; then plan and apply again\n"
         ),
     )
 
