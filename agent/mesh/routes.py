@@ -131,6 +131,8 @@ class Route:
     gateway: str = ""
     source: str = ""
     """The source address of packets that programs of this machine send there."""
+    metric: int = 0
+    """Of two routes with the same destination, the one with the lower metric is used."""
 
     def words(self) -> Iterator[str]:
         """The route as arguments of `ip route`."""
@@ -143,6 +145,8 @@ class Route:
             yield "onlink"
         if self.source:
             yield from ("src", self.source)
+        if self.metric:
+            yield from ("metric", str(self.metric))
         yield from ("proto", PROTOCOL)
 
 
@@ -151,7 +155,10 @@ def routes(plan: Plan, card: str) -> Iterator[Route]:
     # Addresses that no network has are unreachable: they must not go to the internet or in circles.
     # A block from an older range is a range itself, and the kernel keeps only one route to it.
     routed = {block for peer in plan.peers for block in peer.blocks}
-    yield from (Route(str(one), UNREACHABLE) for one in plan.ranges if one not in routed)
+    for one in plan.ranges:
+        if one not in routed:
+            # A network may fill a block of this machine: the route to its bridge must come first.
+            yield Route(str(one), UNREACHABLE, metric=1 if one in plan.blocks else 0)
     for peer in plan.peers:
         gateway = {Way.WIREGUARD: "", Way.ROUTES: str(peer.endpoint), Way.VXLAN: str(peer.address)}
         for block in peer.blocks:
@@ -216,6 +223,7 @@ def _shown(route: Mapping[str, Any], card: str) -> Route:
         card=route.get("dev", "") if card or "gateway" not in route else "",
         gateway=route.get("gateway", ""),
         source=route.get("prefsrc", ""),
+        metric=route.get("metric", 0),
     )
 
 

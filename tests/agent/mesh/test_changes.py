@@ -50,3 +50,30 @@ def test_no_route_stays_to_a_range_that_no_node_uses(tmp_path: Path, way: Way) -
         agent.put(cluster.plan(1, way=way))
 
         assert machine.run("ip", "route", "show") == before
+
+
+@pytest.mark.parametrize("is_network_first", [True, False])
+def test_a_network_that_fills_a_block_of_a_former_range_is_reached(
+    tmp_path: Path, *, is_network_first: bool
+) -> None:
+    """The route to its bridge and the one that reserves the block have the same destination."""
+    needs_root()
+    with a_cluster(1, tmp_path) as cluster:
+        machine, agent, own = cluster.machines[1], cluster.agents[1], cluster.peers[0]
+        block = IPv4Network("10.88.0.64/26")
+        plan = cluster.plan(1, ranges=(RANGE, block), blocks=(*own.blocks, block))
+        if not is_network_first:
+            agent.put(plan)
+        machine.add_network("br-whole", "10.88.0.65/26")
+        agent.put(plan)
+
+        def shown() -> list[str]:
+            return [
+                one.strip() for one in machine.run("ip", "route", "show", str(block)).splitlines()
+            ]
+
+        assert machine.run("ip", "route", "get", "10.88.0.66").split()[1:3] == ["dev", "br-whole"]
+        machine.run("ip", "link", "del", "br-whole")
+        assert shown() == [f"unreachable {block} proto {PROTOCOL} metric 1"]
+        agent.put(cluster.plan(1))
+        assert shown() == []
