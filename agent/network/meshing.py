@@ -257,6 +257,7 @@ class NodeMeshing:
             self._reached = wanted
             self._version = version if self._is_told else 0
             zones.mtu, zones.ranges = state.mtu, tuple(map(str, plan.ranges))
+            self._parts.blocks.note_reserved(plan.ranges)
             zones.is_on = bool(self._table.way)
         else:
             self._stuck = state.obstacle or state.failure

@@ -70,6 +70,8 @@ class Blocks:
         """The networks that the machine reached at the last check."""
         self._foreign: set[IPv4Network] = set()
         """The same before they were merged."""
+        self._reserved: frozenset[IPv4Network] = frozenset()
+        """The ranges to which the container network has routes on this machine."""
         self.zones: Final = Zones()
         """The networks that are part of the container network."""
         self._may_come = False
@@ -82,6 +84,13 @@ class Blocks:
         self._note_routes(self._reaches())
         self.wanted = len(self.known) + 1
         self._wake()
+
+    def note_reserved(self, ranges: Iterable[IPv4Network]) -> None:
+        """Note the ranges that Orb routes here. After a change of the cluster's network, the blocks
+        of this node do not show them."""
+        before, self._reserved = self._reserved, frozenset(ranges)
+        if before != self._reserved:
+            self._note_routes(self._foreign)
 
     def _note_routes(self, routes: Iterable[IPv4Network]) -> None:
         self._foreign = {one for one in routes if not self._is_own(one)}
@@ -108,7 +117,7 @@ class Blocks:
         return any(subnet.subnet_of(IPv4Network(block)) for block in (*self.known, *self.beside))
 
     def _is_own(self, route: IPv4Network) -> bool:
-        return self.is_way_here(route) or self.has(route)
+        return route in self._reserved or self.is_way_here(route) or self.has(route)
 
     def take(self, blocks: Iterable[str]) -> None:
         """Replace the assigned blocks. Raises InvalidInput."""

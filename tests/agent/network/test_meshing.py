@@ -89,9 +89,11 @@ def play(
     store: MeshStore | None = None,
     known: Sequence[str] = ("198.18.0.0/26",),
     left: str = "",
+    reaches: Sequence[str] = (),
 ) -> None:
     async def work() -> None:
-        blocks, mesh, clock = Blocks(reaches=lambda: ()), OnPaper(), LoopClock()
+        blocks = Blocks(reaches=lambda: map(IPv4Network, reaches))
+        mesh, clock = OnPaper(), LoopClock()
         mesh.left = left
         parts = MeshingParts(
             name="n1",
@@ -133,6 +135,22 @@ def test_a_node_takes_part_and_says_so() -> None:
         assert meshing.direct == {"198.18.0.64/26"}
 
     play(story)
+
+
+def test_a_node_with_blocks_of_a_former_network_does_not_report_the_present_one_as_foreign() -> (
+    None
+):
+    """Else each block that such a node asks for would double the reserved part."""
+    routes = ("198.18.0.0/15", "198.18.3.0/24")  # the second one is a LAN
+
+    async def story(meshing: NodeMeshing, blocks: Blocks, _: OnPaper) -> None:
+        meshing.take(said())
+        await meshing.ready()
+        after_restart = blocks.routed
+        blocks.ask()
+        assert (after_restart, blocks.routed) == (routes[1:], routes[1:])
+
+    play(story, known=("10.216.0.0/26",), reaches=routes)
 
 
 def test_a_node_that_lacks_a_program_goes_on_as_before_and_says_why() -> None:
