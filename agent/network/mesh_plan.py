@@ -5,7 +5,7 @@ The messages name the other nodes, with the networks that this node shares with 
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv4Network, ip_address
+from ipaddress import IPv4Address, IPv4Network, collapse_addresses, ip_address
 from itertools import chain
 from typing import Final
 
@@ -268,12 +268,11 @@ def _networks(texts: Iterable[str]) -> tuple[IPv4Network, ...]:
 
 
 def _ranges(known: Iterable[str], blocks: Iterable[IPv4Network]) -> tuple[IPv4Network, ...]:
-    """The cluster's address range, and blocks that nodes still have from an older range."""
-    found = list(_networks(known))
-    for block in sorted(blocks, key=lambda each: each.prefixlen):
-        if not any(map(block.subnet_of, found)):
-            found.append(block)
-    return tuple(found)
+    """The cluster's address range, and blocks that nodes still have from an older range. These are
+    merged where they touch: each range costs firewall rules."""
+    present = _networks(known)
+    older = (block for block in blocks if not any(map(block.subnet_of, present)))
+    return (*present, *collapse_addresses(older))
 
 
 def _peers(nodes: Iterable[pb.MeshNode], way: Way) -> Iterator[Peer]:

@@ -299,3 +299,13 @@ def test_a_node_that_is_named_twice_without_a_report_is_not_taken_for_one_withou
         table.take(pb.Mesh(version=version, full=True, way="wireguard", set=[silent]))
 
     assert list(table.apart("here", is_alone=True)) == []
+
+
+def test_neighbouring_blocks_of_a_former_network_are_one_range() -> None:
+    """Each range costs firewall rules and a comparison with every route. Gaps are not reserved."""
+    blocks = [*IPv4Network("10.8.0.0/20").subnets(new_prefix=26), IPv4Network("10.8.16.64/26")]
+    table = a_mesh(*(a_node(f"old{at}", str(one), f"m{at}") for at, one in enumerate(blocks)))
+
+    ranges = plan_of(ground(), table, ROUTES).ranges
+
+    assert tuple(map(str, ranges)) == ("10.9.0.0/16", "10.8.0.0/20", "10.8.16.64/26")
