@@ -6,6 +6,7 @@ from functools import cached_property
 
 from controlplane.scheduler.placement_request import Demand
 from controlplane.state.tables import State, Task
+from orb.lifecycle import NodeStatus, TaskState
 from orb.volumes import is_nameless
 
 
@@ -16,11 +17,23 @@ class AnonymousData:
         self._state = state
 
     def volume_of(self, task: Task) -> str:
-        """The full name of one of its replica, if the task is the first one; else empty."""
+        """The full name of one of its replica, if the task is the first one or follows one that a
+        ready node no longer has; else empty."""
         key = task.replica
-        if len(self._state.tasks_of_replica[key]) > 1 or not self._volumes:
+        is_first = len(self._state.tasks_of_replica[key]) == 1
+        if not (is_first or self._follows_missing_task(task)) or not self._volumes:
             return ""
         return self._volumes.get(f"{key.environment}.{key.app}.{key.service}.{key.number}", "")
+
+    def _follows_missing_task(self, task: Task) -> bool:
+        """Whether the last placed task was lost on a node that answers. It may have been replaced
+        since the copy, which knows no anonymous volumes of agents of 0.1."""
+        tasks = reversed(self._state.tasks_in(task.replica))
+        last = next((each for each in tasks if each.node), None)
+        if last is None or last.node is None or last.state is not TaskState.LOST:
+            return False
+        node = self._state.nodes.get(last.node)
+        return node is not None and node.status is NodeStatus.READY
 
     @cached_property
     def _volumes(self) -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from orb.lifecycle import NodeStatus, TaskState
 from orb.volumes import nameless
 from tests.factories import a_node, a_replica_key, a_service, a_service_spec, a_state_with, a_task
 from tests.scheduler.test_place import places
@@ -38,3 +39,21 @@ def test_services_that_share_a_node_go_there_together(owner: str) -> None:
     state = a_state_with(*nodes, *services(WEB, SIDE), a_task(1, "web/1"), a_task(2, "side/1"))
 
     assert [task.node for task in carry_out(state).tasks.values()] == ["n2", "n2"]
+
+
+@pytest.mark.parametrize(
+    ("end", "status", "expected"),
+    [
+        (TaskState.LOST, NodeStatus.READY, "n2"),
+        (TaskState.LOST, NodeStatus.DOWN, "n1"),
+        (TaskState.FAILED, NodeStatus.READY, "n1"),
+    ],
+)
+def test_a_replica_whose_task_was_replaced_since_the_copy_returns_to_its_volumes(
+    end: TaskState, status: NodeStatus, expected: str
+) -> None:
+    """A copy from before the upgrade of the agent does not know that the service has data."""
+    nodes = a_node("n1"), a_node("n2", status=status, volumes=(volume_of("web/1"),))
+    tasks = a_task(1, "web/1", node="n2", state=end), a_task(2, "web/1")
+
+    assert places(a_state_with(*nodes, a_service(), *tasks)) == {2: expected}
