@@ -63,6 +63,8 @@ def _chosen(survey: Survey) -> Iterator[tuple[Place, str]]:
             continue
         if bound_paths.own_node(state, task.replica, service.spec.task):
             continue
+        if bound_paths.has_first_agent(state, task.node):
+            continue  # it reports no anonymous volumes
         if _is_reliable(survey, service, gain):
             yield place, f"rebalance: {gain.why}"
 

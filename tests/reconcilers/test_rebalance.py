@@ -75,6 +75,13 @@ def test_a_task_that_runs_once_is_never_moved_because_that_would_repeat_its_work
         assert moved(changed(a_service(spec=once))) == []
 
 
+def test_a_task_under_an_agent_of_the_first_release_stays() -> None:
+    """It may have anonymous volumes that nobody knows of."""
+    source, _, target = (replace(n, facts=replace(n.facts, agent_version="0.1.0")) for n in NODES)
+    assert moved(changed(source)) == []
+    assert moved(changed(target)) == [COPY]
+
+
 def test_a_service_moves_only_while_all_of_it_is_at_rest() -> None:
     just_now = Millis(LATER - SETTLED_MS + 1)
     assert moved(changed(a_task(1, "web/1", node="n1", since=just_now))) == []
