@@ -23,6 +23,7 @@ from controlplane.metrics.backlog import bounds_at
 from controlplane.reconcilers.dependencies import awaited
 from controlplane.scheduler import explain_task
 from controlplane.state import scaling
+from controlplane.state.bound_paths import has_first_agent
 from controlplane.state.records import Cause
 from controlplane.state.tables import RELEASES_PER_APP_MAX, Service, Task
 from orb.cluster import EventView, NodeView, ReleaseView, ReplicaView, ServiceView, TaskView
@@ -200,10 +201,12 @@ def _of_service(look: Look, service: Service) -> Iterator[str]:
 def _of_node(look: Look, name: NodeName) -> Iterator[str]:
     node = look.state.nodes[name]
     if node.status is NodeStatus.SUSPECT:
-        yield (
-            "it has missed its heartbeats: it gets no new tasks, and its replicas get "
-            "stand-ins on other nodes"
+        what = (
+            "are replaced only once it is down, because its agent is of Orb 0.1"
+            if has_first_agent(look.state, name)
+            else "get stand-ins on other nodes"
         )
+        yield f"it has missed its heartbeats: it gets no new tasks, and its replicas {what}"
     elif node.status is NodeStatus.DOWN:
         yield "it has been silent for so long that its tasks count as lost"
     if node.availability is Availability.CORDONED:

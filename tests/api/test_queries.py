@@ -599,6 +599,22 @@ def test_what_a_silent_node_said_last_is_told_as_old() -> None:
     assert next(iter(replicas(without, ALL))).message.startswith("runs; as last heard 60 s ago")
 
 
+@pytest.mark.parametrize(
+    ("version", "what"),
+    [
+        ("0.2.0", "get stand-ins on other nodes"),
+        ("0.1.0", "are replaced only once it is down, because its agent is of Orb 0.1"),
+    ],
+)
+def test_a_suspect_node_says_what_becomes_of_its_replicas(version: str, what: str) -> None:
+    node = a_node("n1", status=NodeStatus.SUSPECT)
+    state = a_state_with(replace(node, facts=replace(node.facts, agent_version=version)))
+
+    told = describe(a_look(state), Asked("default", "n1")).explanation
+
+    assert told[0] == f"it has missed its heartbeats: it gets no new tasks, and its replicas {what}"
+
+
 def test_a_record_that_cannot_be_shown_hides_no_other_one() -> None:
     state = a_state_with(
         a_service("db", replicas=1),
