@@ -1,12 +1,20 @@
 """Assigns address blocks of a cluster-wide network to nodes, for their containers."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from ipaddress import IPv4Network
 
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.own_commands import GiveBlocks, SetContainerNetwork
 from controlplane.state.tables import Node, State
-from orb.address_blocks import BLOCK_PREFIXES, BLOCKS_PER_NODE_MAX, NETWORKS, OFF, Span, span_of
+from orb.address_blocks import (
+    BLOCK_PREFIXES,
+    BLOCKS_PER_NODE_MAX,
+    NETWORKS,
+    OFF,
+    Span,
+    span_of,
+    used_part,
+)
 from orb.ids import NodeName
 
 
@@ -41,17 +49,29 @@ def routes_all(node: Node, network: Span) -> bool:
     return any(one.first <= network.first and network.last <= one.last for one in spans)
 
 
-def _former_network(nodes: Iterable[Node]) -> str:
-    """The default network of the blocks that nodes have brought to servers that lost their data;
-    empty if there are none."""
-    held = (span_of(block) for node in nodes for block in node.blocks)
-    return next((one for block in held for one in NETWORKS if span_of(one).overlaps(block)), "")
+def _former_network(nodes: Collection[Node]) -> str:
+    """The default network of which nodes have brought one of the first blocks to servers that lost
+    their data; empty if there is none. Later blocks may be of a chosen network inside a default
+    one, and nodes would reserve all addresses before them."""
+    return next((one for one in NETWORKS if _has_blocks(used_part(one, 0), nodes)), "")
 
 
-def _network_for(nodes: Iterable[Node]) -> str:
-    """The default network that the fewest nodes already route."""
+def _network_for(nodes: Collection[Node]) -> str:
+    """The default network that the fewest nodes already route. One in which they have blocks comes
+    right after those that nobody routes: the routes into it are probably Orb's own."""
     routed = [span_of(one) for node in nodes for one in node.facts.routed]
-    return min(NETWORKS, key=lambda network: sum(span_of(network).overlaps(one) for one in routed))
+
+    def rank(network: str) -> tuple[int, bool]:
+        if _has_blocks(network, nodes):
+            return 0, True
+        return sum(map(span_of(network).overlaps, routed)), False
+
+    return min(NETWORKS, key=rank)
+
+
+def _has_blocks(network: str, nodes: Iterable[Node]) -> bool:
+    span = span_of(network)
+    return any(span.overlaps(span_of(block)) for node in nodes for block in node.blocks)
 
 
 def _given(state: State, network: Span, asking: Sequence[Node]) -> Iterator[tuple[str, NodeName]]:

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from controlplane.reconcilers.blocks import blocks
 from controlplane.state import indexes
 from controlplane.state.apply import apply
@@ -56,6 +58,39 @@ def test_servers_that_lost_their_data_return_to_the_network_of_the_blocks_that_n
         GiveBlocks(blocks={"10.88.0.128/26": NodeName("new")}),
     ]
     assert seen_by(blocks, in_network("off", back)) == []
+
+
+def test_a_default_network_returns_only_with_one_of_its_first_blocks() -> None:
+    """Later ones may be of a chosen network inside it, and nodes reserve all addresses before."""
+    late, early = asking("n1", 1, "10.88.16.0/26"), asking("n2", 1, "10.88.15.192/26")
+
+    assert seen_by(blocks, a_state_with(late)) == []
+    assert seen_by(blocks, a_state_with(late, early)) == [
+        SetContainerNetwork(network="10.88.0.0/13")
+    ]
+
+
+@pytest.mark.parametrize(
+    ("held", "routed", "network", "block"),
+    [
+        ("10.90.0.0/26", (), "10.216.0.0/13", "10.216.0.0/26"),
+        ("10.218.0.0/26", (), "10.88.0.0/13", "10.88.0.0/26"),
+        (
+            "172.24.32.0/26",
+            ("10.0.0.0/8", "172.24.0.0/26", "172.24.1.0/26"),
+            "172.24.0.0/14",
+            "172.24.0.64/26",
+        ),
+    ],
+    ids=["in the second", "in the first", "the others are in use"],
+)
+def test_a_node_with_a_later_block_gets_more_from_an_unused_network_if_there_is_one(
+    held: str, routed: tuple[str, ...], network: str, block: str
+) -> None:
+    assert seen_by(blocks, a_state_with(asking("n1", 2, held, routed=routed))) == [
+        SetContainerNetwork(network=network),
+        GiveBlocks(blocks={block: NodeName("n1")}),
+    ]
 
 
 def test_nothing_is_given_to_who_has_enough_or_where_it_is_off() -> None:
