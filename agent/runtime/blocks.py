@@ -104,6 +104,10 @@ class Blocks:
         machine = IPv4Network((int(IPv4Network(self.known[0])[1]), 32))
         return first_free(self.known, prefix, [machine, *taken])
 
+    def in_use(self) -> Iterator[IPv4Network]:
+        """The networks that the machine reaches now, without Orb's routes to the node's blocks."""
+        return (one for one in self._reaches() if not self.is_way_here(one))
+
     def is_way_here(self, route: IPv4Network) -> bool:
         """Whether the route covers a whole block of this node: then Orb has added it."""
         return any(IPv4Network(block).subnet_of(route) for block in self.known)

@@ -92,6 +92,23 @@ def test_networks_get_subnets_of_the_blocks_and_the_next_block_is_asked_for_in_t
     assert asked == [1, 2, 3]
 
 
+def test_one_block_of_a_new_container_network_is_enough_for_a_network() -> None:
+    """Orb's route to that range covers no block of the node before this one arrives."""
+    engine, reserved = Real(), IPv4Network("198.19.0.0/20")
+    given = ("198.18.0.0/27", *map(str, reserved.subnets(new_prefix=24)), "198.19.16.0/24")
+
+    def answer() -> None:
+        asyncio.get_running_loop().call_soon(blocks.take, given[: blocks.wanted])
+
+    blocks = Blocks(answer, lambda: [reserved])
+    blocks.take(given[:1])
+
+    run(three_apps(networks_on(engine, blocks)))
+
+    assert blocks.known == given[:2]
+    assert list(engine.made.values()) == ["198.19.0.0/27", "198.19.0.32/27", "198.19.0.64/27"]
+
+
 def test_with_older_servers_subnets_are_the_node_s_own_choice_at_once() -> None:
     engine, blocks = Real(), Blocks(reaches=nothing)
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 from docker import types
 
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.blocks import LARGE, SMALL, Blocks, free_subnet, reached
+from agent.runtime.blocks import LARGE, SMALL, Blocks, free_subnet
 from agent.runtime.containers.engine import Engine
 from orb.container import Ipam, IpamPool, NetworkSpec
 from orb.routes import CONTAINER_RANGES, SERVICE_NETWORK
@@ -91,6 +91,8 @@ class Subnets:
             return free_subnet(self._ranges, taken)
         found = blocks.free(prefix, taken)
         while found is None and await blocks.more():
+            # Orb's route to a new container network counts as taken until a block lies in it.
+            taken = [*tried, *await self._taken()]
             found = blocks.free(prefix, taken)
         found = found or blocks.free(SMALL, taken)
         if found is None:
@@ -103,11 +105,10 @@ class Subnets:
         """The networks that this machine already reaches, and the subnets of all the engine's
         networks."""
         api = await self._engine.connect()
-        found = [one for one in reached() if not self._blocks.is_way_here(one)]
-        found.append(IPv4Network(SERVICE_NETWORK))
+        found = [IPv4Network(SERVICE_NETWORK)]
         for network in await self._engine.read(api.networks):
             found += subnets_of(network)
-        return found
+        return [*found, *self._blocks.in_use()]
 
 
 def subnets_of(network: Mapping[str, Any]) -> Sequence[IPv4Network]:
