@@ -1,5 +1,6 @@
 """The network follows a machine that gets another address."""
 
+import json
 from dataclasses import replace
 from ipaddress import IPv4Network
 from pathlib import Path
@@ -77,3 +78,24 @@ def test_a_network_that_fills_a_block_of_a_former_range_is_reached(
         assert shown() == [f"unreachable {block} proto {PROTOCOL} metric 1"]
         agent.put(cluster.plan(1))
         assert shown() == []
+
+
+@pytest.mark.parametrize("way", Way)
+def test_routes_follow_older_blocks_that_are_merged_and_split(tmp_path: Path, way: Way) -> None:
+    """As when a node with the neighbouring block of a former network comes and goes."""
+    needs_root()
+    with a_cluster(2, tmp_path, way=way) as cluster:
+        machine, agent, (own, peer) = cluster.machines[1], cluster.agents[1], cluster.peers
+        both = IPv4Network("10.88.0.0/25")
+        mine, theirs = both.subnets()
+
+        def put(older: IPv4Network, *of_peer: IPv4Network) -> list[str]:
+            cluster.peers[1] = replace(peer, blocks=(*peer.blocks, *of_peer))
+            plan = cluster.plan(1, way=way, ranges=(RANGE, older), blocks=(*own.blocks, mine))
+            assert agent.put(plan).failure == ""
+            shown = json.loads(machine.run("ip", "-j", "route", "show", "root", str(both)))
+            return [f"{one.get('type', 'unicast')} {one['dst']}" for one in shown]
+
+        assert put(mine) == [f"unreachable {mine}"]
+        assert put(both, theirs) == [f"unreachable {both}", f"unicast {theirs}"]
+        assert put(mine) == [f"unreachable {mine}"]
