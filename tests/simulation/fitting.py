@@ -66,7 +66,23 @@ def has_data_elsewhere(state: State, service: Service, task: Task, home: NodeNam
             return True
         if _stopped_service_has_it_elsewhere(state, service, volume, home):
             return True
+        if _former_task_made_it_elsewhere(state, task.replica, volume, home):
+            return True
     return False
+
+
+def _former_task_made_it_elsewhere(
+    state: State, key: ReplicaKey, volume: str, home: NodeName
+) -> bool:
+    """Whether *home* lacks the volume, and a task with the replica's number has created it on
+    another node. `Node.left` lacks it if the task started after a release took the volume away."""
+    app, name = key.owner.owner, f"{key.environment}.{key.app}.{volume}"
+    nodes = {node.name for node in state.nodes.values() if name in node.facts.volumes}
+    return home not in nodes and any(
+        task.ended and task.node in nodes and volume in state.spec_of(task).local_volumes
+        for service in state.services_of_app[app]
+        for task in state.tasks_in(ReplicaKey(*app, service, key.number))
+    )
 
 
 def _returns_to_copy_apart(state: State, service: Service, task: Task, home: NodeName) -> bool:
