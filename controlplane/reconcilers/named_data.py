@@ -5,21 +5,16 @@ over the database of another, the replica must start where the data is: on any o
 engine would create an empty volume of that name.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
-from typing import Final
+from collections.abc import Mapping, Sequence
 
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation, last_uses
 from controlplane.state.homes import OTHER_APPS_RULES, named_data
 from controlplane.state.left_data import creates_named_volume
+from controlplane.state.other_apps import node_with_data, other_users
 from controlplane.state.tables import Service, State
-from orb.ids import NodeName, ReplicaKey, ServiceKey
-from orb.spec import TaskSpec
-
-CONTAINERS: Final = "docker"
-"""The runtime whose volumes can have such names."""
+from orb.ids import NodeName, ReplicaKey
 
 
 def by_home(
@@ -71,34 +66,10 @@ def _homes(
     if not numbers or not named_data(task, 1):
         return {}
     if spec not in survey.named_users:
-        survey.named_users[spec] = _other_users(survey.state, service.key, task)
+        survey.named_users[spec] = other_users(survey.state, service.key, task)
     users = survey.named_users[spec]
-    found = ((number, next(_nodes(survey, users, task, number), None)) for number in numbers)
+    found = ((n, node_with_data(survey.state, survey.suitability, users, task, n)) for n in numbers)
     return {number: node for number, node in found if node is not None}
-
-
-def _other_users(state: State, service: ServiceKey, task: TaskSpec) -> list[ServiceKey]:
-    """The other services with such volumes of *task*; those with most of them first."""
-    common = {
-        other.key: _common(task, 1, named_data(other.spec.task, 1))
-        for other in state.services.values()
-        if other.key != service
-    }
-    return sorted((key for key, count in common.items() if count), key=lambda key: -common[key])
-
-
-def _common(task: TaskSpec, number: int, there: Collection[str]) -> int:
-    """How many of the replica's volumes are *there*. One that is declared as external may be on all
-    nodes, and many apps may share it: it only counts with all others."""
-    data = {*named_data(task, number)}
-    if data.isdisjoint(there):
-        return 0
-    if data.issubset(there):
-        return len(data)
-    mounts = task.container.mounts
-    own = tuple(mount for mount in mounts if not (mount.volume and mount.volume.external))
-    made = replace(task, container=replace(task.container, mounts=own))
-    return len(data.intersection(there)) if {*named_data(made, number)}.intersection(there) else 0
 
 
 def home_for(survey: Survey, place: Place) -> NodeName | None:
@@ -128,21 +99,3 @@ def why_data_is_away(survey: Survey, place: Place) -> str:
         f"{home}, which has the named volume that the new {key.name} must be with, does not "
         "answer, so the old one stays: start that node, or give the volume another name"
     )
-
-
-def _nodes(
-    survey: Survey, users: Sequence[ServiceKey], task: TaskSpec, number: int
-) -> Iterator[NodeName]:
-    """The suitable nodes with most of these volumes: of services that still exist, then of
-    others."""
-    state, data = survey.state, named_data(task, number)
-    replicas = (state.replicas.get(ReplicaKey(*user, number)) for user in users)
-    homes = [replica.home for replica in replicas if replica is not None]
-    names = dict.fromkeys(name for each in data for name in sorted(state.left_on.get(each, ())))
-    left = {name: _common(task, number, state.nodes[name].left) for name in names}
-    found = sorted((name for name, count in left.items() if count), key=lambda name: -left[name])
-    for name in (*homes, *found):
-        node = None if name is None else state.nodes.get(name)
-        has_names = node is not None and node.facts.runtime == CONTAINERS
-        if has_names and name is not None and survey.suitability.suits(task.placement, name):
-            yield name

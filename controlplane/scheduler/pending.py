@@ -8,6 +8,7 @@ from controlplane.scheduler import affinity
 from controlplane.scheduler.absent_globals import AbsentGlobals
 from controlplane.scheduler.anonymous_data import AnonymousData, preferring
 from controlplane.scheduler.awaited_paths import AwaitedPath, Users, awaited_path
+from controlplane.scheduler.named_volumes import NamedVolumes
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.preempt import room_being_made
 from controlplane.scheduler.split_volumes import why_it_waits
@@ -30,7 +31,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
     tied: list[tuple[Task, PlacementRequest]] = []
     made = room_being_made(state) if state.unplaced else {}
     copies: dict[ReplicaKey, int] = {}
-    absent, anonymous = AbsentGlobals(state), AnonymousData(state)
+    absent, anonymous, named = AbsentGlobals(state), AnonymousData(state), NamedVolumes(state)
     users = cache(partial(bound_paths.nodes_using, state))
     for name in sorted(state.unplaced):
         task = state.tasks[name]
@@ -41,7 +42,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             if len(state.tasks_of_replica[task.replica]) > 1:
                 siblings, returns = _siblings(state, task), affinity.has_served(state, task.replica)
                 copies[task.replica] = copies.get(task.replica, 0) + 1
-            home, stays = _home(state, task), cordoned_home(state, task.replica)
+            home, stays = _home(state, task, named), cordoned_home(state, task.replica)
             gives_way = absent.why_it_waits(task, home) if home else ""
             if why := why_it_waits(state, task, home) or why_global_waits(state, task) or gives_way:
                 siblings = siblings[0], why
@@ -80,10 +81,11 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
     return [*found.values(), *(_units(state, demands, tied) if tied else ())]
 
 
-def _home(state: State, task: Task) -> NodeName | None:
+def _home(state: State, task: Task, named: NamedVolumes) -> NodeName | None:
     home = homes.home_of(state, task)
     if home is None and state.used_on:
         home = last_uses.node_of(state, task.replica, state.spec_of(task))
+    home = home or named.node_for(task)
     if home is None and task.avoid:
         return bound_paths.node_to_return_to(state, task)
     return home

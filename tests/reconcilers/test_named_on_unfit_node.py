@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import DeleteApp, RegisterNode
-from orb.ids import AppKey, NodeName
+from controlplane.state.commands import DeleteApp, RegisterNode, UndoRelease
+from orb.ids import AppKey, NodeName, ReplicaKey
 from orb.lifecycle import Availability
 from orb.spec import Mount, Port, Priority, PublishMode, ServiceSpec, UpdateConfig, UpdateOrder
 from tests.factories import a_service_spec
@@ -15,6 +15,7 @@ from tests.reconcilers.test_named_beside_shared import SHOP, having, shop_with
 from tests.reconcilers.test_removed_data_user import on
 
 N2 = NodeName("n2")
+BLOG = AppKey("default", "blog")
 
 
 def data_left_on_n2() -> Real:
@@ -113,3 +114,31 @@ def test_a_closed_node_takes_it(availability: Availability) -> None:
     apply_all(toy, "blog", having("web", PGDATA))
     toy.run(30)
     assert toy.living() == ["web/1@n2 r2 RUNNING"]
+
+
+@pytest.mark.parametrize("ends_by", ["rollback", "undo"])
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_a_waiting_task_of_an_ended_release_creates_no_empty_copy(
+    *, ends_by: str, is_deleted: bool
+) -> None:
+    toy = data_left_on_n2() if is_deleted else shop_with(PGDATA)
+    free = toy.state.nodes[N2].facts.capacity - toy.state.reserved[N2]
+    apply_all(toy, "blog", on("n1", having("web")))
+    toy.run(20)
+    toy.stops_slowly = True
+    apply_all(toy, "blog", having("web", PGDATA))
+    toy.run(1)
+    apply_all(toy, "wiki", on("n2", a_service_spec("filler", replicas=1, needs=free)))
+    toy.run(20)
+    assert toy.where("web/1") == ["-"]
+
+    if ends_by == "undo":
+        toy.do(UndoRelease(app=BLOG, to=1))
+    toy.run(700, step_ms=20_000)
+    tasks = toy.state.tasks_in(ReplicaKey(*BLOG, "web", 1))
+    assert [(task.revision, task.node) for task in tasks] == [(1, "n1"), (2, None), (3, "n1")]
+
+    toy.do(DeleteApp(app=AppKey("default", "wiki")))
+    apply_all(toy, "blog", having("web", PGDATA))
+    toy.run(30)
+    assert toy.where("web/1") == ["n2"]
