@@ -6,7 +6,7 @@ from functools import cached_property
 from itertools import chain
 from typing import NamedTuple
 
-from controlplane.reconcilers.growing import claims, grows, joiners_between_tasks
+from controlplane.reconcilers.growing import between_tasks, claims, grows, joiners_between_tasks
 from controlplane.reconcilers.named_data import next_home
 from controlplane.reconcilers.recovery_wait import why_recovery_holds
 from controlplane.reconcilers.replica_tasks import Place
@@ -96,6 +96,24 @@ class Successor:
     def only_node(self) -> NodeName | None:
         """Its present or next home; None if several nodes are allowed."""
         return self.home or self.next_home
+
+    @cached_property
+    def expected(self) -> tuple[Planned, ...]:
+        """The planned tasks, and those of other replicas of its service that are between two tasks
+        at its next home: they may get their place there again before this one has stopped."""
+        survey, home, service = self.survey, self.next_home, self.place.service.key
+        if home is None:
+            return self.planned
+        node = survey.state.nodes[home]
+        known = {self.key, *(each.replica for each in self.planned)}
+        returning = (
+            Planned(home, other.replica.key, self.spec)
+            for other in between_tasks(survey, home)
+            if other.service.key == service and other.replica.key not in known
+            if (other.replica.home or next_home(survey, other)) in {None, home}
+            if takes(survey.state, node, other.replica.key)
+        )
+        return (*self.planned, *returning)
 
     @property
     def key(self) -> ReplicaKey:
@@ -189,7 +207,7 @@ class Successor:
 
     def promised(self, node: Node) -> Resources:
         """The resources of planned tasks on the node, and of those that would follow it there."""
-        there = (each.spec.reservations for each in self.planned if each.node == node.name)
+        there = (each.spec.reservations for each in self.expected if each.node == node.name)
         joining = (needs for task, needs in self.followers if task.node != node.name)
         return sum(chain(there, joining), Resources())
 
@@ -238,7 +256,7 @@ class Successor:
     def taken_ports(self, node: Node) -> Iterator[int]:
         """The ports that the task needs on the node and others use."""
         wanted = host_ports(self.spec)
-        planned = (each.spec for each in self.planned if each.node == node.name)
+        planned = (each.spec for each in self.expected if each.node == node.name)
         specs = (self.survey.state.spec_of(task) for task in self.others(node))
         for spec in chain(planned, specs) if wanted else ():
             both = wanted.keys() & host_ports(spec).keys()
@@ -247,7 +265,7 @@ class Successor:
     def neighbours(self, node: Node) -> int:
         """The number of other replicas of its service on the node."""
         key = self.place.replica.key
-        planned = (each.replica for each in self.planned if each.node == node.name)
+        planned = (each.replica for each in self.expected if each.node == node.name)
         there = chain(planned, (task.replica for task in self.others(node)))
         return len({each: None for each in there if each.owner == key.owner and each != key})
 

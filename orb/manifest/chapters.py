@@ -104,6 +104,7 @@ VOLUMES: Final = (
     "release is done. Its copy can be empty if it shares another volume with a service that",
     "already has data on another node, or whose `constraints` exclude the node with the data.",
     "A running service that gets such a volume keeps its old task while that node cannot start it.",
+    "If another of its replicas holds the place there, scale the service down first.",
     "",
     "Each node has its own volume of a name. Replicas on the same node share it. Replicas on other",
     "nodes have other data, and requests go to all of them. So run a single replica of a database,",

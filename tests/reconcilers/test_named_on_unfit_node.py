@@ -7,7 +7,16 @@ import pytest
 from controlplane.state.commands import DeleteApp, RegisterNode, UndoRelease
 from orb.ids import AppKey, NodeName, ReplicaKey
 from orb.lifecycle import Availability
-from orb.spec import Mount, Port, Priority, PublishMode, ServiceSpec, UpdateConfig, UpdateOrder
+from orb.spec import (
+    Mount,
+    Placement,
+    Port,
+    Priority,
+    PublishMode,
+    ServiceSpec,
+    UpdateConfig,
+    UpdateOrder,
+)
 from tests.factories import a_service_spec
 from tests.reconcilers.test_data_of_other_apps import PGDATA, apply_all
 from tests.reconcilers.test_joiners import Real
@@ -142,3 +151,25 @@ def test_a_waiting_task_of_an_ended_release_creates_no_empty_copy(
     apply_all(toy, "blog", having("web", PGDATA))
     toy.run(30)
     assert toy.where("web/1") == ["n2"]
+
+
+@pytest.mark.parametrize("stops_slowly", [False, True])
+@pytest.mark.parametrize("limit", ["room", "replicas", "port"])
+def test_it_does_not_count_on_the_place_of_a_replica_that_returns_there(
+    *, limit: str, stops_slowly: bool
+) -> None:
+    toy = data_left_on_n2()
+
+    def web(*mounts: Mount) -> ServiceSpec:
+        spec = whole_node(toy, "web", *mounts) if limit == "room" else having("web", *mounts)
+        spec = with_port(spec) if limit == "port" else spec
+        placement = Placement(max_replicas_per_node=int(limit == "replicas"))
+        task, update = replace(spec.task, placement=placement), UpdateConfig(parallelism=0)
+        return replace(spec, replicas=3, task=task, update=update)
+
+    apply_all(toy, "blog", web())
+    toy.run(20)
+    toy.stops_slowly = stops_slowly
+    apply_all(toy, "blog", web(PGDATA))
+    toy.run(20)
+    assert toy.living() == ["web/1@n1 r1 RUNNING", "web/2@n2 r2 RUNNING", "web/3@n3 r2 RUNNING"]
