@@ -12,7 +12,6 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation, last_uses
 from controlplane.state.homes import OTHER_APPS_RULES, named_data
 from controlplane.state.left_data import creates_named_volume
-from controlplane.state.other_apps import node_with_data, other_users
 from controlplane.state.tables import Service, State
 from orb.ids import NodeName, ReplicaKey
 
@@ -65,10 +64,7 @@ def _homes(
     task = survey.state.specs[spec]
     if not numbers or not named_data(task, 1):
         return {}
-    if spec not in survey.named_users:
-        survey.named_users[spec] = other_users(survey.state, service.key, task)
-    users = survey.named_users[spec]
-    found = ((n, node_with_data(survey.state, survey.suitability, users, task, n)) for n in numbers)
+    found = ((number, survey.other_apps.node_with_data(spec, number)) for number in numbers)
     return {number: node for number, node in found if node is not None}
 
 

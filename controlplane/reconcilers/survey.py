@@ -23,6 +23,7 @@ from controlplane.state.former_revisions import (
     spec_before,
     status_for,
 )
+from controlplane.state.other_apps import OtherApps
 from controlplane.state.shares import is_in_steps
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Release, Replica, Service, SpecKey, State, Task
@@ -60,8 +61,6 @@ class Survey(TaskSurvey):
     """Caches the replicas that wait for their next task, by the node of their last one."""
     named_homes: dict[ServiceKey, Mapping[int, NodeName]] = field(default_factory=dict)
     """Caches where other apps have the data of a service's replicas, by number."""
-    named_users: dict[SpecKey, Sequence[ServiceKey]] = field(default_factory=dict)
-    """Caches which other services have volumes with the explicit names of a revision."""
     taken_room: dict[AppKey, tuple[Service, str] | None] = field(default_factory=dict)
     """Caches which service of a release keeps a replica down, and how."""
     _exchanges: dict[AppKey, Mapping[ServiceKey, int]] = field(default_factory=dict)
@@ -73,6 +72,11 @@ class Survey(TaskSurvey):
     def data_moves(self) -> DataMoves:
         """The data that releases give from one service to another."""
         return DataMoves(self.state, self.data_users)
+
+    @cached_property
+    def other_apps(self) -> OtherApps:
+        """Where other apps have data in volumes with explicit names."""
+        return OtherApps(self.state, self.suitability)
 
     @cached_property
     def swept(self) -> SweepResult:

@@ -8,7 +8,6 @@ from controlplane.scheduler import affinity
 from controlplane.scheduler.absent_globals import AbsentGlobals
 from controlplane.scheduler.anonymous_data import AnonymousData, preferring
 from controlplane.scheduler.awaited_paths import AwaitedPath, Users, awaited_path
-from controlplane.scheduler.named_volumes import NamedVolumes
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.preempt import room_being_made
 from controlplane.scheduler.split_volumes import why_it_waits
@@ -16,6 +15,9 @@ from controlplane.scheduler.waiting_joiners import why_global_waits
 from controlplane.state import bound_paths, homes, last_uses
 from controlplane.state.cordons import cordoned_home
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.left_data import creates_named_volume
+from controlplane.state.other_apps import OtherApps
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, NodeStatus
@@ -31,8 +33,9 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
     tied: list[tuple[Task, PlacementRequest]] = []
     made = room_being_made(state) if state.unplaced else {}
     copies: dict[ReplicaKey, int] = {}
-    absent, anonymous, named = AbsentGlobals(state), AnonymousData(state), NamedVolumes(state)
+    absent, anonymous = AbsentGlobals(state), AnonymousData(state)
     users = cache(partial(bound_paths.nodes_using, state))
+    others = OtherApps(state, Suitability(state.nodes))
     for name in sorted(state.unplaced):
         task = state.tasks[name]
         if task.wanted:
@@ -42,7 +45,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             if len(state.tasks_of_replica[task.replica]) > 1:
                 siblings, returns = _siblings(state, task), affinity.has_served(state, task.replica)
                 copies[task.replica] = copies.get(task.replica, 0) + 1
-            home, stays = _home(state, task, named), cordoned_home(state, task.replica)
+            home, stays = _home(state, task, others), cordoned_home(state, task.replica)
             gives_way = absent.why_it_waits(task, home) if home else ""
             if why := why_it_waits(state, task, home) or why_global_waits(state, task) or gives_way:
                 siblings = siblings[0], why
@@ -66,12 +69,14 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
                     awaited_path=awaited,
                     cordoned_node=stays,
                     returns=returns,
+                    gives_way=bool(gives_way),
+                    was_preempted=is_out,
+                    has_left_room=left,
+                    may_return_smaller=smaller,
                     reserved_node=reserved_node,
                     home_reason=f"its bound folder is on {own}" if own else "",
                 )
                 request.current_nodes, request.blocked = siblings
-                request.gives_way, request.was_preempted = bool(gives_way), is_out
-                request.has_left_room, request.may_return_smaller = left, smaller
                 if is_tied:
                     tied.append((task, request))
                 else:
@@ -81,14 +86,25 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
     return [*found.values(), *(_units(state, demands, tied) if tied else ())]
 
 
-def _home(state: State, task: Task, named: NamedVolumes) -> NodeName | None:
+def _home(state: State, task: Task, others: OtherApps) -> NodeName | None:
     home = homes.home_of(state, task)
     if home is None and state.used_on:
         home = last_uses.node_of(state, task.replica, state.spec_of(task))
-    home = home or named.node_for(task)
+    home = home or _former_home(state, task, others)
     if home is None and task.avoid:
         return bound_paths.node_to_return_to(state, task)
     return home
+
+
+def _former_home(state: State, task: Task, others: OtherApps) -> NodeName | None:
+    """The node where another app has data in a named volume of an older version. A rollback takes
+    that home from the replica; its waiting task would then create an empty volume elsewhere."""
+    key = task.replica
+    is_old = task.revision != state.services[key.owner].revision
+    if not is_old or state.rules < homes.OTHER_APPS_RULES:
+        return None
+    is_named = creates_named_volume(state.spec_of(task))
+    return others.node_with_data((key.owner, task.revision), key.number) if is_named else None
 
 
 def _paths(
