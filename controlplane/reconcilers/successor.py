@@ -100,7 +100,8 @@ class Successor:
     @cached_property
     def expected(self) -> tuple[Planned, ...]:
         """The planned tasks, and those of other replicas of its service that are between two tasks
-        at its next home: they may get their place there again before this one has stopped."""
+        at its next home: they may get their port or place there again before this one has
+        stopped. `displaces` counts their room."""
         survey, home, service = self.survey, self.next_home, self.place.service.key
         if home is None:
             return self.planned
@@ -207,7 +208,7 @@ class Successor:
 
     def promised(self, node: Node) -> Resources:
         """The resources of planned tasks on the node, and of those that would follow it there."""
-        there = (each.spec.reservations for each in self.expected if each.node == node.name)
+        there = (each.spec.reservations for each in self.planned if each.node == node.name)
         joining = (needs for task, needs in self.followers if task.node != node.name)
         return sum(chain(there, joining), Resources())
 
@@ -244,9 +245,10 @@ class Successor:
         return needs.fits(free) or needs.fits(self.room_on(node))
 
     def displaces(self, node: Node) -> bool:
-        """Whether it grows into room that others need for their next task."""
+        """Whether it grows or moves into room that others need for their next task."""
         survey = self.survey
-        if self.is_repair or not grows(survey, self.place, self.revision):
+        moves = node.name == self.next_home and all(t.node != node.name for t in self.place.wanted)
+        if self.is_repair or not (moves or grows(survey, self.place, self.revision)):
             return False
         room = self.room_on(node)
         own = (task for task in self.place.wanted if task.node in {None, node.name})

@@ -19,6 +19,7 @@ from orb.spec import (
 )
 from tests.factories import a_service_spec
 from tests.reconcilers.test_data_of_other_apps import PGDATA, apply_all
+from tests.reconcilers.test_external_after_delete import DUMPS
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_named_beside_shared import SHOP, having, shop_with
 from tests.reconcilers.test_removed_data_user import on
@@ -173,3 +174,15 @@ def test_it_does_not_count_on_the_place_of_a_replica_that_returns_there(
     apply_all(toy, "blog", web(PGDATA))
     toy.run(20)
     assert toy.living() == ["web/1@n1 r1 RUNNING", "web/2@n2 r2 RUNNING", "web/3@n3 r2 RUNNING"]
+
+
+def test_it_does_not_count_on_the_room_of_another_service_that_returns_there() -> None:
+    toy = data_left_on_n2()
+    cache = on("n2", whole_node(toy, "cache"))
+    cache = replace(cache, update=UpdateConfig(order=UpdateOrder.STOP_FIRST))
+    apply_all(toy, "blog", cache, on("n1", whole_node(toy, "web")))
+    toy.run(20)
+    cache = replace(cache, task=on("n2", whole_node(toy, "cache", DUMPS)).task)
+    apply_all(toy, "blog", cache, whole_node(toy, "web", PGDATA))
+    toy.run(20)
+    assert toy.living() == ["cache/1@n2 r2 RUNNING", "web/1@n1 r1 RUNNING"]
