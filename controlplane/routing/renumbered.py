@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from controlplane.routing.moved_entry_points import ByEntryPoint, EntryPoint, entry_points_of
 from controlplane.routing.new_paths import above
+from controlplane.state import externals
 from controlplane.state.tables import Service, State
 from orb.spec import ServiceSpec
 from orb.work import BoundPort
@@ -76,9 +77,9 @@ def spec_at(state: State, service: Service, revision: int) -> ServiceSpec:
     """The service's spec in the newest kept release with the tasks of that revision."""
     if revision == service.revision:
         return service.spec
-    task = state.specs[service.key, revision]
-    for _, release in sorted(state.releases.get(service.key.owner, {}).items(), reverse=True):
+    key = service.key, revision
+    for number, release in sorted(state.releases.get(service.key.owner, {}).items(), reverse=True):
         for spec in release.spec.services:
-            if spec.name == service.key.service and spec.task.runs_as(task):
+            if spec.name == service.key.service and externals.declares(state, number, spec, key):
                 return spec
-    return replace(service.spec, task=task)
+    return replace(service.spec, task=state.specs[key])

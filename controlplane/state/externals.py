@@ -5,9 +5,9 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.state.drafts import changed
-from controlplane.state.tables import RULES, State
+from controlplane.state.tables import RULES, SpecKey, State
 from orb.contents import FileKind, SecretSpec
-from orb.spec import AppSpec, ServiceSpec
+from orb.spec import AppSpec, ServiceSpec, TaskSpec
 from orb.traffic import TLS_AUTO, TLS_OFF
 
 KEEPS_SECRETS_RULES: Final = 2
@@ -115,6 +115,25 @@ def completed(state: State, environment: str, spec: AppSpec) -> AppSpec | str:
 def without_content(spec: AppSpec, stored: str) -> AppSpec:
     """The app without the content of that stored secret; the same object if it does not use it."""
     return with_content(spec, stored, "")
+
+
+def declares(state: State, number: int, service: ServiceSpec, wanted: SpecKey) -> bool:
+    """Whether the *service* of release *number* has the tasks of the *wanted* revision. If one of
+    its secrets was removed since, any content fits, unless a later revision had changed that."""
+    (key, revision), task = wanted, state.specs[wanted]
+    if all(grant.digest for grant in service.task.container.files):
+        return service.task.runs_as(task)
+    later = (state.specs[key, n] for n in state.revisions_of_service[key] if revision < n <= number)
+    others = (one for one in later if not one.runs_as(task))
+    return _may_have_had(service, task) and not any(_may_have_had(service, one) for one in others)
+
+
+def _may_have_had(service: ServiceSpec, task: TaskSpec) -> bool:
+    """Whether the service has tasks like this one, apart from the contents of removed secrets."""
+    removed = {grant.name for grant in service.task.container.files if not grant.digest}
+    secrets = (grant for grant in task.container.files if grant.kind is FileKind.SECRET)
+    digests = {grant.name: grant.digest for grant in secrets if grant.name in removed}
+    return _with_digests(service, digests).task.runs_as(task)
 
 
 def outdated(state: State, environment: str, spec: AppSpec) -> Iterator[str]:

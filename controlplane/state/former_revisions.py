@@ -166,12 +166,12 @@ def releases_in_use(state: State, app: AppKey, good: Release | None) -> set[int]
 
 def _declared(state: State, service: Service, revision: int) -> Iterator[tuple[int, ServiceSpec]]:
     """The numbers of the releases with another *revision* and its spec in each, newest first."""
-    task, has_returned = state.specs.get((service.key, revision)), revision > service.revision
+    key, has_returned = (service.key, revision), revision > service.revision
     for number, release in sorted(state.releases.get(service.key.owner, {}).items(), reverse=True):
         if number < service.revision or has_returned:
             for spec in release.spec.services:
-                is_same = spec.name == service.key.service and task is not None
-                if is_same and task is not None and spec.task.runs_as(task):
+                is_same = spec.name == service.key.service and key in state.specs
+                if is_same and externals.declares(state, number, spec, key):
                     yield number, spec
 
 
