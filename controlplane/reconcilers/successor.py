@@ -99,18 +99,20 @@ class Successor:
 
     @cached_property
     def expected(self) -> tuple[Planned, ...]:
-        """The planned tasks, and those of other replicas of its service that are between two tasks
-        at its next home: they may get their port or place there again before this one has
-        stopped. `displaces` counts their room."""
-        survey, home, service = self.survey, self.next_home, self.place.service.key
+        """The planned tasks, and those of other replicas that are between two tasks at its next
+        home: they may get their port or place there again before this one has stopped.
+        `displaces` counts their room."""
+        survey, home = self.survey, self.next_home
         if home is None:
             return self.planned
-        node = survey.state.nodes[home]
+        node, has_ports = survey.state.nodes[home], bool(host_ports(self.spec))
         known = {self.key, *(each.replica for each in self.planned)}
         returning = (
-            Planned(home, other.replica.key, self.spec)
+            Planned(home, other.replica.key, other.service.spec.task)
             for other in between_tasks(survey, home)
-            if other.service.key == service and other.replica.key not in known
+            if has_ports or other.service.key == self.key.owner
+            if other.replica.key not in known
+            if survey.suitability.suits(other.service.spec.task.placement, home)
             if (other.replica.home or next_home(survey, other)) in {None, home}
             if takes(survey.state, node, other.replica.key)
         )

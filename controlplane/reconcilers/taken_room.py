@@ -19,6 +19,7 @@ from controlplane.scheduler.data_nodes import data_node
 from controlplane.scheduler.own_data import is_spared
 from controlplane.state import colocation, diffs
 from controlplane.state.former_revisions import last_done, revisions_like
+from controlplane.state.homes import named_data
 from controlplane.state.tables import Node, Release, Service, Task
 from orb.colocation import joined_by
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
@@ -64,6 +65,7 @@ class _Change:
                     seen[kind] = None
                     yield from self._while_it_waits(place, served)
                     yield from self._tied_to_other_data(place.replica.key)
+                    yield from self._led_to_named_volume(place, served)
                 elif not place.wanted and service.spec.is_global:
                     yield from self._when_its_node_returns(place, served)
 
@@ -149,6 +151,19 @@ class _Change:
                         "or the join that ties them"
                     )
                     yield service, why
+
+    def _led_to_named_volume(self, place: Place, served: Task) -> Iterator[Taken]:
+        """A replica that had no data, and now waits for a place on the node of a named volume."""
+        state, key, waiting = self.survey.state, place.replica.key, place.wanted[-1]
+        had, home = self._had(key), place.replica.home
+        if had is None or had.local_volumes or state.spec_of(served).local_volumes:
+            return
+        node = state.nodes.get(home) if home and not place.service.spec.is_global else None
+        if node is None or not node.schedulable or not named_data(state.spec_of(waiting), 1):
+            return
+        if not would_fit(self.survey, place, waiting.revision, node, ()):
+            why = f"no node takes {key.name}, because its new named volume ties it to {home}"
+            yield place.service, why
 
     def _has_other_ties(self, service: Service) -> bool:
         """Whether it has a volume, or joins a service, that it did not before."""

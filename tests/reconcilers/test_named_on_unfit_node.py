@@ -6,7 +6,7 @@ import pytest
 
 from controlplane.state.commands import DeleteApp, RegisterNode, UndoRelease
 from orb.ids import AppKey, NodeName, ReplicaKey
-from orb.lifecycle import Availability
+from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import (
     Mount,
     Placement,
@@ -18,6 +18,7 @@ from orb.spec import (
     UpdateOrder,
 )
 from tests.factories import a_service_spec
+from tests.reconcilers.settling import failed
 from tests.reconcilers.test_data_of_other_apps import PGDATA, apply_all
 from tests.reconcilers.test_external_after_delete import DUMPS
 from tests.reconcilers.test_joiners import Real
@@ -92,6 +93,37 @@ def test_it_keeps_running_while_its_port_is_taken_there() -> None:
     apply_all(toy, "blog", other, with_port(having("web", PGDATA)))
     toy.run(30)
     assert toy.living() == ["other/1@n2 r1 RUNNING", "web/1@n1 r1 RUNNING"]
+
+
+@pytest.mark.parametrize("stops_slowly", [False, True])
+def test_it_leaves_the_port_to_a_service_that_is_updated_there(*, stops_slowly: bool) -> None:
+    toy = data_left_on_n2()
+    apply_all(toy, "blog", on("n2", with_port(having("api"))), on("n1", with_port(having("web"))))
+    toy.run(20)
+    toy.stops_slowly = stops_slowly
+    api, web = having("api", DUMPS), having("web", PGDATA)
+    apply_all(toy, "blog", on("n2", with_port(api)), with_port(web))
+    toy.run(60, step_ms=2_000)
+    assert toy.living() == ["api/1@n2 r2 RUNNING", "web/1@n1 r1 RUNNING"]
+
+
+def test_the_release_fails_if_the_old_task_ends_and_the_new_one_finds_no_place() -> None:
+    toy = data_left_on_n2()
+    apply_all(toy, "blog", with_port(having("web", replicas=3)))
+    toy.run(20)
+    apply_all(toy, "blog", with_port(having("web", PGDATA, replicas=3)))
+    toy.run(10)
+    toy.behaviour = lambda task: failed(task) if (task.revision, task.node) == (1, "n1") else None
+    toy.run(700, step_ms=20_000)
+    release = toy.state.releases[AppKey("default", "blog")][2]
+    assert (release.status, release.message, toy.where("web/1")) == (
+        ReleaseStatus.FAILED,
+        (
+            "no node takes web/1, because its new named volume ties it to n2: no progress within "
+            "the deadline"
+        ),
+        ["n1"],
+    )
 
 
 def test_it_displaces_a_lower_priority() -> None:
