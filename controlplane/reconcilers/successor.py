@@ -105,12 +105,13 @@ class Successor:
         survey, home = self.survey, self.next_home
         if home is None:
             return self.planned
-        node, has_ports = survey.state.nodes[home], bool(host_ports(self.spec))
+        node, ports = survey.state.nodes[home], host_ports(self.spec).keys()
         known = {self.key, *(each.replica for each in self.planned)}
         returning = (
             Planned(home, other.replica.key, other.service.spec.task)
             for other in between_tasks(survey, home)
-            if has_ports or other.service.key == self.key.owner
+            if other.service.key == self.key.owner
+            or (ports and not ports.isdisjoint(host_ports(other.service.spec.task)))
             if other.replica.key not in known
             if survey.suitability.suits(other.service.spec.task.placement, home)
             if (other.replica.home or next_home(survey, other)) in {None, home}

@@ -4,12 +4,17 @@ import cProfile
 from dataclasses import replace
 
 from controlplane.reconcilers import decide
+from controlplane.state.commands import DeleteApp
 from controlplane.state.view import View
 from orb.lifecycle import ReleaseStatus
-from orb.spec import FailureAction, ServiceSpec, UpdateConfig
+from orb.spec import FailureAction, Port, PublishMode, ServiceSpec, UpdateConfig
 from tests.factories import a_service_spec, a_volume, some_resources
 from tests.reconcilers.settling import failed
+from tests.reconcilers.test_cost_of_renames import calls as calls_of
+from tests.reconcilers.test_data_of_other_apps import PGDATA, VOLUME, apply_all
 from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_named_beside_shared import SHOP, having
+from tests.reconcilers.test_removed_data_user import on
 
 STEP_MS = 5_000
 
@@ -67,3 +72,30 @@ def test_while_a_failure_has_paused_the_release() -> None:
         return calls_of_a_pass(cluster)
 
     assert calls(80) < 5 * calls(20)
+
+
+def test_different_host_ports_add_little_while_services_move_to_named_volumes() -> None:
+    def service(number: int, *, has_data: bool, has_port: bool) -> ServiceSpec:
+        name = f"s{number}"
+        data = replace(PGDATA, source=name, volume=replace(VOLUME, name=name, outside_name=name))
+        spec = having(name, data) if has_data else having(name)
+        port = Port(target=80, published=2000 + number, mode=PublishMode.HOST)
+        return replace(spec, task=replace(spec.task, ports=(port,) if has_port else ()))
+
+    def calls(*, has_port: bool) -> int:
+        cluster, first, second = Real(), range(40), range(40, 80)
+        old = [service(n, has_data=False, has_port=has_port) for n in (*first, *second)]
+        new = [service(n, has_data=True, has_port=has_port) for n in (*first, *second)]
+        apply_all(cluster, "shop", *(on("n2", one) for one in new))
+        cluster.run(10, STEP_MS)
+        cluster.do(DeleteApp(app=SHOP))
+        elsewhere = [on("n1", old[n]) for n in second]
+        apply_all(cluster, "blog", *(on("n2", old[n]) for n in first), *elsewhere)
+        cluster.run(20, STEP_MS)
+        cluster.stops_slowly = True
+        apply_all(cluster, "blog", *(new[n] for n in first), *elsewhere)
+        cluster.run(1)
+        apply_all(cluster, "blog", *new)
+        return calls_of(lambda: cluster.run(1, 1_000))
+
+    assert calls(has_port=True) < 1.25 * calls(has_port=False)
