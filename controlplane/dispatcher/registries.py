@@ -38,11 +38,11 @@ class Registries:
     def heard(self, node: NodeName, answer: pb.RegistryAnswer, now_s: float) -> None:
         """Process a registry's answer that an agent reports."""
         key = node, answer.environment, answer.host
+        login = self._login(answer.environment, answer.host)
+        if answer.why and answer.HasField("login") and answer.login != login:
+            return  # it says nothing about the present login
         self._refusals.pop(key, None)
         if not answer.why or answer.environment not in self._state.environments:
-            return
-        login = self._login(answer.environment, answer.host)
-        if answer.HasField("login") and answer.login != login:
             return
         if len(self._refusals) >= REFUSALS_MAX:
             del self._refusals[next(iter(self._refusals))]

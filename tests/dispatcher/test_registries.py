@@ -74,3 +74,14 @@ def test_the_refusal_of_an_older_agent_counts_for_the_present_login() -> None:
     registries = Registries(storing(WRONG))
     registries.heard(N1, pb.RegistryAnswer(environment="default", host=HOST, why="denied"), 0)
     assert refused(registries, REMEMBERED_S - 1) == [N1]
+
+
+def test_the_refusal_of_another_login_leaves_that_of_the_present_one() -> None:
+    registries = Registries(storing(WRONG))
+    for login in (digest_of(WRONG.content), ""):
+        answer = pb.RegistryAnswer(environment="default", host=HOST, why="denied", login=login)
+        registries.heard(N1, answer, 0)
+    assert refused(registries, 0) == [N1]
+
+    registries.heard(N1, pb.RegistryAnswer(environment="default", host=HOST, login=""), 0)
+    assert refused(registries, 0) == []
