@@ -23,7 +23,7 @@ from controlplane.metrics.backlog import bounds_at
 from controlplane.reconcilers.dependencies import awaited
 from controlplane.scheduler import explain_task
 from controlplane.state import scaling
-from controlplane.state.bound_paths import has_first_agent
+from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.records import Cause
 from controlplane.state.tables import RELEASES_PER_APP_MAX, Service, Task
 from orb.cluster import EventView, NodeView, ReleaseView, ReplicaView, ServiceView, TaskView

@@ -7,6 +7,7 @@ from functools import cache, cached_property, partial
 from typing import Self
 
 from controlplane.state import bound_paths, colocation, homes
+from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName
@@ -93,9 +94,9 @@ class _Search:
         new folder: such a one neither reports what it has created, nor creates single paths. So the
         rule of that release applies: a few nodes without the path are enough."""
         state = self._state
-        is_old = bound_paths.has_first_agent(state, self._task.node)
+        is_old = has_first_agent(state, self._task.node)
         needs_one_answer = is_old and name in self._makers
-        if not (needs_one_answer or bound_paths.has_first_agent(state, name)):
+        if not (needs_one_answer or has_first_agent(state, name)):
             return False
         return self._is_taken(name)
 

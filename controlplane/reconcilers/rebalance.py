@@ -13,6 +13,7 @@ from controlplane.reconcilers.replica_tasks import Place, place_of, repeats_work
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.gains import is_moving
 from controlplane.state import bound_paths
+from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.records import Cause
 from controlplane.state.tables import Service, Task
@@ -63,7 +64,7 @@ def _chosen(survey: Survey) -> Iterator[tuple[Place, str]]:
             continue
         if bound_paths.own_node(state, task.replica, service.spec.task):
             continue
-        if bound_paths.has_first_agent(state, task.node):
+        if has_first_agent(state, task.node):
             continue  # it reports no anonymous volumes
         if _is_reliable(survey, service, gain):
             yield place, f"rebalance: {gain.why}"

@@ -21,7 +21,7 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.surplus_tasks import lasting_parts
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
-from controlplane.state.bound_paths import has_first_agent
+from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.commands import COPIES_MAX, CreateTasks, LoseTasks, SetNodeStatus
 from controlplane.state.finishing import may_still_finish
 from controlplane.state.own_commands import SetBrake

@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 
 from controlplane.scheduler.amounts import listed
 from controlplane.state import bound_paths
+from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.tables import State, Task
 from orb.ids import AppKey, NodeName
 
@@ -28,7 +29,7 @@ def awaited_path(state: State, task: Task, users: Users) -> AwaitedPath | None:
     if not replica.lacks or (node := replica.lacks[-1]) not in task.avoid:
         return None
     paths, join = replica.missing_paths[:NAMED_MAX], " and "
-    if bound_paths.has_first_agent(state, node):
+    if has_first_agent(state, node):
         paths, join = tuple(sorted(bound_paths.created(state.spec_of(task)))), " or "
     if not paths or node not in state.nodes:
         return None

@@ -23,7 +23,6 @@ NODES_MAX: Final = 20
 path, and several nodes may create it."""
 ASKS_ALL_RULES: Final = 3
 """Since these rules, all suitable nodes are asked for a path, if a task can avoid them."""
-FIRST_AGENT: Final = "0.1.0"
 
 
 def nodes_tried_max(state: State, suiting: int) -> int:
@@ -106,12 +105,6 @@ def nodes_using(state: State, app: AppKey, path: str) -> frozenset[NodeName]:
         if task.node and task.served_since and (task.wanted or task.node == other.bound)
         if any(mount.source == path for mount in state.spec_of(task).container.mounts)
     )
-
-
-def has_first_agent(state: State, name: NodeName | None) -> bool:
-    """Whether the node runs Orb 0.1, which does not report what it lacks or has created."""
-    node = state.nodes.get(name) if name else None
-    return node is not None and node.facts.agent_version == FIRST_AGENT
 
 
 def in_turn(replica: Replica) -> tuple[NodeName, ...]:
