@@ -213,7 +213,12 @@ class _Machine:
         if self._facts is None:
             raise RuntimeError("the facts were not read yet")
         blocks = self._blocks
-        return replace(self._facts, blocks=blocks.wanted, routed=blocks.routed)
+        return replace(
+            self._facts,
+            blocks=blocks.wanted,
+            routed=blocks.routed,
+            container_network=blocks.network,
+        )
 
     def usage(self, tasks: int) -> Usage:
         """The current usage of the machine."""

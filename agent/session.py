@@ -372,7 +372,7 @@ class Session:
         elif message.HasField("mesh"):
             self._parts.meshing.take(message.mesh)
         else:
-            self._parts.blocks.take(message.blocks.blocks)
+            self._parts.blocks.take(message.blocks.blocks, message.blocks.network)
 
     def _take(self, message: pb.Assignments, intake: Intake) -> None:
         taken = intake.take(message)

@@ -214,6 +214,9 @@ class NodeFacts:
     disk_full: bool = False
     """The disk of its containers has no room. Running tasks are not stopped for a successor there,
     which could not start."""
+    container_network: str = ""
+    """The network of the cluster's address blocks, as the node was last told; empty: none. Servers
+    that have lost their data return to it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

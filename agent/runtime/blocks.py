@@ -56,12 +56,14 @@ class Blocks:
         wake: Callable[[], None] = lambda: None,
         reaches: Callable[[], Iterable[IPv4Network]] = reached,
     ) -> None:
-        """*wake* is called when the servers must hear of `wanted`."""
+        """*wake* is called when the servers must hear of `wanted` or `network`."""
         self._wake = wake
         self._reaches = reaches
         self._changed = asyncio.Event()
         self.known: tuple[str, ...] = ()
         """The assigned blocks."""
+        self.network = ""
+        """The last network from which the cluster took blocks; empty: none."""
         self.beside: tuple[str, ...] = ()
         """Blocks of other nodes on this machine whose networks this node must tell the firewall."""
         self.wanted = 0
@@ -123,8 +125,8 @@ class Blocks:
     def _is_own(self, route: IPv4Network) -> bool:
         return route in self._reserved or self.is_way_here(route) or self.has(route)
 
-    def take(self, blocks: Iterable[str]) -> None:
-        """Replace the assigned blocks. Raises InvalidInput."""
+    def take(self, blocks: Iterable[str], network: str = "") -> None:
+        """Replace the assigned blocks and the cluster's network. Raises InvalidInput."""
         known = tuple(blocks)
         try:
             for block in known:
@@ -139,6 +141,9 @@ class Blocks:
             self._note_routes(self._foreign)
         self.wanted = max(self.wanted, len(known))
         self._changed.set()
+        if network not in {"", self.network}:  # new servers may not have chosen one yet
+            self.network = network
+            self._wake()
 
     async def more(self) -> bool:
         """Wait for one more block, if the servers may have one; return whether it arrived."""

@@ -6,7 +6,7 @@ from dataclasses import replace
 from operator import le
 from typing import Final, TypeVar
 
-from orb.address_blocks import ROUTED_MAX, span_of
+from orb.address_blocks import OFF, ROUTED_MAX, container_network, span_of
 from orb.errors import InvalidInput
 from orb.ids import NodeName
 from orb.metrics import UNKNOWN, MetricsReport, NodeMetrics, TaskMetrics
@@ -68,7 +68,16 @@ def checked_facts(facts: NodeFacts, node: NodeName) -> NodeFacts:
         raise InvalidInput(f"{node} reports a negative amount")
     if len(facts.routed) > ROUTED_MAX or not all(map(_is_network, facts.routed)):
         raise InvalidInput(f"{node} says in a way that none does which networks it reaches")
+    if facts.container_network and not _is_container_network(facts.container_network):
+        raise InvalidInput(f"{node} reports an invalid container network")
     return facts
+
+
+def _is_container_network(text: str) -> bool:
+    try:
+        return container_network(text) == text != OFF
+    except ValueError:
+        return False
 
 
 def _is_network(text: str) -> bool:
@@ -205,5 +214,6 @@ def size_of_facts(facts: NodeFacts) -> int:
         *facts.capacity.devices.keys(),
         *facts.volumes,
         *facts.routed,
+        facts.container_network,
     ]
     return RECORD_BYTES + sum(8 + BYTES_PER_CHARACTER * len(word) for word in words)

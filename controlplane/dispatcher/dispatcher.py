@@ -173,7 +173,7 @@ class Dispatcher:
             if report.state >= TaskState.STOPPING:
                 self.traffic.handover.let_go(report.task)
         self.heard(session, None)
-        self._collector.leave_blocks(facts.name, unknown_blocks(self.state, facts.name, blocks))
+        self._collector.leave_blocks(facts.name, unknown_blocks(self.state, facts, blocks))
         ended = ended_tasks(self.state, facts.name, claim, reports)
         self.facts(session, facts)
         if session.is_first_release:

@@ -116,7 +116,7 @@ class Session:
         """The volumes that the node had before, and that the agent's machine does not have."""
         self._welcomed: tuple[str, tuple[str, ...], tuple[str, ...]] | None = None
         """The cluster, its recoveries and the servers of which the agent was told."""
-        self._blocks_told: tuple[str, ...] | None = None
+        self._blocks_told: tuple[tuple[str, ...], str] | None = None
         self._mesh_told = Told()
 
     def end(self, error: OrbError) -> None:
@@ -219,11 +219,13 @@ class Session:
     def _blocks(self, state: State) -> Iterator[pb.ServerMessage]:
         """The address blocks of the node; they precede the tasks, whose networks use them."""
         node = state.nodes.get(self.node)
-        if node is None or not node.facts.blocks or node.blocks == self._blocks_told:
+        if node is None or not node.facts.blocks:
             return
-        if node.blocks or state.container_network != OFF:
-            self._blocks_told = node.blocks
-            yield pb.ServerMessage(blocks=pb.Blocks(blocks=node.blocks))
+        is_off = state.container_network == OFF
+        network = "" if is_off or not node.blocks else state.container_network
+        if (node.blocks, network) != self._blocks_told and (node.blocks or not is_off):
+            self._blocks_told = node.blocks, network
+            yield pb.ServerMessage(blocks=pb.Blocks(blocks=node.blocks, network=network))
 
     def _assignments(
         self, state: State, encoder: Encoder, holds: Callable[[Task], bool]

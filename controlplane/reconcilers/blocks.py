@@ -1,6 +1,7 @@
 """Assigns address blocks of a cluster-wide network to nodes, for their containers."""
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import IPv4Network
 
 from controlplane.reconcilers.survey import Survey
@@ -13,7 +14,6 @@ from orb.address_blocks import (
     OFF,
     Span,
     span_of,
-    used_part,
 )
 from orb.ids import NodeName
 
@@ -49,29 +49,17 @@ def routes_all(node: Node, network: Span) -> bool:
     return any(one.first <= network.first and network.last <= one.last for one in spans)
 
 
-def _former_network(nodes: Collection[Node]) -> str:
-    """The default network of which nodes have brought one of the first blocks to servers that lost
-    their data; empty if there is none. Later blocks may be of a chosen network inside a default
-    one, and nodes would reserve all addresses before them."""
-    return next((one for one in NETWORKS if _has_blocks(used_part(one, 0), nodes)), "")
+def _former_network(nodes: Iterable[Node]) -> str:
+    """The network that most nodes know from servers that have lost their data; empty if there is
+    none."""
+    counts = Counter(filter(None, (node.facts.container_network for node in nodes)))
+    return max(sorted(counts), key=counts.__getitem__, default="")
 
 
-def _network_for(nodes: Collection[Node]) -> str:
-    """The default network that the fewest nodes already route. One in which they have blocks comes
-    right after those that nobody routes: the routes into it are probably Orb's own."""
+def _network_for(nodes: Iterable[Node]) -> str:
+    """The default network that the fewest nodes already route."""
     routed = [span_of(one) for node in nodes for one in node.facts.routed]
-
-    def rank(network: str) -> tuple[int, bool]:
-        if _has_blocks(network, nodes):
-            return 0, True
-        return sum(map(span_of(network).overlaps, routed)), False
-
-    return min(NETWORKS, key=rank)
-
-
-def _has_blocks(network: str, nodes: Iterable[Node]) -> bool:
-    span = span_of(network)
-    return any(span.overlaps(span_of(block)) for node in nodes for block in node.blocks)
+    return min(NETWORKS, key=lambda network: sum(map(span_of(network).overlaps, routed)))
 
 
 def _given(state: State, network: Span, asking: Sequence[Node]) -> Iterator[tuple[str, NodeName]]:

@@ -12,7 +12,6 @@ from controlplane.state.tables import State
 from orb.address_blocks import (
     BLOCK_PREFIXES,
     BLOCKS_PER_NODE_MAX,
-    NETWORKS,
     OFF,
     WAYS,
     Span,
@@ -20,6 +19,7 @@ from orb.address_blocks import (
     span_of,
 )
 from orb.ids import NodeName
+from orb.work import NodeFacts
 
 
 def set_network(state: State, stamp: Stamp, command: SetContainerNetwork) -> Answer:
@@ -66,24 +66,23 @@ def give(state: State, command: GiveBlocks) -> Answer:
     return Applied(number=len(added), changed=bool(added))
 
 
-def unknown_blocks(state: State, node: NodeName, held: Sequence[str]) -> tuple[str, ...]:
-    """The blocks that a node has and the state does not know: the servers were recovered with older
-    data. Its containers still use these addresses."""
-    networks = [state.container_network] if state.container_network else NETWORKS
-    if not held or OFF in networks:
+def unknown_blocks(state: State, facts: NodeFacts, held: Sequence[str]) -> tuple[str, ...]:
+    """The blocks that a node has and the state does not know: the servers have lost their data, or
+    were recovered with older data. Its containers still use these addresses."""
+    network = state.container_network or facts.container_network
+    if network in {"", OFF}:
         return ()
-    known = state.nodes[node].blocks if node in state.nodes else ()
-    spans = [span_of(network) for network in networks]
+    known = state.nodes[facts.name].blocks if facts.name in state.nodes else ()
     lost = (block for block in held[:BLOCKS_PER_NODE_MAX] if block not in known)
-    return tuple(block for block in lost if _is_block(block, spans))
+    return tuple(block for block in lost if _is_block(block, span_of(network)))
 
 
-def _is_block(text: str, networks: Iterable[Span]) -> bool:
+def _is_block(text: str, network: Span) -> bool:
     try:
         first, last = span_of(text)
     except ValueError:
         return False
-    is_inside = any(one.first <= first and last <= one.last for one in networks)
+    is_inside = network.first <= first and last <= network.last
     return is_inside and last - first < 1 << (32 - BLOCK_PREFIXES[0])
 
 

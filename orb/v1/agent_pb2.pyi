@@ -214,10 +214,12 @@ class MeshNode(_message.Message):
     def __init__(self, name: _Optional[str] = ..., blocks: _Optional[_Iterable[str]] = ..., part: _Optional[_Union[MeshPart, _Mapping]] = ..., lost: _Optional[bool] = ...) -> None: ...
 
 class Blocks(_message.Message):
-    __slots__ = ("blocks",)
+    __slots__ = ("blocks", "network")
     BLOCKS_FIELD_NUMBER: _ClassVar[int]
+    NETWORK_FIELD_NUMBER: _ClassVar[int]
     blocks: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, blocks: _Optional[_Iterable[str]] = ...) -> None: ...
+    network: str
+    def __init__(self, blocks: _Optional[_Iterable[str]] = ..., network: _Optional[str] = ...) -> None: ...
 
 class Welcome(_message.Message):
     __slots__ = ("cluster", "servers", "lost_volumes", "recoveries")

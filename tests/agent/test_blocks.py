@@ -274,6 +274,14 @@ def test_a_restarted_agent_takes_back_its_own_routes_once_it_knows_its_blocks() 
     assert (blocks.wanted, blocks.routed) == (1, ("198.18.16.0/20",))
 
 
+def test_the_network_of_the_cluster_is_kept_until_servers_name_another_one() -> None:
+    reported = []
+    blocks = Blocks(lambda: reported.append(blocks.network), nothing)
+    for network in ("10.8.0.0/16", "10.8.0.0/16", "", "10.9.0.0/16"):
+        blocks.take(["10.8.0.0/26"], network)
+    assert reported == ["10.8.0.0/16", "10.9.0.0/16"]
+
+
 def test_a_block_that_is_none_is_refused() -> None:
     with pytest.raises(InvalidInput, match="the servers give a block that is none"):
         Blocks().take(["198.18.0.1/26"])

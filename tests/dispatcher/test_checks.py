@@ -51,6 +51,14 @@ def test_no_amount_may_be_negative(capacity: Resources) -> None:
         checked_facts(replace(some_facts("n1"), capacity=capacity), N1)
 
 
+@pytest.mark.parametrize("network", ["off", "10.0.0.1/8", "0.0.0.0/0", "10.0.0.0/255.0.0.0"])
+def test_a_reported_container_network_must_be_one_that_servers_accept(network: str) -> None:
+    valid = replace(some_facts("n1"), container_network="10.0.0.0/8")
+    assert checked_facts(valid, N1) == valid
+    with pytest.raises(InvalidInput, match="n1 reports an invalid container network"):
+        checked_facts(replace(valid, container_network=network), N1)
+
+
 def test_facts_have_a_bound() -> None:
     labels = {f"label-{number}": "x" * 100 for number in range(200)}
     with pytest.raises(InvalidInput, match=f"take more than {FACTS_BYTES_MAX} bytes"):

@@ -176,6 +176,33 @@ def test_after_a_recovery_with_older_data_nodes_keep_the_addresses_of_their_cont
     assert seen_by(blocks, state) == [GiveBlocks(blocks={"10.9.0.192/26": NodeName("n4")})]
 
 
+def test_servers_without_data_take_over_the_network_and_the_blocks_of_a_node() -> None:
+    state, network, block = State(), "192.168.0.0/16", "192.168.77.0/26"
+    told = []
+
+    async def story() -> None:
+        scene = Scene(state)
+
+        def store(commands: list[Any]) -> None:
+            for command in commands:
+                apply(state, Entry(command=command, now=NOW), state.index + 1)
+
+        async def part() -> None:
+            facts = replace(some_facts("n1"), blocks=1, container_network=network)
+            session = await scene.dispatcher.enter(facts, [], blocks=[block])
+            await asyncio.sleep(1)
+            store(scene.proposals.commands)
+            for _ in range(3):
+                sent = session.messages(state, Encoder())
+                told.extend(one.blocks for one in sent if one.HasField("blocks"))
+                store(seen_by(blocks, state))
+
+        await scene.play(part())
+
+    run(story())
+    assert told == [pb.Blocks(blocks=[block]), pb.Blocks(blocks=[block], network=network)]
+
+
 def test_only_facts_that_are_new_are_proposed() -> None:
     async def story() -> None:
         scene = Scene(a_state_with(a_node("n1")))

@@ -47,50 +47,40 @@ def test_the_first_node_that_asks_decides_where_all_blocks_come_from() -> None:
     ]
 
 
-def test_servers_that_lost_their_data_return_to_the_network_of_the_blocks_that_nodes_have() -> None:
+def knowing(network: str, node: Node) -> Node:
+    return replace(node, facts=replace(node.facts, container_network=network))
+
+
+@pytest.mark.parametrize(
+    ("network", "held", "block"),
+    [
+        ("10.88.0.0/13", "10.88.0.0/26", "10.88.0.64/26"),
+        ("10.88.0.0/13", "10.88.200.0/26", "10.88.0.0/26"),
+        ("10.90.0.0/16", "10.90.0.0/26", "10.90.0.64/26"),
+        ("192.168.0.0/16", "192.168.0.0/26", "192.168.0.64/26"),
+    ],
+    ids=["a default one", "a large cluster", "inside a default one", "a chosen one"],
+)
+def test_servers_that_lost_their_data_return_to_the_network_that_nodes_know(
+    network: str, held: str, block: str
+) -> None:
     """Without a network there are no direct connections, and nobody may ask for a block again."""
-    back = asking("n1", 1, "10.88.0.0/26", routed=("10.88.0.64/26",))
-    chosen = SetContainerNetwork(network="10.88.0.0/13")
+    back = knowing(network, asking("n1", 1, held))
+    chosen = SetContainerNetwork(network=network)
 
     assert seen_by(blocks, a_state_with(back)) == [chosen]
     assert seen_by(blocks, a_state_with(back, asking("new"))) == [
         chosen,
-        GiveBlocks(blocks={"10.88.0.128/26": NodeName("new")}),
+        GiveBlocks(blocks={block: NodeName("new")}),
     ]
     assert seen_by(blocks, in_network("off", back)) == []
 
 
-def test_a_default_network_returns_only_with_one_of_its_first_blocks() -> None:
-    """Later ones may be of a chosen network inside it, and nodes reserve all addresses before."""
-    late, early = asking("n1", 1, "10.88.16.0/26"), asking("n2", 1, "10.88.15.192/26")
+def test_the_network_that_most_nodes_know_returns() -> None:
+    known = {"n1": "10.8.0.0/16", "n2": "10.9.0.0/16", "n3": "10.9.0.0/16", "n4": ""}
+    state = a_state_with(*(knowing(network, a_node(name)) for name, network in known.items()))
 
-    assert seen_by(blocks, a_state_with(late)) == []
-    assert seen_by(blocks, a_state_with(late, early)) == [
-        SetContainerNetwork(network="10.88.0.0/13")
-    ]
-
-
-@pytest.mark.parametrize(
-    ("held", "routed", "network", "block"),
-    [
-        ("10.90.0.0/26", (), "10.216.0.0/13", "10.216.0.0/26"),
-        ("10.218.0.0/26", (), "10.88.0.0/13", "10.88.0.0/26"),
-        (
-            "172.24.32.0/26",
-            ("10.0.0.0/8", "172.24.0.0/26", "172.24.1.0/26"),
-            "172.24.0.0/14",
-            "172.24.0.64/26",
-        ),
-    ],
-    ids=["in the second", "in the first", "the others are in use"],
-)
-def test_a_node_with_a_later_block_gets_more_from_an_unused_network_if_there_is_one(
-    held: str, routed: tuple[str, ...], network: str, block: str
-) -> None:
-    assert seen_by(blocks, a_state_with(asking("n1", 2, held, routed=routed))) == [
-        SetContainerNetwork(network=network),
-        GiveBlocks(blocks={block: NodeName("n1")}),
-    ]
+    assert seen_by(blocks, state) == [SetContainerNetwork(network="10.9.0.0/16")]
 
 
 def test_nothing_is_given_to_who_has_enough_or_where_it_is_off() -> None:
