@@ -9,9 +9,11 @@ import hashlib
 import json
 import os
 from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cli.contexts import home
+from cli.origin import checkout_of
 from cli.read_notes import write_json
 from orb.errors import InvalidInput
 from orb.manifest.assemble import folder_of
@@ -65,15 +67,17 @@ Records = Mapping[tuple[str, str], BuildRecord]
 def settings_of(build: BuildSpec, loaded: "Loaded") -> dict[str, str]:
     """Hashes of the settings that decide what the image contains; arguments may be passwords.
 
-    A path has two hashes, of which one must match: relative to the manifest, it is the same in
-    every checkout; absolute, it is the same for manifests in different folders.
+    A path has two hashes, of which one must match: relative to the checkout, or without one to
+    the manifest, it is the same in every checkout; absolute, it is the same for manifests in
+    different folders.
     """
     folder = folder_of(loaded.files[0]).absolute()
+    top = checkout_of(Path(os.path.normpath(folder))) or folder
 
     def of_path(path: str) -> str:
         if is_fetched(path):
             return _hash(path)
-        return f"{_hash(os.path.relpath(path, folder))} {_hash(path)}"
+        return f"{_hash(os.path.relpath(path, top))} {_hash(path)}"
 
     dockerfile = build.dockerfile or "Dockerfile"
     if build.dockerfile_inline or not dockerfile.startswith("/"):

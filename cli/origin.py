@@ -62,16 +62,19 @@ def origin_of(folder: Path, machine: str) -> str:
     from orb.manifest.app import is_cut
 
     folder = folder.resolve()
-    for root in (folder, *folder.parents):
-        if (git := _git_folder(root / ".git")) is not None:
-            remote = _remote(git)
-            place = folder.relative_to(root).as_posix()
-            if remote and place == "." and is_cut(root.name):  # other checkouts may get its app
-                return f"{root.name} from {remote}"
-            if remote:
-                return remote if place == "." else f"{place} in {remote}"
-            break
-    return f"{machine}:{folder}"
+    root = checkout_of(folder)
+    git = root and _git_folder(root / ".git")
+    if not (root and git and (remote := _remote(git))):
+        return f"{machine}:{folder}"
+    if folder != root:
+        return f"{folder.relative_to(root).as_posix()} in {remote}"
+    # Other checkouts may get the app of a folder whose name is cut.
+    return f"{root.name} from {remote}" if is_cut(root.name) else remote
+
+
+def checkout_of(folder: Path) -> Path | None:
+    """The top folder of the Git checkout that contains *folder*; None if there is none."""
+    return next((root for root in (folder, *folder.parents) if _git_folder(root / ".git")), None)
 
 
 def _git_folder(path: Path) -> Path | None:

@@ -194,6 +194,27 @@ def test_a_manifest_in_another_folder_may_name_the_same_paths(
         assert (result.exit_code, result.stderr.splitlines()[-2]) == (1, error)
 
 
+@pytest.mark.parametrize(("folder", "is_same"), [("one/prod", False), ("two/staging", True)])
+def test_folders_of_a_repository_differ_but_its_checkouts_do_not(
+    laptop: Laptop, monkeypatch: pytest.MonkeyPatch, folder: str, *, is_same: bool
+) -> None:
+    for each in (laptop.home / "one/staging", laptop.home / folder):
+        each.mkdir(parents=True)
+        (each.parent / ".git").mkdir(exist_ok=True)
+        (each.parent / ".git/config").touch()
+        (each / "Dockerfile").write_text("FROM scratch")
+        (each / "compose.yaml").write_text(
+            f"name: shop\nservices: {{web: {{image: '{IMAGE}', build: .}}}}"
+        )
+    monkeypatch.chdir(laptop.home / "one/staging")
+    built = laptop.build("staging")
+    monkeypatch.chdir(laptop.home / folder)
+    if is_same:
+        assert laptop.to_prod() == ([built], [uses(STAGING)])
+    else:
+        assert laptop.refused() == ([RUNS], [keeps(f"{STAGING}, with other settings (context)")])
+
+
 def test_a_new_service_gets_the_other_build_with_a_warning(laptop: Laptop) -> None:
     laptop.manifest(".", "{target: small}")
     built = laptop.build("staging")
