@@ -73,6 +73,16 @@ def first_to_expire(look: Look, host: str) -> Certificate | None:
     return min(found, key=lambda one: one.span.not_after, default=None)
 
 
+def is_missing(look: Look, host: str) -> bool:
+    """Whether a host that wants TLS has no fitting certificate: the first request has failed, or a
+    secret has none for it."""
+    return any(
+        _view(look, host, tls, key).state in {"failed", "invalid", "mismatched"}
+        or (tls == TLS_AUTO and _stays_own(look, host) and not is_private(host))
+        for tls, key in _sources(look.state, host, Filter())
+    )
+
+
 def _is_in_use(state: State, one: Certificate) -> bool:
     """Whether nodes show a certificate that the cluster has obtained; a secret takes its place."""
     return bool(one.digest) and one.unwanted_since is None and not kept.is_named(state, one.host)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from controlplane.api.certificates import first_to_expire, trusted_until
+from controlplane.api.certificates import first_to_expire, is_missing, trusted_until
 from controlplane.api.look import Look
 from controlplane.raft.log import LogStatus, Role
 from orb.ids import Millis, NodeName
@@ -51,6 +51,7 @@ def server_tables(look: Look, disk: DataDisk | None) -> Iterator[Table]:
     yield from _agreement(look.agreement)
     yield _of_disk(disk)
     yield certificate_table(look)
+    yield missing_certificates(look)
 
 
 def _agreement(status: LogStatus) -> Iterator[Table]:
@@ -121,6 +122,13 @@ def certificate_table(look: Look) -> Table:
         ],
         _certificates(look),
     )
+
+
+def missing_certificates(look: Look) -> Table:
+    """The host names that have no fitting certificate; only the leader reports them."""
+    hosts = sorted(look.state.hosted) if look.agreement.role is Role.LEADER else []
+    family = Family("orb_certificate_missing", "A host without a fitting certificate; always 1.")
+    return Table(["host"], [family], [([host], [1]) for host in hosts if is_missing(look, host)])
 
 
 def _certificates(look: Look) -> Iterator[Row]:

@@ -157,6 +157,15 @@ groups:
           summary: The certificate of {{ $labels.kind }} {{ $labels.name }} expires soon
           description: Connections with it fail after that. `orbctl status` names the remedy.
 
+      - alert: OrbCertificateMissing
+        expr: max by (host) (orb_certificate_missing) == 1
+        for: 15m
+        keep_firing_for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.host }} has no fitting certificate"
+          description: Clients get no HTTPS there, or a certificate that they refuse. `orbctl status` names the cause.
+
       - alert: OrbSeriesOmitted
         expr: orb_exposition_omitted_series > 0
         for: 15m

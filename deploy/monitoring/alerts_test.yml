@@ -200,6 +200,22 @@ tests:
               summary: Nodes belong to another cluster
               description: The servers may have lost their data. Tasks on these nodes keep running, but are neither restarted nor monitored. See `orbctl status`.
 
+  # One host gets its certificate with a retry; the other one never does.
+  - interval: 1m
+    input_series:
+      - { series: 'orb_certificate_missing{server="s1",host="late.example.com"}', values: "1x8 stale" }
+      - { series: 'orb_certificate_missing{server="s1",host="shop.example.com"}', values: "1x20" }
+    alert_rule_test:
+      - alertname: OrbCertificateMissing
+        eval_time: 8m
+      - alertname: OrbCertificateMissing
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning, host: shop.example.com }
+            exp_annotations:
+              summary: shop.example.com has no fitting certificate
+              description: Clients get no HTTPS there, or a certificate that they refuse. `orbctl status` names the cause.
+
   # The old leader is gone before the new one is scraped, or has the measurements of its nodes.
   - interval: 1m
     input_series:

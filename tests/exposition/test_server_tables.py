@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.exposition.server_tables import certificate_table
+from controlplane.exposition.server_tables import certificate_table, missing_certificates
 from controlplane.raft.log import Role
-from controlplane.state.own_commands import PutAuthority
+from controlplane.state.own_commands import FailCertificate, PutAuthority, SetIssuer
 from orb import pem
 from orb.certificates import DAY_MS
 from orb.contents import SecretSpec, digest_of
@@ -16,6 +16,7 @@ from tests.api.looks import a_look, an_agreement
 from tests.api.test_certificates import (
     AUTHORITY,
     AUTHORITY_SPAN,
+    DIRECTORY,
     HOST,
     PAIR,
     SPAN,
@@ -64,3 +65,31 @@ def test_a_certificate_that_a_secret_has_replaced_is_not_reported() -> None:
     do(state, PutAuthority(replaces="", pem=AUTHORITY, span=AUTHORITY_SPAN), had())
     table = certificate_table(replace(a_look(state), now=Millis(NOW + 100 * DAY_MS)))
     assert list(table.rows) == [(["host", HOST], [span.not_after / 1000, 0])]
+
+
+MISSING = [([HOST], [1])]
+
+
+def test_a_host_is_reported_from_a_failed_request_until_it_has_a_certificate() -> None:
+    state = a_state(shop(Ingress(host=HOST)))
+    failure = FailCertificate(host=HOST, message="the CA says no")
+    steps = ((), (failure,), (had(),), (failure,))
+    found = [list(missing_certificates(a_look(do(state, *step))).rows) for step in steps]
+    assert found == [[], MISSING, [], []]
+
+
+def test_only_the_leader_reports_a_host_that_the_directory_refuses() -> None:
+    """It shows a certificate of the cluster's own CA, which browsers refuse."""
+    state = a_state(shop(Ingress(host=HOST)))
+    do(state, had(), SetIssuer(directory=DIRECTORY), FailCertificate(host=HOST, message="no"))
+    follower = a_look(state, agreement=replace(an_agreement(), role=Role.FOLLOWER))
+    assert list(missing_certificates(a_look(state)).rows) == MISSING
+    assert list(missing_certificates(follower).rows) == []
+
+
+@pytest.mark.parametrize(("name", "expected"), [(HOST, []), ("other.example.com", MISSING)])
+def test_a_secret_for_another_name_is_reported(name: str, expected: list[object]) -> None:
+    pair, _ = pem.issue(AUTHORITY, name, NOW)
+    secret = SecretSpec(name="cert", digest=digest_of(pair))
+    state = a_state(shop(Ingress(host=HOST, tls="cert"), secrets=(secret,)), pair)
+    assert list(missing_certificates(a_look(state)).rows) == expected
