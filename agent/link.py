@@ -1,6 +1,7 @@
 """The connection to one server: a Protocol and its implementation with gRPC over mutual TLS."""
 
 import asyncio
+import re
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final, Protocol, TypeVar, cast
@@ -10,6 +11,7 @@ from google.protobuf.message import Message
 
 from orb.certificate_files import owner_of
 from orb.errors import InvalidInput
+from orb.logs import Logger
 from orb.tls import TO_SERVERS, Credentials, peer_contexts
 from orb.tls_renewal import Renewal
 from orb.v1 import agent_pb2 as pb
@@ -28,6 +30,7 @@ STREAMS_IDLE_MS: Final = 5_000
 firewall may forget it. The idle timeout of gRPC would close it only the first time."""
 LEADER_KEY: Final = "orb-leader"
 STREAM_KEY: Final = "orb-stream"
+CHECK_DATES: Final = "check the dates of the certificates, and the clocks of the servers"
 
 _SERVICE: Final = "/orb.v1.Agents/"
 _CLOSED: Final = "the server closed the stream"
@@ -57,6 +60,8 @@ _STREAMS_OPTIONS: Final = (
 )
 _REFUSED: Final = "Connection refused"
 """Part of gRPC's error message for a refused connection."""
+_CLOSED_AT_ONCE: Final = re.compile(r"failed to connect to all addresses.*Socket closed")
+"""All that gRPC says if the server refuses the certificate of this node."""
 
 _DATES: Final = {
     "certificate is not yet valid": (
@@ -72,6 +77,8 @@ Out_contra = TypeVar("Out_contra", contravariant=True)
 In_co = TypeVar("In_co", covariant=True)
 Sent = TypeVar("Sent", bound=Message)
 Received = TypeVar("Received", bound=Message)
+
+log = Logger("session")
 
 
 class LinkBroken(Exception):
@@ -137,8 +144,9 @@ class Link(Protocol):
         """Open the stream for the image that StartReceiveImage *stream* announced."""
         ...
 
-    def is_outdated(self) -> bool:
-        """Whether a newer certificate exists than the one this link uses."""
+    async def is_outdated(self) -> bool:
+        """Whether the server accepts a newer certificate than the one this link uses. Call it
+        regularly: it does not wait for the server."""
         ...
 
     async def close(self) -> None:
@@ -212,6 +220,9 @@ class GrpcLink:
         self._is_separate, self._needed_at = False, 0.0
         self._calls: list[grpc.aio.Call] = []
         """Those of the second channel that may be open."""
+        self._trial: grpc.aio.Channel | None = None
+        """A channel that only finds out whether the server accepts the newest certificate."""
+        self._tried, self._has_warned = self._used, False
 
     def session(self) -> "_Call[pb.AgentMessage, pb.ServerMessage]":
         """Open the session of a node."""
@@ -245,15 +256,32 @@ class GrpcLink:
         """Open the stream for the image that StartReceiveImage *stream* announced."""
         return self._begin("ReceiveImage", types_pb2.ImagePart, stream)
 
-    def is_outdated(self) -> bool:
-        """Whether a newer certificate exists than the one this link uses."""
-        return self._own.current() is not self._used
+    async def is_outdated(self) -> bool:
+        """Whether a connection with a newer certificate has succeeded. A server whose clock is
+        behind refuses that certificate for a while, and the node would count as down."""
+        newest = self._own.current()
+        if newest is not self._tried:
+            former, self._tried, self._has_warned = self._trial, newest, False
+            self._trial = grpc.aio.secure_channel(self._address, newest, options=_OPTIONS)
+            if former is not None:
+                await former.close(None)
+        if self._trial is None:
+            return False
+        state = self._trial.get_state(try_to_connect=True)  # gRPC tries again by itself
+        if state is grpc.ChannelConnectivity.TRANSIENT_FAILURE and not self._has_warned:
+            self._has_warned = True
+            log.warning(
+                "no connection succeeds with the new certificate: this session keeps the former",
+                server=self._address,
+                remedy=CHECK_DATES,
+            )
+        return state is grpc.ChannelConnectivity.READY
 
     async def close(self) -> None:
         """Close the channels and all their streams."""
-        await self._channel.close(None)
-        if self._second is not None:
-            await self._second.close(None)
+        for channel in (self._channel, self._second, self._trial):
+            if channel is not None:
+                await channel.close(None)
 
     def _begin(
         self, method: str, answer: type[Received], stream: int | None
@@ -320,6 +348,8 @@ def in_words(reason: str) -> str:
     """The message of gRPC, or an explanation if it is unclear, as when clocks differ."""
     if reason == _ENDED_IN_WRITE:
         return _CLOSED
+    if _CLOSED_AT_ONCE.match(reason):
+        return f"it closes the connection at once, perhaps for this certificate: {CHECK_DATES}"
     return next((words for said, words in _DATES.items() if said in reason), reason)
 
 

@@ -285,7 +285,7 @@ class Session:
                 beat = pb.Heartbeat(usage=used, version=intake.version, sent_at=clock.now())
                 await _send(call, pb.AgentMessage(heartbeat=beat))
                 beat_at = max(beat_at, now - HEARTBEAT_EVERY_MS / 1000) + HEARTBEAT_EVERY_MS / 1000
-                if link.is_outdated():
+                if await link.is_outdated():
                     raise _Outdated("the certificate was renewed")
                 await link.close_idle(now)
             facts = await self._send_facts(call, facts)

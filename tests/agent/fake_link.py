@@ -60,7 +60,7 @@ class FakeLink:
     async def close_idle(self, now: float) -> None:
         self.looked_at = now
 
-    def is_outdated(self) -> bool:
+    async def is_outdated(self) -> bool:
         return self.outdated
 
     def session(self) -> FakeExchange[pb.AgentMessage, pb.ServerMessage]:

@@ -8,7 +8,11 @@ import grpc
 import pytest
 
 from agent.link import LEADER_KEY, Exchange, LinkBroken, dial_with, in_words
+from controlplane.edge import caller
+from orb import tls
+from orb.clock import SystemClock
 from orb.errors import InvalidInput, NotFound
+from orb.ids import Millis
 from orb.tls import Authority, Credentials, Identity
 from orb.v1 import agent_pb2 as pb
 from orb.v1.agent_pb2_grpc import AgentsServicer, add_AgentsServicer_to_server
@@ -47,6 +51,7 @@ def with_server(
     identity: str = "server",
 ) -> None:
     authority = Authority.create("test")
+    authority.save(tmp_path / "ca")
     own = authority.issue(Identity(identity, "s1"), tmp_path / "server")
     authority.issue(Identity("node", "n1"), tmp_path / "node")
 
@@ -167,24 +172,51 @@ def test_another_node_cannot_pretend_to_be_a_server(tmp_path: Path) -> None:
 
 def test_the_certificate_of_another_node_is_ignored(tmp_path: Path) -> None:
     """An admin has copied the wrong folder while the agent ran."""
-    authority, folder = Authority.create("test"), tmp_path / "certs"
 
-    async def main() -> None:
-        dial = dial_with(folder, "n1")
+    async def session(_requests: AsyncIterator[pb.AgentMessage], context: Context) -> None:
+        await context.write(pb.ServerMessage(welcome=pb.Welcome(cluster=caller(context).name)))
+
+    async def story(address: str, folder: Path, _servicer: Servicer) -> None:
+        authority, dial = Authority.load(tmp_path / "ca"), dial_with(folder, "n1")
         authority.issue(Identity("server", "s1"), folder)
         with pytest.raises(InvalidInput, match="the certificate of server:s1, not of a node"):
-            dial("127.0.0.1:9")
+            dial(address)
         authority.issue(Identity("node", "n1"), folder)
-        link = dial("127.0.0.1:9")
+        await dial(address).close()
         authority.issue(Identity("node", "n2"), folder)
-        assert not link.is_outdated()
-        later = dial("127.0.0.1:9")
-        authority.issue(Identity("node", "n1"), folder)
-        assert link.is_outdated()
-        assert later.is_outdated()
-        assert not dial("127.0.0.1:9").is_outdated()
+        link = dial(address)
+        assert await link.session().receive() == pb.ServerMessage(welcome=pb.Welcome(cluster="n1"))
+        await link.close()
 
-    asyncio.run(main())
+    with_server(tmp_path, session, story)
+
+
+def test_a_link_is_outdated_only_once_the_server_accepts_the_new_certificate(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The clock of the server is behind those of the node and of the machine with the CA."""
+
+    async def story(address: str, folder: Path, _servicer: Servicer) -> None:
+        authority, dial = Authority.load(tmp_path / "ca"), dial_with(folder, "n1")
+        link = dial(address)
+        assert not await link.is_outdated()
+        with monkeypatch.context() as ahead:
+            later = Millis(SystemClock().now() + 3_600_000)
+            ahead.setattr(SystemClock, "now", lambda _: later)
+            ahead.setattr(tls, "CLOCK_SLACK_MINUTES", -50)
+            authority.issue(Identity("node", "n1"), folder)
+            while "this session keeps the former" not in caplog.text:
+                assert not await link.is_outdated()
+                await asyncio.sleep(0)
+        authority.issue(Identity("node", "n1"), folder)
+        while not await link.is_outdated():  # noqa: ASYNC110 - the session polls, too
+            await asyncio.sleep(0)
+        await link.close()
+        link = dial(address)
+        assert not await link.is_outdated()
+        await link.close()
+
+    with_server(tmp_path, nothing, story)
 
 
 def test_a_missing_certificate_is_named(tmp_path: Path) -> None:
@@ -196,6 +228,12 @@ def test_a_wrong_clock_is_told_in_words() -> None:
     said = "Tls handshake failed: CERTIFICATE_VERIFY_FAILED: certificate is not yet valid: OK"
     words = "the certificates are not valid yet: check the clock of this machine"
     assert in_words(said) == words
+    said = "failed to connect to all addresses; last error: UNAVAILABLE: ipv4:…: Socket closed"
+    assert in_words(said) == (
+        "it closes the connection at once, perhaps for this certificate: check the dates of the "
+        "certificates, and the clocks of the servers"
+    )
+    assert in_words("Socket closed") == "Socket closed"
     assert in_words("Connection refused") == "Connection refused"
 
 
