@@ -302,15 +302,18 @@ def _voters(view: StatusView) -> set[str]:
     return {one.name for one in view.servers if one.role != "learner"}
 
 
-def _may_fail(view: StatusView, more: int) -> str:
-    voters = len(_voters(view)) + more
+def _may_fail(view: StatusView, more: int, gone: str = "") -> str:
+    """How many voters may fail. Those that have failed are named, unless they are *gone*."""
+    voters, staying = len(_voters(view)) + more, _voters(view) - {gone}
     verb = "votes" if voters == 1 else "vote"
-    return f"{count(voters, 'server')} {verb} now, {(voters - 1) // 2} may fail"
+    failed = [one.name for one in view.servers if one.name in staying and not one.healthy]
+    already = f" (unreachable already: {', '.join(failed)})" if failed else ""
+    return f"{count(voters, 'server')} {verb} now, {(voters - 1) // 2} may fail{already}"
 
 
 def _consequence(view: StatusView, gone: ServerView) -> str:
     state = "answers and will stop" if gone.healthy else "does not answer"
-    left = _may_fail(view, 0 if gone.role == "learner" else -1)
+    left = _may_fail(view, 0 if gone.role == "learner" else -1, gone.name)
     return f"{gone.name} {state}; {left}. To add it again, start it with an empty folder."
 
 

@@ -282,6 +282,18 @@ def test_before_a_server_goes_the_consequence_is_told(orbctl: Orbctl, cluster: F
     assert changes(cluster) == [pb.RemoveServerRequest(name="s3")]
 
 
+def test_servers_that_have_failed_are_named_beside_those_that_may(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    """Else an operator restarts another one, and the majority is lost."""
+    servers = tuple(a_server(f"s{number}", healthy=number > 2) for number in range(1, 6))
+    cluster.status = a_status(servers=servers)
+    assert (
+        "s1 does not answer; 4 servers vote now, 1 may fail (unreachable already: s2). To add"
+        in orbctl("server", "remove", "s1").stderr
+    )
+
+
 @pytest.mark.parametrize("words", [("remove", "s9", "-y"), ("replace", "s9", S4, "-y")])
 def test_a_server_that_nobody_knows_is_not_found(
     orbctl: Orbctl, cluster: FakeCluster, words: tuple[str, ...]
