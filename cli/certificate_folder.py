@@ -4,8 +4,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from orb.certificate_files import owner_of
+from orb.clock import SystemClock
 from orb.errors import NotFound
-from orb.tls import Authority, Credentials, Identity, addresses_of
+from orb.tls import Authority, Credentials, Identity, addresses_of, validity
+from orb.tls_renewal import ends_soon, period_of
 
 
 def folder_of(directory: Path, identity: Identity) -> Path:
@@ -25,8 +27,8 @@ def authority_in(directory: Path, cluster: str, *, renew: bool = False) -> tuple
     """The cluster's CA in *directory*/ca, and whether it is new, renewed or kept.
 
     It is created if missing. With *renew*, it is renewed if it would expire before the certificates
-    that it signs. Raises NotFound if it was removed: a new CA would create certificates of another
-    cluster.
+    that it signs, or if it is not valid yet, as after a renewal with a wrong clock. Raises NotFound
+    if it was removed: a new CA would create certificates of another cluster.
     """
     folder = directory / "ca"
     try:
@@ -36,7 +38,8 @@ def authority_in(directory: Path, cluster: str, *, renew: bool = False) -> tuple
         authority = Authority.create(cluster)
         authority.save(folder)
         return authority, "new"
-    if not renew or not authority.ends_too_soon:
+    begins_later = validity(folder / "ca.pem")[0].timestamp() * 1000 > SystemClock().now()
+    if not renew or not (authority.ends_too_soon or begins_later):
         return authority, "kept"
     renewed = authority.renewed()
     renewed.save(folder)
@@ -95,6 +98,13 @@ def ensure(
             authority.issue(identity, folder, addresses)
             made.append(identity)
     return made
+
+
+def is_due(folder: Path) -> bool:
+    """Whether the certificate in *folder*, or its CA, is not valid now or expires soon."""
+    start, end = period_of(Credentials.in_directory(folder))
+    now = SystemClock().now()
+    return now < start or ends_soon(end, now)
 
 
 def _is_there(folder: Path) -> bool:

@@ -10,8 +10,10 @@ import ssl
 from typing import Final, NamedTuple
 
 from cli.contexts import Context
+from orb.certificate_files import is_signed_by
 from orb.errors import InvalidInput
-from orb.tls import SERVER_DNS_NAME, Credentials, out_of_date, validity
+from orb.tls import HAS_EXPIRED, SERVER_DNS_NAME, Credentials, out_of_date, validity
+from orb.tls_renewal import STOP_SERVERS_FIRST
 
 PROBE_S: Final = 1.0
 """The timeout for one address; all are checked at the same time."""
@@ -36,19 +38,31 @@ class Causes(NamedTuple):
     remedy: str
 
 
+OF_ANOTHER_CA: Final = Finding(
+    "it rejects the certificate of this context: another CA signed it", CHECK_CONTEXT
+)
+UNTIMELY: Final = Finding(
+    "it rejects the certificate of this context, although the same CA signed both",
+    "check the clocks of the servers and of the machine with the CA, and that `ca.pem` of the "
+    "servers has not expired",
+)
+
+
 async def diagnose(context: Context) -> Causes:
     """Check the certificates, then every address."""
     dates = _dates(context)
     if dates is not None:
         return dates
+    credentials = Credentials.in_directory(context.certificates)
     try:
-        tls = _tls(Credentials.in_directory(context.certificates))
+        tls = _tls(credentials)
     except (ssl.SSLError, OSError) as error:
         return Causes(
             f"the certificates in {context.certificates} cannot be used: {error}",
             "cert.pem and key.pem must belong together; create new ones with `orbctl init`",
         )
-    findings = await asyncio.gather(*(_probe(server, tls) for server in context.servers))
+    refused = UNTIMELY if is_signed_by(credentials.certificate, credentials.ca) else OF_ANOTHER_CA
+    findings = await asyncio.gather(*(_probe(server, tls, refused) for server in context.servers))
     lines = [
         f"  {server}: {found.why}" for server, found in zip(context.servers, findings, strict=True)
     ]
@@ -74,7 +88,7 @@ def _dates(context: Context) -> Causes | None:
         if start > now:
             return Causes(
                 f"the certificate {path} is valid only from {start.isoformat(sep=' ')}",
-                "check the clock of this machine",
+                "check the clock of this machine; if it is right, run `orbctl init --renew`",
             )
     return None
 
@@ -87,8 +101,8 @@ def _tls(credentials: Credentials) -> ssl.SSLContext:
     return context
 
 
-async def _probe(address: str, tls: ssl.SSLContext) -> Finding:
-    """The problem at one address, in a few words."""
+async def _probe(address: str, tls: ssl.SSLContext, refused: Finding) -> Finding:
+    """The problem at one address, in a few words; *refused* if it rejects our certificate."""
     host, _, port = address.rpartition(":")
     try:
         async with asyncio.timeout(PROBE_S):
@@ -103,7 +117,9 @@ async def _probe(address: str, tls: ssl.SSLContext) -> Finding:
         return Finding(f"no answer within {PROBE_S:.0f} s")
     except ssl.SSLCertVerificationError as error:
         if dates := out_of_date(error):
-            return Finding(*dates)
+            why, remedy = dates
+            has_expired = error.verify_code == HAS_EXPIRED
+            return Finding(why, f"{remedy}; {STOP_SERVERS_FIRST}" if has_expired else remedy)
         why = f"its certificate is not signed by the CA of this context ({error.verify_message})"
         return Finding(why, CHECK_CONTEXT)
     except ssl.SSLError as error:
@@ -113,9 +129,7 @@ async def _probe(address: str, tls: ssl.SSLContext) -> Finding:
     except OSError as error:
         return Finding(os.strerror(error.errno) if error.errno else str(error))
     if not has_answered:
-        return Finding(
-            "it rejects the certificate of this context: another CA signed it", CHECK_CONTEXT
-        )
+        return refused
     return Finding("it is reachable, but did not answer in time")
 
 

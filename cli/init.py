@@ -8,7 +8,15 @@ import click
 from click.core import ParameterSource
 
 from cli.apply import ManifestPath
-from cli.certificate_folder import authority_in, cluster_in, ensure, folder_of, misplaced, present
+from cli.certificate_folder import (
+    authority_in,
+    cluster_in,
+    ensure,
+    folder_of,
+    is_due,
+    misplaced,
+    present,
+)
 from cli.contexts import (
     CONTEXT_NAME,
     SERVERS_PER_CONTEXT_MAX,
@@ -97,6 +105,7 @@ def init(
     made = ensure(directory, authority, wanted, renew=renew)
     click.echo(f"CA of {cluster}: {directory / 'ca'} ({state_of_ca})")
     _list_certificates(directory, list(wanted), made)
+    _warn_of_dates(directory, list(wanted))
     if renews_all:
         note(FORGOTTEN_TOO)
         _warn_of_misplaced(directory)
@@ -117,6 +126,15 @@ def _list_certificates(directory: Path, wanted: list[Identity], made: list[Ident
     click.echo(
         f"{count(len(made), 'certificate')} created. Keep {directory / 'ca'} safe and offline."
     )
+
+
+def _warn_of_dates(directory: Path, wanted: list[Identity]) -> None:
+    """A kept certificate may have expired, and a new one ends with a kept CA."""
+    if due := [str(who) for who in wanted if is_due(folder_of(directory, who))]:
+        note(
+            f"warning: these certificates are not valid now, or expire soon: {', '.join(due)}\n"
+            "  → check the clock of this machine, then run the command again with --renew"
+        )
 
 
 def _warn_of_misplaced(directory: Path) -> None:

@@ -35,6 +35,17 @@ def owner_of(path: Path) -> str:
     return str(names[0].value) if names else ""
 
 
+def is_signed_by(certificate: Path, ca: Path) -> bool:
+    """Whether the CA has signed the certificate. Raises InvalidInput or OSError."""
+    from cryptography.exceptions import InvalidSignature
+
+    try:
+        read_certificate(certificate).verify_directly_issued_by(read_certificate(ca))
+    except (ValueError, TypeError, InvalidSignature):
+        return False
+    return True
+
+
 def read_ca_key(path: Path) -> "ec.EllipticCurvePrivateKey":
     """Read the CA's key file. Raises InvalidInput or OSError."""
     from cryptography.hazmat.primitives.asymmetric import ec

@@ -51,9 +51,13 @@ CLUSTER_MARK_DIGITS: Final = 12
 _MARK_KEPT: Final = re.compile(rb"mark-([0-9a-f]{12})\.ca\.orb")
 """A DNS name in a renewed CA certificate, which contains the mark of the first one."""
 
+HAS_EXPIRED: Final = 10
 _DATES: Final = {  # by OpenSSL's codes X509_V_ERR_CERT_NOT_YET_VALID and …_HAS_EXPIRED
     9: ("its certificate is not valid yet", "check the clocks of both machines"),
-    10: ("its certificate has expired", "renew it with `orbctl init --renew`, or check the clock"),
+    HAS_EXPIRED: (
+        "its certificate has expired",
+        "renew it with `orbctl init --renew`, or check the clock",
+    ),
 }
 
 _Subject = tuple[tuple[tuple[str, str], ...], ...]

@@ -42,7 +42,7 @@ class Renewal:
         """With an *owner*, such as `server:s1`, certificates of others are ignored too."""
         self._credentials = credentials
         self._clock = clock or SystemClock()
-        self._period = _period(credentials)
+        self._period = period_of(credentials)
         self._mark = _mark(credentials)
         self._untimely: object = None
         self._owners = {owner, owner_of(credentials.certificate)} if owner else set()
@@ -64,7 +64,7 @@ class Renewal:
                 log.warning("the changed certificate files cannot be used yet", why=error)
             self._refused = now
             return False
-        period = _period(self._credentials)
+        period = period_of(self._credentials)
         if self._is_valid(self._period) and not self._is_valid(period):
             self._tell_untimely(now, period)
             return False
@@ -125,7 +125,7 @@ def _mark(credentials: Credentials) -> str:
         return ""
 
 
-def _period(credentials: Credentials) -> Period:
+def period_of(credentials: Credentials) -> Period:
     """When the certificate and its CA are both valid; never, if they cannot be read."""
     try:
         found = [validity(path) for path in (credentials.certificate, credentials.ca)]

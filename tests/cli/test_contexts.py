@@ -19,6 +19,7 @@ from cli.contexts import (
 )
 from cli.main import main
 from cli.scope import Scope
+from orb import tls
 from orb.errors import InvalidInput, NotFound
 from orb.tls import Authority, Identity, addresses_of, cluster_mark
 
@@ -221,6 +222,33 @@ def test_a_ca_is_renewed_before_it_ends_and_keeps_its_name(home: Path) -> None:
     assert not Authority.load(certs / "ca").ends_too_soon
     assert cluster_mark(certs / "servers/s1/ca.pem") == mark
     assert load("prod").servers == ("10.0.0.1:7400",)
+
+
+def test_a_ca_that_a_wrong_clock_has_dated_ahead_is_renewed(
+    home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    certs, authority = home / "project" / "certs", Authority.create("prod")
+    authority.save(certs / "ca")
+    mark = cluster_mark(certs / "ca/ca.pem")
+    with monkeypatch.context() as ahead:
+        ahead.setattr(tls, "CLOCK_SLACK_MINUTES", -60)
+        authority.renewed().save(certs / "ca")
+    init = ["init", "certs", "--node", "n1"]
+    assert "are not valid now" in CliRunner().invoke(main, init).stderr
+    told = CliRunner().invoke(main, [*init, "--renew"])
+    assert (told.stdout.splitlines()[0], told.stderr) == ("CA of prod: certs/ca (renewed)", "")
+    assert cluster_mark(certs / "nodes/n1/ca.pem") == mark
+
+
+@pytest.mark.parametrize("days", [0, 20])
+def test_a_new_node_of_an_old_ca_is_told_to_renew(home: Path, days: int) -> None:
+    Authority.create("prod", days=days).save(home / "project" / "certs" / "ca")
+    init = ["init", "certs", "--node", "n1"]
+    assert CliRunner().invoke(main, init).stderr == (
+        "warning: these certificates are not valid now, or expire soon: node:n1, user:admin\n"
+        "  → check the clock of this machine, then run the command again with --renew\n"
+    )
+    assert CliRunner().invoke(main, [*init, "--renew"]).stderr == ""
 
 
 def test_contexts_are_listed_chosen_and_removed(home: Path) -> None:

@@ -17,7 +17,7 @@ from click.testing import CliRunner
 from cli.channels import PATIENCE_S, Channels
 from cli.client import Client
 from cli.contexts import Context, save
-from cli.diagnose import Causes, diagnose
+from cli.diagnose import UNTIMELY, Causes, diagnose
 from cli.main import main
 from cli.queries import LogQuery, Query
 from controlplane.raft.links import cause_of
@@ -25,6 +25,7 @@ from orb import tls
 from orb.clock import SystemClock
 from orb.errors import Unavailable
 from orb.tls import Authority, Credentials, Identity
+from orb.tls_renewal import STOP_SERVERS_FIRST
 from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import (
@@ -385,8 +386,28 @@ def test_an_expired_certificate_of_a_server_is_named_with_the_remedy(
 
     causes, told = asyncio.run(main())
     assert "its certificate has expired" in causes.message
-    assert "orbctl init --renew" in causes.remedy
-    assert told == f"its certificate has expired: {causes.remedy}"
+    remedy = "renew it with `orbctl init --renew`, or check the clock"
+    assert causes.remedy == f"{remedy}; {STOP_SERVERS_FIRST}"
+    assert told == f"its certificate has expired: {remedy}"
+
+
+@pytest.mark.slow
+async def test_a_server_that_rejects_a_certificate_of_its_own_ca_is_not_called_a_stranger(
+    tmp_path: Path,
+) -> None:
+    """It closes the connection after the handshake, as one whose clock is behind does."""
+    authority = Authority.create("late")
+    authority.issue(Identity("user", "ann"), tmp_path)
+    listening = tls.peer_contexts(authority.issue(Identity("server", "s1"), tmp_path / "s1"))[0]
+    async with await asyncio.start_server(
+        lambda _, writer: writer.close(), "127.0.0.1", ssl=listening
+    ) as serving:
+        server = f"127.0.0.1:{serving.sockets[0].getsockname()[1]}"
+        causes = await diagnose(Context(name="late", servers=(server,), certificates=tmp_path))
+    assert causes == Causes(
+        f"no server of the context 'late' can be reached\n  {server}: {UNTIMELY.why}",
+        UNTIMELY.remedy,
+    )
 
 
 @pytest.mark.slow
