@@ -117,6 +117,8 @@ class TrafficLog:
         words = line.split()
         if len(words) not in {6, 8}:
             return
+        if _has_left(words):
+            words[2:4] = b"-", b"-"
         words, expired_us = words[:6], _expired_after(words)
         backend, server = (word.decode(errors="replace") for word in words[:2])
         if backend.count(".") == 3 and _is_refused(server, status=words[2], ended=words[4]):
@@ -151,7 +153,7 @@ class TrafficLog:
         # A request that its client cancelled says nothing about the service.
         if not status.isdigit() and ended[:1] in {b"C", b"c", b"-"}:
             return
-        if not self._hear(backend.decode(), ended):
+        if not self._hear(backend.decode(), status, ended):
             return
         counts = self._counts.get(key)
         if counts is None:
@@ -167,11 +169,13 @@ class TrafficLog:
         if is_own and key[1] != NO_REVISION and self._is_warm(server.decode()):
             counts[2 + bisect_left(_BOUNDS_US, int(took))] += 1
 
-    def _hear(self, name: str, ended: bytes) -> bool:
+    def _hear(self, name: str, status: bytes, ended: bytes) -> bool:
         """Record whether the target has answered by HTTP; errors that the proxy sends in its place
         do not count. Returns False if the target never speaks HTTP: then the client used the wrong
         protocol, and the request is not a failure."""
-        if ended[1:2] in _ANSWERED:
+        # If a request breaks off, a status from 400 on may be the proxy's own in any state.
+        is_theirs = status.isdigit() and (ended[:1] == b"-" or int(status) < 400)
+        if is_theirs and ended[1:2] in _ANSWERED:
             if name not in self._spoken:
                 self._spoken |= {name}
                 self._unspoken -= {name}
@@ -221,6 +225,14 @@ class TrafficLog:
         service = service_of(backend)
         revision = self._revision(service, server)
         return None if revision is None else (service, revision)
+
+
+def _has_left(words: Sequence[bytes]) -> bool:
+    """Whether the status is the 400 that HAProxy gives to a client that has left: version 3 always,
+    2.6 at services on demand. There (`CH`) a request that is no gRPC call keeps it, because its
+    wait is the only sign of a slow task."""
+    _, _, status, _, ended, _, timeout = (*words, b"-")[:7]
+    return status == b"400" and ended[:1] == b"C" and (ended[:2] != b"CH" or timeout != b"-")
 
 
 def _expired_after(words: Sequence[bytes]) -> int | None:

@@ -141,6 +141,14 @@ def test_a_port_speaks_http_only_if_its_task_has_answered_so() -> None:
     assert [each.errors for each in log.take({})] == [1]
 
 
+@pytest.mark.parametrize("end", [b"400 900 CD--", b"400 900 PD--", b"502 900 SD--", b"- - D---"])
+def test_a_request_that_breaks_off_without_an_answer_does_not_show_http(end: bytes) -> None:
+    """The port would then wait for its clients to speak, although its server greets first."""
+    log = TrafficLog(lambda _, __: 1)
+    log.add(b"default.shop.git.2222 t1 %s 0 - 900" % end)
+    assert log.learned(frozenset()) == frozenset()
+
+
 def test_requests_are_counted_once_another_program_has_released_the_socket(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -173,17 +181,26 @@ def test_requests_are_counted_once_another_program_has_released_the_socket(
         (b"CD-- 0 1S 800000", []),
         (b"CD-- 0 - 950000", []),
         (b"CD-- 0 1M 60000000", []),
+        (b"CH-- 0 1M 60000000", []),
         (b"CC-- 0 1S 950000", []),
         (b"CD-- +1 1S 950000", []),
     ],
-    ids=["expired", "other unit", "cancelled", "no deadline", "long poll", "not sent", "moved"],
+    ids=["expired", "in us", "cancelled", "no deadline", "poll", "on demand", "not sent", "moved"],
 )
+@pytest.mark.parametrize("answer", [b"- -", b"400 950000"], ids=["no status", "HAProxy's own"])
 def test_a_call_without_an_answer_until_its_deadline_is_a_slow_error(
-    end: bytes, counted: list[tuple[int, int, tuple[int, ...]]]
+    answer: bytes, end: bytes, counted: list[tuple[int, int, tuple[int, ...]]]
 ) -> None:
     log = a_log()
-    log.add(b"default.shop.web.80 t1 - - " + end)
+    log.add(b"default.shop.web.80 t1 %s %s" % (answer, end))
     assert [(one.requests, one.errors, one.latency_ms) for one in log.take({})] == counted
+
+
+def test_the_wait_of_a_client_that_gives_up_counts_for_a_service_on_demand() -> None:
+    """The proxy ends its request, so nothing else would show that the task is slow."""
+    log = a_log()
+    log.add(b"default.shop.web.80 t1 400 950000 CH-- 0 - 950000")
+    assert log.take({}) == (Traffic(service=WEB, revision=4, requests=1, latency_ms=counts(16)),)
 
 
 def test_expired_calls_do_not_count_while_a_task_is_cold_but_begin_its_warm_up() -> None:
