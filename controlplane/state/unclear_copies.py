@@ -5,7 +5,7 @@ A replica runs on one of them, and only a person knows which data is meant.
 
 from collections.abc import Collection, Iterator
 
-from controlplane.state import last_uses, own_copies
+from controlplane.state import last_uses, own_copies, taken_over
 from controlplane.state.tables import Release, State
 from orb.ids import NodeName, ReplicaKey
 from orb.spec import AppSpec, ServiceSpec
@@ -37,7 +37,8 @@ def _why(
         for volume in new.task.local_volumes
         for node in last_uses.nodes_of_volume(state, key, new.task, volume)
     }
-    nodes = dict(_shared(state, release, key, new)) | last | own
+    shared = dict(_shared(state, release, key, new))
+    nodes = shared | last | own
     if len({*nodes.values()}) > 1:
         where = ", ".join(f"volume {volume} on {node}" for volume, node in nodes.items())
         home = next(iter(own.values()), None)
@@ -55,6 +56,14 @@ def _why(
                 f"{key.name} returns to its own copy of volume {volume} on {home}, but another "
                 f"service has since used the one on {node}. If {key.service} is to go on with that "
                 f"data, as after a rename, stop it and copy the data from {node} to {home}"
+            )
+    for volume, home in () if own else shared.items():
+        node = last.get(volume, home)
+        if node != home and volume not in in_use and not taken_over.node_of(state, key, new.task):
+            return (
+                f"{key.name} shares volume {volume} on {home} with a service of fewer replicas, "
+                f"but the last replica {key.number} had its own copy on {node}. That data "
+                "stays there unused: after a rename, take from it what you need"
             )
     return ""
 

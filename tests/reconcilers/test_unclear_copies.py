@@ -111,3 +111,18 @@ def test_a_rename_that_adds_the_volume_of_a_single_replica_gets_a_warning(*, is_
     )
     assert warnings_of(disks, db=Version("x"), web=Version("xy", 2)) == [warning]
     assert nodes_of(disks, "web") == [["n1"], ["n1" if is_down else "-"]]
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+def test_a_rename_beside_a_new_single_user_warns_if_it_leaves_a_copy(*, is_down: bool) -> None:
+    disks = with_y_apart()
+    if is_down:
+        disks.release(20)
+    warning = (
+        "warning: web/2 shares volume y on n1 with a service of fewer replicas, but the last "
+        "replica 2 had its own copy on n2. That data stays there unused: after a rename, take "
+        "from it what you need"
+    )
+    told = warnings_of(disks, db=Version("y"), web=Version("y", 2))
+    assert [line for line in told if "web/2" in line] == [warning] * is_down
+    assert nodes_of(disks, "web") == [["n1"], ["n1" if is_down else "n2"]]
