@@ -35,6 +35,10 @@ class PathsToMake:
             return cls(are_all=True)  # no other node can have the path
         if task.node in bound_paths.nodes_with_paths(state, task.replica, state.spec_of(task)):
             return cls(are_all=True)
+        own = bound_paths.node_with_copies(state, replica)
+        is_found = any((own, path) in replica.found_paths for path in replica.local_paths)
+        if is_found and own != task.node and own in state.nodes:
+            return cls(are_all=False)  # it would start with the copy of another replica
         search = _Search(state, task)
         ruled_out = {path for path in paths if search.has_asked_all(path)}
         each = {path for path in ruled_out if not search.has_found(path)}

@@ -13,6 +13,7 @@ from controlplane.state import (
     externals,
     finishing,
     indexes,
+    left_folders,
     objections,
     own_copies,
     releases,
@@ -175,6 +176,7 @@ def delete(state: State, stamp: Stamp, command: DeleteApp) -> Answer:
     names = state.services_of_app.get(app.key, ())
     services = [state.services[ServiceKey(*app.key, name)] for name in names]
     own_copies.note(state, services)
+    left_folders.remember(state, app.key, services)
     told = sum(releases.drop(state, stamp, one, "the app was deleted") for one in services)
     indexes.tie(state, app.key)
     del state.apps[app.key]

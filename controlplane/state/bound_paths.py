@@ -10,6 +10,7 @@ from itertools import compress
 from typing import Final
 
 from controlplane.state import colocation
+from controlplane.state.left_data import folders_left
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Replica, State, Task
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
@@ -120,7 +121,8 @@ def own_node(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
     """The node with the replica's own copy of a folder to which it writes or has written, if it can
     run there. Other nodes may have that folder too, with the content of other replicas."""
     replica = state.replicas[key]
-    node = state.nodes.get(replica.bound) if replica.local_paths and replica.bound else None
+    name = node_with_copies(state, replica)
+    node = state.nodes.get(name) if name else None
     if node is None or not own_paths(state, replica, spec):
         return None
     tied = (state.replicas.get(other) for other in colocation.group(state, key))
@@ -133,6 +135,14 @@ def own_node(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
         return None  # it refuses the replica, as with a full disk
     is_free = suits and fits and not is_filled_by_siblings(state, key, spec, node.name)
     return node.name if is_free else None
+
+
+def node_with_copies(state: State, replica: Replica) -> NodeName | None:
+    """Where a replica with separate copies of folders last ran, also before its app was deleted.
+    That node does not count as *bound*, which would create a folder that a person has moved."""
+    if not replica.local_paths:
+        return None
+    return replica.bound or folders_left(state, replica.key)[0]
 
 
 def own_paths(state: State, replica: Replica, spec: TaskSpec) -> frozenset[str]:

@@ -9,6 +9,8 @@ from orb.spec import TaskSpec
 
 OTHERS_KEEP_NODES_RULES: Final = 3
 """Since these rules, a replica without recorded data does not get the node of another replica."""
+FOLDERS: Final = "bound:"
+"""Begins the record of a bound folder: `bound:default.shop.web/1 /srv/data`."""
 
 
 def nodes_with(state: State, data: str) -> list[NodeName]:
@@ -62,3 +64,19 @@ def node_with_unnamed(state: State, key: ReplicaKey, folders: tuple[str, ...]) -
     wanted = {f"{replica} {folder}" for folder in folders}
     there = nodes_with(state, replica)
     return next((name for name in there if wanted <= {*state.nodes[name].left}), None)
+
+
+def folders_key(key: ReplicaKey) -> str:
+    """The first word in the records of a replica's bound folders."""
+    return f"{FOLDERS}{'.'.join(key.owner)}/{key.number}"
+
+
+def folders_left(state: State, key: ReplicaKey) -> tuple[NodeName | None, tuple[str, ...]]:
+    """Where the replica had its own copies of bound folders when its app was deleted, and their
+    paths. Only if its service has returned with the app: another may have gone on with the data."""
+    word = folders_key(key)
+    for name in nodes_with(state, word):
+        if state.services[key.owner].created_at == state.apps[key.owner.owner].created_at:
+            found = (one.partition(" ") for one in state.nodes[name].left)
+            return name, tuple(path for data, _, path in found if data == word)
+    return None, ()

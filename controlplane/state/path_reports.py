@@ -96,7 +96,9 @@ def _running(state: State, replica: Replica, task: Task) -> Replica:
     """The replica once the task runs with its paths. What it has written must outlast its tasks:
     a later revision may only read."""
     if replica.bound != task.node:
-        replica = replace(replica, bound=task.node, written_paths=())
+        is_back = bound_paths.node_with_copies(state, replica) == task.node
+        kept = replica.written_paths if is_back else ()
+        replica = replace(replica, bound=task.node, written_paths=kept)
     if not replica.local_paths:
         return replica
     written = bound_paths.own_paths(state, replica, state.spec_of(task))

@@ -9,6 +9,7 @@ from controlplane.state import (
     homes,
     indexes,
     last_uses,
+    left_folders,
     own_copies,
     taken_over,
 )
@@ -71,7 +72,7 @@ def occupy(state: State, key: ReplicaKey, home: NodeName | None, *, is_restart: 
     precedence over *home*, where another app left data, except for a global service."""
     old = state.replicas.get(key)
     is_own = state.rules < homes.OTHER_APPS_RULES or state.services[key.owner].spec.is_global
-    replica = old or Replica(key=key, home=home if is_own else None)
+    replica = old or left_folders.restored(state, Replica(key=key, home=home if is_own else None))
     newest = state.services[key.owner].spec.task
     if replica.home is None and state.ties:
         taken = taken_over.node_of(state, key, newest) if old is None else None

@@ -1,0 +1,92 @@
+"""A replica returns to its own copy of a bound folder after `down` and `apply`."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.commands import DeleteApp
+from orb.ids import AppKey
+from orb.lifecycle import ReleaseStatus
+from orb.spec import Placement, ServiceSpec
+from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_several_folders import READ_ONLY, release, web
+from tests.reconcilers.test_shared_folders import DATA, MORE, without_paths
+
+DONE = ReleaseStatus.DONE
+
+
+def down(toy: Real) -> None:
+    toy.do(DeleteApp(app=AppKey("default", "shop")))
+    toy.run(10)
+
+
+def deleted(*counts: int) -> tuple[Real, set[tuple[str | None, str]]]:
+    """The first replica had its folder on n3, and a second one on n2."""
+    toy = Real(nodes=3)
+    having = without_paths(toy)
+    for count in counts or (1, 2, 1):
+        release(toy, web(count, DATA))
+    assert (toy.where("web/1"), having) == (["n3"], {("n3", DATA.source), ("n2", DATA.source)})
+    down(toy)
+    return toy, having
+
+
+def on(node: str, spec: ServiceSpec) -> ServiceSpec:
+    placement = Placement(constraints=(f"node.name == {node}",))
+    return replace(spec, task=replace(spec.task, placement=placement))
+
+
+@pytest.mark.parametrize("before", [(1, 2), (1, 2, 1)])
+@pytest.mark.parametrize("count", [1, 2])
+def test_each_replica_returns_to_its_copy(before: tuple[int, ...], count: int) -> None:
+    toy, _ = deleted(*before)
+    assert release(toy, web(count, DATA)) is DONE
+    assert [toy.where("web/1"), toy.where("web/2")] == [["n3"], ["n2"] * (count - 1)]
+
+
+@pytest.mark.parametrize("is_read_only", [False, True])
+def test_it_stays_there_in_later_releases_and_after_another_down(*, is_read_only: bool) -> None:
+    toy, _ = deleted()
+    for image in ("web:2", "web:3", "", "web:4"):
+        if image:
+            status = release(toy, web(1, READ_ONLY if is_read_only else DATA, image=image))
+            assert (status, toy.where("web/1")) == (DONE, ["n3"])
+        else:
+            down(toy)
+
+
+def test_a_down_before_it_has_started_again_does_not_lose_its_node() -> None:
+    toy, _ = deleted()
+    toy.deaf.append("n3")
+    toy.apply_app(web(1, DATA))
+    toy.run(2)
+    toy.deaf.clear()
+    down(toy)
+    assert (release(toy, web(1, DATA)), toy.where("web/1")) == (DONE, ["n3"])
+
+
+def test_it_returns_there_with_a_new_folder() -> None:
+    toy, _ = deleted()
+    assert (release(toy, web(1, DATA, MORE)), toy.where("web/1")) == (DONE, ["n3"])
+
+
+def test_a_copy_that_a_person_has_removed_is_not_created_again() -> None:
+    toy, having = deleted()
+    having.remove(("n3", DATA.source))
+    assert (release(toy, web(1, DATA)), having) == (DONE, {("n2", DATA.source)})
+
+
+def test_a_constraint_takes_it_to_a_node_without_the_folder() -> None:
+    toy, _ = deleted()
+    assert (release(toy, on("n1", web(1, DATA))), toy.where("web/1")) == (DONE, ["n1"])
+
+
+@pytest.mark.parametrize("is_deleted_again", [False, True])
+def test_its_copy_no_longer_counts_once_the_app_has_run_without_it(
+    *, is_deleted_again: bool
+) -> None:
+    toy, _ = deleted()
+    release(toy, on("n2", replace(web(1, DATA), name="site")))
+    if is_deleted_again:
+        down(toy)
+    assert (release(toy, web(1, DATA)), toy.where("web/1")) == (DONE, ["n2"])
