@@ -1,5 +1,7 @@
 """Records in replicas what agents report about the paths that their tasks bind."""
 
+from collections.abc import Iterator
+from collections.abc import Set as AbstractSet
 from dataclasses import replace
 from itertools import takewhile
 from typing import Final
@@ -10,13 +12,16 @@ from controlplane.state.replicas import LACKING_NODES_MAX, has_only_looked
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Replica, State, Task
 from orb.host_paths import is_a_file
-from orb.ids import NodeName, ReplicaKey
+from orb.ids import NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import TaskState
 from orb.spec import MountKind
 from orb.work import MESSAGE_CHARACTERS_MAX, Report
 
 NOTES_EACH_PATH_RULES: Final = 3
 """Since these rules, a replica records which of its paths a node has created, has or lacks."""
+SHARING_MAX: Final = 50
+"""Replicas of another service with the same path that a report compares: those with the lowest
+numbers. For the others, only what their own service has found tells of separate copies."""
 _CREATED: Final = "folder.created"
 
 
@@ -58,8 +63,19 @@ def note(state: State, task: Task, report: Report) -> None:
         replica = replace(replica, made_paths=made)
     if replica != old:
         indexes.put_replica(state, replica)
-    if is_detailed and (missing := {*report.made_paths, *report.missing_paths}):
+    if is_detailed:
+        _note_copies(state, task, report, old)
+
+
+def _note_copies(state: State, task: Task, report: Report, old: Replica) -> None:
+    """Mark the folders of which nodes have separate copies. *old* is the replica as it was."""
+    replica = state.replicas[task.replica]
+    if missing := {*report.made_paths, *report.missing_paths}:
         _note_local(state, task, missing)
+    if replica.made_paths != old.made_paths:
+        _note_for_others(state, task, {*report.made_paths})
+    if replica.bound != old.bound:
+        _note_from_others(state, task)
 
 
 def tell(state: State, stamp: Stamp, before: Task, task: Task, report: Report) -> None:
@@ -122,6 +138,36 @@ def _note_local(state: State, task: Task, missing: set[str]) -> None:
             _add_local(state, other, its)
             local |= its
     _add_local(state, state.replicas[task.replica], local)
+
+
+def _note_for_others(state: State, task: Task, made: set[str]) -> None:
+    """Mark the paths that the task has *made* for other services that have them on another node.
+    Their next tasks would find the empty folder."""
+    for other in _sharing(state, task, made):
+        is_known = made <= {*other.local_paths} or state.services[other.key.owner].spec.is_global
+        if not is_known:
+            _add_local(state, other, made & _elsewhere(state, other, task.node))
+
+
+def _note_from_others(state: State, task: Task) -> None:
+    """Mark the paths of the task that several nodes have created for it and for other services."""
+    if state.services[task.replica.owner].spec.is_global:
+        return
+    replica, paths = state.replicas[task.replica], bound_paths.created(state.spec_of(task))
+    users = (replica, *_sharing(state, task, paths))
+    makers = bound_paths.by_path(pair for one in users for pair in one.made_paths)
+    _add_local(state, replica, {path for path in paths if len(makers.get(path, ())) > 1})
+
+
+def _sharing(state: State, task: Task, paths: AbstractSet[str]) -> Iterator[Replica]:
+    """The replicas of the app's other services that bind one of the paths."""
+    app = task.replica.owner.owner
+    for name in state.services_of_app[app] if paths else ():
+        service = state.services[ServiceKey(*app, name)]
+        binds = not paths.isdisjoint(bound_paths.created(service.spec.task))
+        if binds and name != task.replica.service:
+            keys = (ReplicaKey(*service.key, n) for n in range(1, SHARING_MAX + 1))
+            yield from filter(None, map(state.replicas.get, keys))
 
 
 def _elsewhere(state: State, replica: Replica, node: NodeName | None) -> set[str]:

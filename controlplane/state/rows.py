@@ -157,7 +157,8 @@ class Replica:
     """The paths that the last node in *lacks* has reported as missing. Since rules 3."""
     local_paths: tuple[str, ...] = ()
     """Bound folders that were missing on the node of one replica while another replica had them: so
-    nodes do not share their content. Since rules 3."""
+    nodes do not share their content. Other services of the app count if they created the folder.
+    Since rules 3."""
     written_paths: tuple[str, ...] = ()
     """Those of *local_paths* to which it has written on the node *bound*. Since rules 3."""
 

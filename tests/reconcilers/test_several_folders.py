@@ -8,7 +8,7 @@ from controlplane.scheduler import schedule
 from controlplane.state.commands import Applied, ApplyApp, RegisterNode
 from orb.ids import NodeName
 from orb.lifecycle import Availability, ReleaseStatus
-from orb.spec import Mount, Placement, Port, PublishMode, ServiceSpec, UpdateConfig
+from orb.spec import Mode, Mount, Placement, Port, PublishMode, ServiceSpec, UpdateConfig
 from tests.factories import a_service_spec, a_task_spec, an_app_spec, some_facts, some_resources
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_shared_folders import DATA, MORE, NEVER, STOP_FIRST, without_paths
@@ -273,3 +273,23 @@ def test_an_event_names_the_node_that_creates_a_folder_in_a_large_cluster() -> N
     without_paths(toy).add(("n9", DATA.source))
     release(toy, web(1, DATA))
     assert created(toy) == [f"created empty on {toy.where('web/1')[0]} for web/1: /srv/data"]
+
+
+@pytest.mark.parametrize(
+    ("mode", "is_first"), [(Mode.GLOBAL, True), (Mode.GLOBAL, False), (Mode.REPLICATED, True)]
+)
+def test_a_replica_keeps_its_copy_if_another_service_creates_the_folder_elsewhere(
+    mode: Mode, *, is_first: bool
+) -> None:
+    toy = Real(nodes=3)
+    without_paths(toy)
+    apart = Placement(constraints=("node.name == n1",) * (mode is Mode.REPLICATED))
+    reader = replace(
+        a_service_spec("backup", replicas=1, mounts=(READ_ONLY,), placement=apart), mode=mode
+    )
+    if is_first:
+        release(toy, web(1, DATA))
+    release(toy, web(1, DATA), reader)
+    before = toy.where("web/1")
+    assert release(toy, web(1, DATA, image="web:2"), reader) is ReleaseStatus.DONE
+    assert toy.where("web/1") == before
