@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 
+from controlplane.reconcilers.named_data import next_home
 from controlplane.reconcilers.replica_tasks import Place, is_over, runs_once
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
@@ -24,22 +25,31 @@ def grows(survey: Survey, place: Place, revision: int) -> bool:
 
 
 def one_per_node(survey: Survey, places: Iterable[Place]) -> Iterator[Place]:
-    """The replicas to update in this pass. Of those that stop first and grow, each has counted on
-    the same free room: the next pass checks the others again."""
+    """The replicas to update in this pass. Of those that stop first and grow or move, each has
+    counted on the same free room: the next pass checks the others again."""
     used: dict[NodeName, None] = {}
     for place in places:
-        if place.service.stops_first and grows(survey, place, place.service.revision):
-            nodes = {task.node: None for task in place.wanted if task.node}
-            if not nodes and (last := _last_placed(survey, place)) is not None and last.node:
-                nodes = {last.node: None}
-            if not used.keys().isdisjoint(nodes):
-                continue
-            used.update(nodes)
-        yield place
+        nodes = _where_it_needs_more(survey, place) if place.service.stops_first else []
+        if used.keys().isdisjoint(nodes):
+            used.update(dict.fromkeys(nodes))
+            yield place
+
+
+def _where_it_needs_more(survey: Survey, place: Place) -> list[NodeName]:
+    """The named volume's node to which its update moves it; else its own, if it grows."""
+    nodes = [task.node for task in place.wanted if task.node]
+    home = next_home(survey, place)
+    if home is not None and home not in nodes:
+        return [home]
+    if not grows(survey, place, place.service.revision):
+        return []
+    last = None if nodes else _last_placed(survey, place)
+    return [last.node] if last is not None and last.node else nodes
 
 
 def between_tasks(survey: Survey, node: NodeName) -> Sequence[Place]:
-    """The replicas whose last task was on the node, and whose next one has no node yet."""
+    """The replicas whose last task was on the node, or that a named volume leads there, and whose
+    next task has no node yet."""
     if not survey.between_tasks:
         survey.between_tasks.update((name, []) for name in survey.state.nodes)
         for place in chain.from_iterable(survey.kept.values()):
@@ -48,6 +58,9 @@ def between_tasks(survey: Survey, node: NodeName) -> Sequence[Place]:
                 is_placed = any(task.node for task in place.wanted)
                 if not is_placed and (place.wanted or not is_over(place, survey.now)):
                     survey.between_tasks[last.node].append(place)
+                    home = place.replica.home or next_home(survey, place)
+                    if home != last.node and home in survey.between_tasks:
+                        survey.between_tasks[home].append(place)
     return survey.between_tasks[node]
 
 

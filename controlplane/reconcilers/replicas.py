@@ -5,7 +5,6 @@ from typing import Final
 
 from controlplane.reconcilers.dependencies import is_opening, starts_no_tasks
 from controlplane.reconcilers.drain import is_awaited
-from controlplane.reconcilers.named_data import by_home
 from controlplane.reconcilers.replica_tasks import Place, is_over, place_of
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import CreateTasks, StopTasks
@@ -33,7 +32,7 @@ def _untried_numbers(survey: Survey) -> Iterator[CreateTasks]:
         if not service.opened or is_opening(survey, service) or starts_no_tasks(survey, service):
             continue
         for revision, its in _by_revision(survey, service, numbers).items():
-            for home, some in by_home(survey, service, revision, its).items():
+            for home, some in survey.named_homes.by_home(service, revision, its).items():
                 yield CreateTasks(
                     service=key,
                     revision=revision,

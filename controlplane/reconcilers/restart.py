@@ -7,7 +7,7 @@ from typing import Final
 from controlplane.reconcilers.dependencies import is_opening, starts_no_tasks
 from controlplane.reconcilers.failing import gets_another_try
 from controlplane.reconcilers.lost_room import lost_room
-from controlplane.reconcilers.named_data import home_for
+from controlplane.reconcilers.named_data import home_for, old_while_apart
 from controlplane.reconcilers.replica_tasks import (
     Place,
     creation,
@@ -66,8 +66,9 @@ def _restarts(survey: Survey) -> Iterator[CreateTasks]:
         avoid = nodes_to_avoid(survey, place)
         if survey.now < next_try_at(place) and not _lacked_only_a_path(survey, place, avoid):
             continue
-        made = creation(place, *_reason(place), avoid=avoid, is_restart=_is_restart(place))
-        yield replace(made, home=home_for(survey, place))
+        part = old_while_apart(survey, place)
+        made = creation(part, *_reason(part), avoid=avoid, is_restart=_is_restart(part))
+        yield replace(made, home=home_for(survey, part))
 
 
 def _is_restart(place: Place) -> bool:

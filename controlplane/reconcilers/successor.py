@@ -7,7 +7,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from controlplane.reconcilers.growing import between_tasks, claims, grows, joiners_between_tasks
-from controlplane.reconcilers.named_data import next_home
+from controlplane.reconcilers.named_data import next_home, why_leader_is_elsewhere
 from controlplane.reconcilers.recovery_wait import why_recovery_holds
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.split_data import (
@@ -115,7 +115,7 @@ class Successor:
             if other.replica.key not in known
             if survey.suitability.suits(other.service.spec.task.placement, home)
             if (other.replica.home or next_home(survey, other)) in {None, home}
-            if takes(survey.state, node, other.replica.key)
+            if takes(survey.state, node, other.replica.key) or next_home(survey, other) == home
         )
         return (*self.planned, *returning)
 
@@ -147,11 +147,15 @@ class Successor:
     @cached_property
     def why_data_is_apart(self) -> str:
         """Why no node has the data of all its volumes; empty if one has."""
-        if self.home is None or self.place.service.spec.is_global:
+        is_newest = self.revision == self.place.service.revision
+        if is_newest and (why := why_leader_is_elsewhere(self.survey, self.place)):
+            return why
+        home = self.only_node
+        if home is None or self.place.service.spec.is_global:
             return ""
         why = why_it_cannot_join(self.survey.state, self.place, self.revision)
-        why = why or why_data_is_apart(self.survey, self.place, self.revision, self.home)
-        return why or why_it_cannot_leave(self.survey.state, self.place, self.home)
+        why = why or why_data_is_apart(self.survey, self.place, self.revision, home)
+        return why or why_it_cannot_leave(self.survey.state, self.place, home)
 
     @property
     def objection(self) -> str:
@@ -190,10 +194,13 @@ class Successor:
         return ""
 
     def may_use(self, node: Node) -> bool:
-        """Whether the node takes tasks of the replica. A closed one does if it has their data."""
+        """Whether the node takes tasks of the replica. A closed one does if it has their data,
+        unless it would refuse a sidecar that comes along."""
         state = self.survey.state
         if node.name == self.next_home and keeps_data_users(state, node):
-            return True
+            coming = (task.replica for task, _ in self.followers if task.node != node.name)
+            if all(self.survey.named_homes.of_next_task(key) == node.name for key in coming):
+                return True
         return takes(state, node, self.key, self.going)
 
     def why_unsuitable(self, node: Node) -> str:

@@ -12,6 +12,7 @@ from controlplane.reconcilers.replica_tasks import Place, needs_no_more, place
 from controlplane.reconcilers.returning import has_finished_with, replaces_beside_old, returns_to
 from controlplane.reconcilers.sweep import SweepResult, sweep
 from controlplane.reconcilers.task_survey import TaskSurvey
+from controlplane.scheduler.named_homes import NamedHomes
 from controlplane.state import homes
 from controlplane.state.cordons import takes
 from controlplane.state.former_revisions import (
@@ -23,7 +24,6 @@ from controlplane.state.former_revisions import (
     spec_before,
     status_for,
 )
-from controlplane.state.other_apps import OtherApps
 from controlplane.state.shares import is_in_steps
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Release, Replica, Service, SpecKey, State, Task
@@ -59,8 +59,6 @@ class Survey(TaskSurvey):
     """Caches for which revisions a node has room, if their replicas may run on any node."""
     between_tasks: dict[NodeName, list[Place]] = field(default_factory=dict)
     """Caches the replicas that wait for their next task, by the node of their last one."""
-    named_homes: dict[ServiceKey, Mapping[int, NodeName]] = field(default_factory=dict)
-    """Caches where other apps have the data of a service's replicas, by number."""
     taken_room: dict[AppKey, tuple[Service, str] | None] = field(default_factory=dict)
     """Caches which service of a release keeps a replica down, and how."""
     _exchanges: dict[AppKey, Mapping[ServiceKey, int]] = field(default_factory=dict)
@@ -74,9 +72,9 @@ class Survey(TaskSurvey):
         return DataMoves(self.state, self.data_users)
 
     @cached_property
-    def other_apps(self) -> OtherApps:
+    def named_homes(self) -> NamedHomes:
         """Where other apps have data in volumes with explicit names."""
-        return OtherApps(self.state, self.suitability)
+        return NamedHomes(self.state, self.suitability)
 
     @cached_property
     def swept(self) -> SweepResult:

@@ -21,6 +21,7 @@ from controlplane.scheduler.data_nodes import (
     node_of_sharers,
     node_of_successor,
 )
+from controlplane.scheduler.named_homes import NamedHomes
 from controlplane.scheduler.placement_request import Demands, HostPort, PlacementRequest
 from controlplane.scheduler.waiting_joiners import display_name, why_it_waits, why_not_there
 from controlplane.state import colocation
@@ -62,6 +63,7 @@ class Units:
 
     state: State
     demands: Demands
+    named: NamedHomes
     requests: list[PlacementRequest] = field(default_factory=list)
     """One for each unit, and for each task that must wait."""
     _unit_of: dict[ReplicaKey, PlacementRequest] = field(default_factory=dict)
@@ -221,7 +223,12 @@ class Units:
                     f"goes where the data of {display_name(member)} lies",
                 )
                 return
-        request.preferred_node = node_of_old_sidecars(self.state, key)
+        sidecar, home = self.named.of_sidecars(key) or (None, None)
+        if sidecar is not None and _updates_running_task(self.state, task):
+            request.home, request.moves_as_a_whole = home, True
+            request.home_reason = f"goes where the data of {display_name(sidecar)} lies"
+        else:
+            request.preferred_node = node_of_old_sidecars(self.state, key) or home
 
     def finish(self) -> list[PlacementRequest]:
         """All requirements, including those of tasks that are still to come."""
@@ -259,6 +266,12 @@ class Units:
             is_kept = key.number <= self.state.services[key.owner].spec.replicas
             if living and is_kept and key not in inside and not any(t.wanted for t in living):
                 yield request_of_next_task(self.state, self.demands, key)
+
+
+def _updates_running_task(state: State, task: Task) -> bool:
+    """Whether a task of an older revision serves while this one waits."""
+    others = state.tasks_in(task.replica)
+    return any(one.wanted and one.ready and one.revision < task.revision for one in others)
 
 
 def _conflict_in_unit(unit: PlacementRequest, request: PlacementRequest) -> str:
@@ -329,7 +342,9 @@ def as_it_served(state: State, demands: Demands, unit: PlacementRequest) -> Plac
 def one_by_one(state: State, unit: PlacementRequest) -> Iterator[PlacementRequest]:
     """The tasks that may go to the home of their unit without the others: the first one, and those
     of replicas that are down and follow none."""
-    yield replace(unit, demand=unit.own_demand or unit.demand, companions=[], companion_tasks=[])
+    if not unit.moves_as_a_whole:
+        own = unit.own_demand or unit.demand
+        yield replace(unit, demand=own, companions=[], companion_tasks=[])
     for each in unit.companions:
         is_waiting = bool(each.tasks) and each.is_down
         if is_waiting and each.replica and not colocation.leaders(state, each.replica):

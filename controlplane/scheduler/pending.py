@@ -8,6 +8,7 @@ from controlplane.scheduler import affinity
 from controlplane.scheduler.absent_globals import AbsentGlobals
 from controlplane.scheduler.anonymous_data import AnonymousData, preferring
 from controlplane.scheduler.awaited_paths import AwaitedPath, Users, awaited_path
+from controlplane.scheduler.named_homes import NamedHomes
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.preempt import room_being_made
 from controlplane.scheduler.split_volumes import why_it_waits
@@ -35,7 +36,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
     copies: dict[ReplicaKey, int] = {}
     absent, anonymous = AbsentGlobals(state), AnonymousData(state)
     users = cache(partial(bound_paths.nodes_using, state))
-    others = OtherApps(state, Suitability(state.nodes))
+    named = NamedHomes(state, Suitability(state.nodes))
     for name in sorted(state.unplaced):
         task = state.tasks[name]
         if task.wanted:
@@ -45,7 +46,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             if len(state.tasks_of_replica[task.replica]) > 1:
                 siblings, returns = _siblings(state, task), affinity.has_served(state, task.replica)
                 copies[task.replica] = copies.get(task.replica, 0) + 1
-            home, stays = _home(state, task, others), cordoned_home(state, task.replica)
+            home, stays = _home(state, task, named.other_apps), cordoned_home(state, task.replica)
             gives_way = absent.why_it_waits(task, home) if home else ""
             if why := why_it_waits(state, task, home) or why_global_waits(state, task) or gives_way:
                 siblings = siblings[0], why
@@ -83,7 +84,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
                     found[key] = request
             request.tasks.append(name)
     _find_new_services(state, found.values(), copies)
-    return [*found.values(), *(_units(state, demands, tied) if tied else ())]
+    return [*found.values(), *(_units(state, demands, named, tied) if tied else ())]
 
 
 def _home(state: State, task: Task, others: OtherApps) -> NodeName | None:
@@ -119,13 +120,13 @@ def _paths(
 
 
 def _units(
-    state: State, demands: Demands, tied: list[tuple[Task, PlacementRequest]]
+    state: State, demands: Demands, named: NamedHomes, tied: list[tuple[Task, PlacementRequest]]
 ) -> list[PlacementRequest]:
     """The units of pending tasks that must be with others; those that are followed come first, and
     those that a release removes last: the others must not wait for them. A replica that is down
     leads its unit, because the first task is the first to be placed alone. Otherwise one with
     the newest revision does: a rollout replaces the next outdated task only once that one runs."""
-    units = affinity.Units(state, demands)
+    units = affinity.Units(state, demands, named)
 
     def order(each: tuple[Task, PlacementRequest]) -> tuple[bool, int, bool, bool, TaskId]:
         task, request = each

@@ -82,6 +82,8 @@ class PlacementRequest:
     """The replica, if it must be together with others."""
     home_reason: str = ""
     """Why it has a home, if not because of its own data."""
+    moves_as_a_whole: bool = False
+    """Whether its task must not go to *home* alone: the old one keeps its sidecars running."""
     companion_tasks: list[TaskId] = field(default_factory=list)
     """Tasks of other replicas that go to the same node, in this order."""
     companions: list["PlacementRequest"] = field(default_factory=list)

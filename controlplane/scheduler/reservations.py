@@ -18,6 +18,7 @@ from controlplane.scheduler.affinity import (
 )
 from controlplane.scheduler.data_nodes import closest_data_node, data_node
 from controlplane.scheduler.filters import admitted, meets_placement
+from controlplane.scheduler.named_homes import arrivals
 from controlplane.scheduler.own_data import is_spared
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.room import Room
@@ -209,7 +210,9 @@ def _is_updated(service: Service, last: Task) -> bool:
 
 def coming(state: State, demands: Demands) -> Coming:
     """The missing tasks of replicas and units that have a node, with the possible nodes."""
-    found = {key: _kept_on(state, demands, key, [node]) for key, node in _returning(state)}
+    between = list(_between_tasks(state))
+    returning = ((key, _node_of_next_task(state, key)) for key in between)
+    found = {key: _kept_on(state, demands, key, [node]) for key, node in returning if node}
     of_units = _Homes({}, {})
     for app, ties in state.ties.items():
         for name, count in ties.counts.items():
@@ -218,6 +221,8 @@ def coming(state: State, demands: Demands) -> Coming:
                 nodes = list(dict.fromkeys(_where_it_comes(state, ties, key, of_units)))
                 if nodes:
                     found[key] = _kept_on(state, demands, key, nodes)
+    for key, node in arrivals(state, between):
+        found[key] = {**found.get(key, {}), **_kept_on(state, demands, key, [node])}
     return found
 
 
@@ -256,17 +261,15 @@ def _may_fit(state: State, key: ReplicaKey, priority: int, spec: TaskSpec, name:
     return spec.reservations.fits(node.facts.capacity - sum(staying.values(), Resources()))
 
 
-def _returning(state: State) -> Iterator[tuple[ReplicaKey, NodeName]]:
-    """Replicas between two tasks, in an update or after a failure, and where they return to. If a
-    task that waits took their place meanwhile, a service would end that had served."""
+def _between_tasks(state: State) -> Iterator[ReplicaKey]:
+    """Replicas between two tasks, in an update or after a failure. If a task that waits took their
+    place meanwhile, a service would end that had served."""
     for key, tasks in state.tasks_of_replica.items():
         last = state.tasks[next(reversed(tasks))]
         is_wanted = last.desired is RUN and last.state not in TERMINAL
         if is_wanted and (last.node is not None or len(tasks) == 1):
             continue  # nearly all; this loop runs in each pass
-        node = _node_of_next_task(state, key)
-        if node is not None:
-            yield key, node
+        yield key
 
 
 def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:

@@ -170,7 +170,8 @@ def test_a_waiting_task_of_an_ended_release_creates_no_empty_copy(
     toy.stops_slowly = True
     apply_all(toy, "blog", having("web", PGDATA))
     toy.run(1)
-    apply_all(toy, "wiki", on("n2", a_service_spec("filler", replicas=1, needs=free)))
+    filler = a_service_spec("filler", replicas=1, needs=free, priority=Priority.HIGH)
+    apply_all(toy, "wiki", on("n2", filler))
     toy.run(20)
     assert toy.where("web/1") == ["-"]
 

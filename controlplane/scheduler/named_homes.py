@@ -1,0 +1,108 @@
+"""Finds the node where another app has data in a volume with an explicit name.
+
+A volume with `name: pgdata` is the same for all apps. After an app was renamed, or when one takes
+over the database of another, the replica must start where the data is: on any other node, its
+engine would create an empty volume of that name.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from controlplane.scheduler.data_nodes import data_node, home_of_group
+from controlplane.state import colocation, last_uses
+from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.homes import OTHER_APPS_RULES, named_data
+from controlplane.state.left_data import creates_named_volume
+from controlplane.state.other_apps import OtherApps
+from controlplane.state.suitability import Suitability
+from controlplane.state.tables import Service, State
+from orb.ids import NodeName, ReplicaKey, ServiceKey
+from orb.lifecycle import Desired
+
+
+class NamedHomes:
+    """Searches one state, and caches the results for one pass."""
+
+    def __init__(self, state: State, suitability: Suitability) -> None:
+        self._state, self._suitability = state, suitability
+        self.other_apps = OtherApps(state, suitability)
+        self._of_service: dict[ServiceKey, Mapping[int, NodeName]] = {}
+
+    def by_home(
+        self, service: Service, revision: int, numbers: Sequence[int]
+    ) -> dict[NodeName | None, list[int]]:
+        """The new replicas by the node with their data, or with that of a service with which they
+        share a volume: the first to start decides for both. None for those without data of other
+        apps."""
+        if self._state.rules < OTHER_APPS_RULES or service.spec.is_global:
+            return {None: list(numbers)}
+        own = self._homes(service, revision, numbers)
+        of_sharers = self._homes_of_sharers(service) if revision == service.revision else []
+        found: dict[NodeName | None, list[int]] = {}
+        for number in numbers:
+            nodes = (homes[number] for homes in of_sharers if number in homes)
+            allowed = (node for node in nodes if self._may_follow(service, number, node))
+            found.setdefault(own.get(number) or next(allowed, None), []).append(number)
+        return found
+
+    def of_next_task(self, key: ReplicaKey) -> NodeName | None:
+        """The home that a replica without one gets with its first task of the newest revision."""
+        replica, service = self._state.replicas.get(key), self._state.services[key.owner]
+        if replica is None or replica.home is not None:
+            return None
+        (home,) = self.by_home(service, service.revision, (key.number,))
+        return home
+
+    def of_sidecars(self, key: ReplicaKey) -> tuple[ReplicaKey, NodeName] | None:
+        """The first of its sidecars that will get a home, with that node."""
+        state = self._state
+        for one in colocation.all_followers(state, [key]):
+            is_own = one.number == key.number and not is_outgoing(state, one.owner)
+            if is_own and data_node(state, one) is None and (home := self.of_next_task(one)):
+                return one, home
+        return None
+
+    def _homes_of_sharers(self, service: Service) -> list[Mapping[int, NodeName]]:
+        """`_homes` of the services that share data with it, and would create such a volume."""
+        state, known = self._state, self._of_service
+        sharing = colocation.sharing(state, ReplicaKey(*service.key, 1))
+        keys = [one.owner for one in sharing if one.number == 1]
+        for other in (state.services[key] for key in keys if key not in known):
+            count = other.spec.replicas if creates_named_volume(other.spec.task) else 0
+            numbers = [one for one in range(1, count + 1) if not _has_own_data(state, other, one)]
+            known[other.key] = self._homes(other, other.revision, numbers)
+        return [known[key] for key in keys if known[key]]
+
+    def _may_follow(self, service: Service, number: int, node: NodeName) -> bool:
+        suits = self._suitability.suits(service.spec.task.placement, node)
+        return suits and not _has_own_data(self._state, service, number)
+
+    def _homes(
+        self, service: Service, revision: int, numbers: Sequence[int]
+    ) -> dict[int, NodeName]:
+        """The node for each of these replicas whose own volumes have data of other apps."""
+        spec = (service.key, revision)
+        if not numbers or not named_data(self._state.specs[spec], 1):
+            return {}
+        found = ((number, self.other_apps.node_with_data(spec, number)) for number in numbers)
+        return {number: node for number, node in found if node is not None}
+
+
+def arrivals(state: State, between: Iterable[ReplicaKey]) -> Iterator[tuple[ReplicaKey, NodeName]]:
+    """Those of the replicas *between* two tasks that have stopped for an update which gives them a
+    home, and their sidecars, with that node. They were stopped because it had room for them."""
+    named = NamedHomes(state, Suitability(state.nodes))
+    for key in between:
+        service, tasks = state.services.get(key.owner), state.tasks_in(key)
+        if service is None or not service.is_open or key.number > service.spec.replicas:
+            continue
+        is_updated = tasks[-1].desired is not Desired.RUN and tasks[-1].revision != service.revision
+        if not is_updated or any(task.wanted for task in tasks):
+            continue
+        home = None if colocation.leaders(state, key) else named.of_next_task(key)
+        if home is not None and home_of_group(state, key) is None:
+            yield from ((one, home) for one in (key, *colocation.all_followers(state, [key])))
+
+
+def _has_own_data(state: State, service: Service, number: int) -> bool:
+    """Whether the replica has data in its own app to return to, which comes first."""
+    return last_uses.node_of(state, ReplicaKey(*service.key, number), service.spec.task) is not None
