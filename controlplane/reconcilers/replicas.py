@@ -22,8 +22,19 @@ FINDS_ROOM_MS: Final = Millis(3_000)
 def replicas(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     """Give every service exactly the replicas that it specifies."""
     yield from _untried_numbers(survey)
-    yield from _nodes_without(survey)
+    for service in survey.global_services:
+        yield from _nodes_without(survey, service)
     yield from _surplus(survey)
+
+
+def exchanges_replicas(survey: Survey, service: Service) -> bool:
+    """Whether the service loses replicas and is about to get others, as when its mode changes."""
+    places = survey.unsettled.get(service.key, ())
+    if all(survey.keeps(service, one.replica) for one in places):
+        return False
+    if service.spec.is_global:
+        return any(_nodes_without(survey, service))
+    return bool(survey.untried.get(service.key)) and not starts_no_tasks(survey, service)
 
 
 def _untried_numbers(survey: Survey) -> Iterator[CreateTasks]:
@@ -65,26 +76,21 @@ def _revision_of_new(survey: Survey, service: Service) -> int:
     return service.opened if stays is None or (is_of_release and is_plain) else stays
 
 
-def _nodes_without(survey: Survey) -> Iterator[CreateTasks]:
+def _nodes_without(survey: Survey, service: Service) -> Iterator[CreateTasks]:
     """Create a task on every suitable node without a task of the global service."""
-    for service in survey.state.services.values():
-        if not service.spec.is_global or not service.opened:
+    if not service.opened or is_opening(survey, service) or starts_no_tasks(survey, service):
+        return
+    known = survey.state.replicas_in(service.key)
+    homes = {each.home: each for each in known if each.home is not None}
+    free = _free_numbers(known)
+    for node in survey.state.nodes.values():
+        replica = homes.get(node.name)
+        if replica is not None and survey.state.tasks_of_replica.get(replica.key):
             continue
-        if is_opening(survey, service) or starts_no_tasks(survey, service):
-            continue
-        known = survey.state.replicas_in(service.key)
-        homes = {each.home: each for each in known if each.home is not None}
-        free = _free_numbers(known)
-        for node in survey.state.nodes.values():
-            replica = homes.get(node.name)
-            if replica is not None and survey.state.tasks_of_replica.get(replica.key):
-                continue
-            if node.schedulable and survey.suitability.suits(
-                service.spec.task.placement, node.name
-            ):
-                number = next(free) if replica is None else replica.key.number
-                revision = _revision_of_new(survey, service)
-                yield _at_home(service, revision, number, node.name)
+        if node.schedulable and survey.suitability.suits(service.spec.task.placement, node.name):
+            number = next(free) if replica is None else replica.key.number
+            revision = _revision_of_new(survey, service)
+            yield _at_home(service, revision, number, node.name)
 
 
 def _at_home(service: Service, revision: int, number: int, home: NodeName) -> CreateTasks:

@@ -26,6 +26,7 @@ from controlplane.reconcilers.replica_tasks import (
     replacements,
     stopped,
 )
+from controlplane.reconcilers.replicas import exchanges_replicas
 from controlplane.reconcilers.restart import nodes_to_avoid
 from controlplane.reconcilers.returning import is_withdrawn
 from controlplane.reconcilers.single_sidecars import single_sidecar
@@ -262,6 +263,8 @@ def _room(survey: Survey, places: Sequence[Place], service: Service) -> int:
     update = service.spec.update
     if survey.now < _pause_until(survey, service):
         return 0
+    if service.stops_first and not service.is_stateful and exchanges_replicas(survey, service):
+        return 0  # the new replicas use up the turn once they exist, so that an old one serves
     room = len(places)
     if is_in_steps(service):
         fresh = sum(_is_still_old(survey, place) for place in places)

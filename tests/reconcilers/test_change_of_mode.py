@@ -1,0 +1,59 @@
+"""A service with `order: stop-first` keeps serving while its mode changes."""
+
+from dataclasses import replace
+
+from orb.lifecycle import Availability, ReleaseStatus
+from orb.spec import Mode, UpdateConfig, UpdateOrder
+from tests.factories import a_service_spec
+from tests.reconcilers.settling import Toy
+from tests.reconcilers.test_room_of_returning import after_releases, plain
+
+STOP_FIRST = UpdateConfig(order=UpdateOrder.STOP_FIRST)
+
+
+def web(mode, image):
+    return a_service_spec(replicas=3, update=STOP_FIRST, mode=mode, image=image)
+
+
+def global_after_three_on_n1():
+    toy = Toy(nodes=3)
+    for availability in (Availability.DRAINING, Availability.ACTIVE):
+        toy.set_availability("n2", availability)
+        toy.set_availability("n3", availability)
+        if availability is Availability.DRAINING:
+            toy.apply_app(web(Mode.REPLICATED, "app:v1"))
+            toy.run(8)
+    toy.apply_app(web(Mode.GLOBAL, "app:v2"))
+    return toy
+
+
+def fewest_ready(toy):
+    counts = []
+
+    def behaviour(task, before=toy.behaviour):
+        counts.append(sum(each.wanted and each.ready for each in toy.state.tasks.values()))
+        return before(task)
+
+    toy.behaviour = behaviour
+    toy.run(60)
+    return min(counts)
+
+
+def test_one_of_the_replicas_on_a_node_serves_until_the_other_nodes_do():
+    toy = global_after_three_on_n1()
+    assert (fewest_ready(toy), toy.release()) == (1, (2, ReleaseStatus.DONE, ""))
+    assert toy.living() == ["web/1@n1 r2 RUNNING", "web/4@n2 r2 RUNNING", "web/5@n3 r2 RUNNING"]
+
+
+def test_a_global_replica_serves_until_those_with_other_numbers_do():
+    toy = global_after_three_on_n1()
+    toy.run(60)
+    toy.apply_app(web(Mode.REPLICATED, "app:v3"))
+    assert (fewest_ready(toy), toy.release()) == (1, (3, ReleaseStatus.DONE, ""))
+
+
+def test_the_only_replica_left_gets_the_room_of_the_others():
+    cluster = after_releases([replace(plain("web", 20), replicas=3)])
+    cluster.apply_app(replace(plain("web", 60, Mode.GLOBAL), update=STOP_FIRST))
+    cluster.run(30)
+    assert cluster.living() == ["web/1@n1 r2 RUNNING"]
