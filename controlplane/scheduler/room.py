@@ -1,6 +1,7 @@
 """Free room during one pass: that of the candidates minus what the pass has used."""
 
 from collections.abc import Iterator
+from functools import cached_property
 from typing import Final
 
 import numpy as np
@@ -47,10 +48,10 @@ class Room:
         """Cached results of filters that never change in a pass, by their input."""
         self._census: dict[ServiceKey, dict[int, int]] = {}
         self._copies: dict[ServiceKey, dict[int, int]] = {}
+        """The number of tasks on each row beside another task of the same replica."""
         self._replaced: dict[ServiceKey, dict[ReplicaKey, list[int]]] = {}
         """The rows with old tasks that a higher limit allowed, and that have a successor elsewhere.
         They stay during a canary, and do not count towards the lower limit."""
-        """The number of tasks on each row beside another task of the same replica."""
         self._ports: dict[HostPort, list[int]] | None = None
         self._fit = self.fit_of(np.arange(len(candidates.names)), self.free.table)
 
@@ -98,9 +99,18 @@ class Room:
         return keys if not demand.volumes else keys + LACKING * self._lacking(demand.volumes)
 
     def _lacking(self, volumes: tuple[str, ...]) -> Mask:
-        nodes = self.candidates.nodes
-        has = (all(volume in node.facts.volumes for volume in volumes) for node in nodes)
-        return ~np.fromiter(has, np.bool_, len(nodes))
+        found = np.zeros(len(self.candidates.names), np.int64)
+        for volume in volumes:
+            found[self._rows_of_volume.get(volume, [])] += 1
+        return found < len(volumes)
+
+    @cached_property
+    def _rows_of_volume(self) -> dict[str, list[int]]:
+        rows: dict[str, list[int]] = {}
+        for row, node in enumerate(self.candidates.nodes):
+            for volume in node.facts.volumes:
+                rows.setdefault(volume, []).append(row)
+        return rows
 
     def keys_after(self, demand: Demand, rows: Ints, times: Ints) -> Ints:
         """The keys of *rows* after they take the demand *times* over."""
