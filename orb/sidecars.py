@@ -78,6 +78,16 @@ def why_confining(sidecar: ServiceSpec, services: Mapping[str, ServiceSpec]) -> 
     return ""
 
 
+def outnumbered_by(sidecar: ServiceSpec, services: Mapping[str, ServiceSpec]) -> Iterator[str]:
+    """The joined services with fewer replicas than a sidecar that has data. Its additional replicas
+    have no container of their own, so they may find none on the node of their data."""
+    if sidecar.task.local_volumes and not (sidecar.is_job or sidecar.is_global):
+        for name, _ in inside_of(sidecar):
+            other = services.get(name)
+            if other is not None and 0 < other.replicas < sidecar.replicas:
+                yield name
+
+
 def _written(sidecar: ServiceSpec) -> Iterator[str]:
     container = sidecar.task.container
     for mount in container.mounts:

@@ -15,7 +15,7 @@ from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, Service, State
 from orb.autoscale import Lag
 from orb.ids import AppKey, ServiceKey
-from orb.sidecars import inside_of, owners_of
+from orb.sidecars import inside_of, outnumbered_by, owners_of
 from orb.spec import AppSpec, Mode, Protocol, PublishMode, ServiceSpec, UpdateOrder
 
 FEWER_THAN_MIN_RULES: Final = 3
@@ -219,7 +219,7 @@ def by_hand(state: State, stamp: Stamp, app: AppKey, counts: Mapping[str, int]) 
 
 
 def lacking_sidecars(state: State, app: AppKey, scaled: Iterable[str]) -> Iterator[str]:
-    """Warnings about replicas without a sidecar, if one of both is among the *scaled* services."""
+    """Warnings about unequal numbers of a service and its sidecar, if one of them is *scaled*."""
     specs = {one.name: one for one in _specs_of(state, app)}
     for sidecar in specs.values() if state.rules >= SIDECARS_FOLLOW_RULES else ():
         if (
@@ -234,6 +234,12 @@ def lacking_sidecars(state: State, app: AppKey, scaled: Iterable[str]) -> Iterat
                 yield (
                     f"warning: only {sidecar.replicas} of the {count} replicas of {name} will have "
                     f"{sidecar.name}; if each needs it, scale {sidecar.name} to {count} too"
+                )
+        for name in outnumbered_by(sidecar, specs):
+            if not {name, sidecar.name}.isdisjoint(scaled):
+                yield (
+                    f"warning: {sidecar.name} has a volume and more replicas than {name}, so those "
+                    "with data on another node can stay down; give both the same number"
                 )
 
 

@@ -30,7 +30,7 @@ from orb.manifest.service_volumes import with_own_volumes
 from orb.manifest.shared_namespaces import with_others
 from orb.manifest.variables import read_labels
 from orb.manifest.x_orb import read_block
-from orb.sidecars import inside_of, owners_of, why_confining, why_own_number
+from orb.sidecars import inside_of, outnumbered_by, owners_of, why_confining, why_own_number
 from orb.spec import (
     IDLE_RESERVATION,
     NAME_LENGTH_MAX,
@@ -246,6 +246,16 @@ def warn_of_missing_sidecars(app: AppSpec, context: Context) -> None:
                 )
                 place = context.place(("services", sidecar.name, key))
                 context.problems.warn(place, message, remedy)
+
+
+def warn_of_surplus_sidecars(app: AppSpec, context: Context) -> None:
+    """Warn of sidecars with data that have more replicas than their service."""
+    services = {one.name: one for one in app.services}
+    for sidecar in app.services:
+        for name in outnumbered_by(sidecar, services):
+            message = f"{sidecar.name} has a volume and more replicas than {name}"
+            remedy = "Give both the same number, or those with data on another node can stay down."
+            context.problems.warn(context.place(("services", sidecar.name)), message, remedy)
 
 
 def note_confining_sidecars(app: AppSpec, context: Context) -> None:

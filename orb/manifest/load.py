@@ -17,6 +17,7 @@ from orb.manifest.app import (
     warn_if_cut,
     warn_of_missing_sidecars,
     warn_of_shared_addresses,
+    warn_of_surplus_sidecars,
     warn_of_unreachable,
     written_name,
 )
@@ -376,6 +377,7 @@ def _checked(app: AppSpec, context: Context) -> AppSpec:
     note_own_data(app, context)
     note_confining_sidecars(app, context)
     warn_of_missing_sidecars(app, context)
+    warn_of_surplus_sidecars(app, context)
     warn_of_shared_addresses(app, context)
     warn_of_fixed_addresses(app, context)
     warn_of_unreachable(app, context)
