@@ -146,7 +146,12 @@ class Link(Protocol):
 
     async def is_outdated(self) -> bool:
         """Whether the server accepts a newer certificate than the one this link uses. Call it
-        regularly: it does not wait for the server."""
+        regularly, and only during a session: it does not wait for the server."""
+        ...
+
+    def fall_back(self) -> bool:
+        """After a failure, prepare an attempt with the former certificate; return whether there is
+        one. A server whose clock is behind refuses a new certificate for a while."""
         ...
 
     async def close(self) -> None:
@@ -177,9 +182,14 @@ class _OwnCertificate:
         self._owner = owner
         self._renewal: Renewal | None = None
         self._loaded: grpc.ChannelCredentials | None = None
+        self.accepted: grpc.ChannelCredentials | None = None
+        """The certificate of the last session. Earlier ones must not return: the node may have been
+        forgotten since, and servers would end its tasks."""
+        self.once: grpc.ChannelCredentials | None = None
+        """The certificate for the next link only, in place of the newest."""
 
     def current(self) -> grpc.ChannelCredentials:
-        """The certificate for new links. Raises NotFound or InvalidInput if there is none yet."""
+        """The newest certificate. Raises NotFound or InvalidInput if there is none yet."""
         if self._loaded is None or self._renewal is None:
             peer_contexts(self._credentials)  # says which file is damaged, unlike gRPC
             self._check_kind()
@@ -214,7 +224,8 @@ class GrpcLink:
     """A gRPC channel for the session, and perhaps one for streams."""
 
     def __init__(self, address: str, own: _OwnCertificate) -> None:
-        self._address, self._own, self._used = address, own, own.current()
+        self._address, self._own, self._used = address, own, own.once or own.current()
+        own.once = None
         self._channel = grpc.aio.secure_channel(address, self._used, options=_SESSION_OPTIONS)
         self._second: grpc.aio.Channel | None = None
         self._is_separate, self._needed_at = False, 0.0
@@ -259,6 +270,7 @@ class GrpcLink:
     async def is_outdated(self) -> bool:
         """Whether a connection with a newer certificate has succeeded. A server whose clock is
         behind refuses that certificate for a while, and the node would count as down."""
+        self._own.accepted = self._used
         newest = self._own.current()
         if newest is not self._tried:
             former, self._tried, self._has_warned = self._trial, newest, False
@@ -276,6 +288,14 @@ class GrpcLink:
                 remedy=CHECK_DATES,
             )
         return state is grpc.ChannelConnectivity.READY
+
+    def fall_back(self) -> bool:
+        """Give the next link the certificate of the last session, if this one could not connect
+        with a newer one."""
+        has_failed = self._channel.get_state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE
+        if has_failed and self._used is not self._own.accepted:
+            self._own.once = self._own.accepted
+        return self._own.once is not None
 
     async def close(self) -> None:
         """Close the channels and all their streams."""

@@ -183,8 +183,7 @@ class Session:
         return longest * (0.25 + 0.75 * self._parts.chance.random()) / 1000
 
     async def _run_session(self, address: str) -> str:
-        """Run one session. Returns the address of the leader if the server has named another
-        one."""
+        """Run one session. Returns the address to try at once, such as that of the leader."""
         link = None
         begun = self._parts.clock.monotonic()
         self._refused = False
@@ -196,9 +195,10 @@ class Session:
             log.info(f"{reason}: reconnecting")
             return address
         except LinkBroken as broken:
-            if broken.leader and broken.leader not in {address, self._failed}:
+            is_hint = broken.leader not in {"", address, self._failed}
+            if is_hint or (link is not None and link.fall_back()):
                 self._silences = 0
-                return broken.leader
+                return broken.leader if is_hint else address
             self._refused = broken.refused
             self._note_failure(address, str(broken))
         except TimeoutError:

@@ -51,6 +51,7 @@ class FakeLink:
         self.images_in: dict[int, FakeExchange[types_pb2.ImageWord, types_pb2.ImagePart]] = {}
         self.closed = False
         self.outdated = False
+        self.falls_back = False
         self.has_separate_streams = False
         self.looked_at: float | None = None
 
@@ -62,6 +63,9 @@ class FakeLink:
 
     async def is_outdated(self) -> bool:
         return self.outdated
+
+    def fall_back(self) -> bool:
+        return self.falls_back
 
     def session(self) -> FakeExchange[pb.AgentMessage, pb.ServerMessage]:
         return self.call

@@ -219,6 +219,44 @@ def test_a_link_is_outdated_only_once_the_server_accepts_the_new_certificate(
     with_server(tmp_path, nothing, story)
 
 
+def test_a_server_that_refuses_the_new_certificate_gets_the_former_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its clock is behind, and the session has ended. Only the certificate of the last session
+    returns: one before it may be that of a forgotten node."""
+    shown: list[str] = []
+
+    async def session(_requests: AsyncIterator[pb.AgentMessage], context: Context) -> None:
+        shown.extend(pem.decode() for pem in context.auth_context()["x509_pem_cert"])
+        await context.write(pb.ServerMessage())
+
+    async def story(address: str, folder: Path, _servicer: Servicer) -> None:
+        authority, dial = Authority.load(tmp_path / "ca"), dial_with(folder, "n1")
+
+        async def connects() -> bool:
+            link = dial(address)
+            try:
+                return await link.session().receive() is not None and not await link.is_outdated()
+            except LinkBroken:
+                assert link.fall_back()
+                return False
+            finally:
+                await link.close()
+
+        assert await connects()
+        accepted = authority.issue(Identity("node", "n1"), folder).certificate.read_text()
+        assert await connects()
+        later = Millis(SystemClock().now() + 3_600_000)
+        monkeypatch.setattr(SystemClock, "now", lambda _: later)
+        monkeypatch.setattr(tls, "CLOCK_SLACK_MINUTES", -50)
+        for _ in range(2):
+            authority.issue(Identity("node", "n1"), folder)
+            assert [await connects() for _ in range(4)] == [False, True, False, True]
+        assert shown[1:] == [accepted] * 5
+
+    with_server(tmp_path, session, story)
+
+
 def test_a_missing_certificate_is_named(tmp_path: Path) -> None:
     with pytest.raises(NotFound, match=r"ca\.pem"):
         dial_with(tmp_path)("127.0.0.1:9")

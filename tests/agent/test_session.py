@@ -396,6 +396,17 @@ def test_a_renewed_certificate_begins_a_new_session_at_once() -> None:
     with_bench(story)
 
 
+def test_the_former_certificate_is_tried_at_once_at_the_same_server() -> None:
+    async def story(bench: Bench) -> None:
+        refused = bench.link
+        refused.falls_back = True
+        refused.say(LinkBroken("Socket closed"))
+        await asyncio.sleep(0.001)
+        assert bench.servers.dialled == [refused.address] * 2
+
+    with_bench(story)
+
+
 def test_a_session_that_the_server_ends_well_is_begun_again() -> None:
     async def story(bench: Bench) -> None:
         bench.link.say(whole())
