@@ -72,12 +72,14 @@ def settings_of(build: BuildSpec, loaded: "Loaded") -> dict[str, str]:
     different folders.
     """
     folder = folder_of(loaded.files[0]).absolute()
-    top = checkout_of(Path(os.path.normpath(folder))) or folder
+    real = Path(os.path.realpath(os.path.normpath(folder)))  # a link may lead into a checkout
+    top = checkout_of(real) or real
 
     def of_path(path: str) -> str:
         if is_fetched(path):
             return _hash(path)
-        return f"{_hash(os.path.relpath(path, top))} {_hash(path)}"
+        inside = os.path.relpath(real / os.path.relpath(path, folder), top)
+        return f"{_hash(inside)} {_hash(path)}"
 
     dockerfile = build.dockerfile or "Dockerfile"
     if build.dockerfile_inline or not dockerfile.startswith("/"):

@@ -195,8 +195,9 @@ def test_a_manifest_in_another_folder_may_name_the_same_paths(
 
 
 @pytest.mark.parametrize(("folder", "is_same"), [("one/prod", False), ("two/staging", True)])
+@pytest.mark.parametrize("by_link", [False, True])
 def test_folders_of_a_repository_differ_but_its_checkouts_do_not(
-    laptop: Laptop, monkeypatch: pytest.MonkeyPatch, folder: str, *, is_same: bool
+    laptop: Laptop, monkeypatch: pytest.MonkeyPatch, folder: str, *, is_same: bool, by_link: bool
 ) -> None:
     for each in (laptop.home / "one/staging", laptop.home / folder):
         each.mkdir(parents=True)
@@ -209,6 +210,9 @@ def test_folders_of_a_repository_differ_but_its_checkouts_do_not(
     monkeypatch.chdir(laptop.home / "one/staging")
     built = laptop.build("staging")
     monkeypatch.chdir(laptop.home / folder)
+    if by_link:
+        (laptop.home / "current").symlink_to(folder)
+        monkeypatch.setenv("COMPOSE_FILE", str(laptop.home / "current/compose.yaml"))
     if is_same:
         assert laptop.to_prod() == ([built], [uses(STAGING)])
     else:
