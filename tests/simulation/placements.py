@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 
 from controlplane.reconcilers.replica_tasks import runs_once
+from controlplane.scheduler.affinity import has_served
 from controlplane.scheduler.gains import is_moving
 from controlplane.scheduler.placement_request import Demands
 from controlplane.scheduler.reservations import coming
@@ -267,7 +268,8 @@ def may_go(state: State, task: Task, node: Node) -> bool:
             return name in state.nodes and state.nodes[name].schedulable
 
         found = [colocation.joinable(state, each, task, takes_tasks) for each in leaders]
-        return all(leader is not None and leader.node == node.name for leader in found)
+        is_there = all(leader is not None and leader.node == node.name for leader in found)
+        return is_there and _leaves_room_to_return(state, task, node)
     members = colocation.group(state, task.replica)
     needed, suitability = Resources(), Suitability(state.nodes)
     for key in (task.replica, *members):
@@ -282,6 +284,17 @@ def may_go(state: State, task: Task, node: Node) -> bool:
         return False
     for key, nodes in coming(state, Demands()).items():
         if node.name in nodes and key != task.replica and key not in members:
+            needed += state.services[key.owner].spec.task.reservations
+    return needed.fits(node.facts.capacity - state.reserved[node.name])
+
+
+def _leaves_room_to_return(state: State, task: Task, node: Node) -> bool:
+    """Whether a replica that has never served fits beside those that have, and are down."""
+    if has_served(state, task.replica):
+        return True
+    needed = state.spec_of(task).reservations
+    for key, nodes in coming(state, Demands()).items():
+        if node.name in nodes and nodes[node.name].is_down:
             needed += state.services[key.owner].spec.task.reservations
     return needed.fits(node.facts.capacity - state.reserved[node.name])
 
