@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cache, cached_property, partial
 from typing import Self
 
-from controlplane.state import bound_paths, colocation, homes
+from controlplane.state import bound_paths, colocation, homes, left_folders
 from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State, Task
@@ -42,6 +42,8 @@ class PathsToMake:
         search = _Search(state, task)
         ruled_out = {path for path in paths if search.has_asked_all(path)}
         each = {path for path in ruled_out if not search.has_found(path)}
+        if own == task.node and not paths.isdisjoint(replica.local_paths):
+            each |= left_folders.added(state, task.replica.owner, state.spec_of(task))
         are_all = ruled_out == paths
         return cls(are_all, None if each == (paths if are_all else set()) else tuple(sorted(each)))
 

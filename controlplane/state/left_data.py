@@ -1,16 +1,18 @@
 """Finds the data that deleted replicas and former versions have left on nodes."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from controlplane.state.tables import State
-from orb.ids import NodeName, ReplicaKey
+from orb.ids import AppKey, NodeName, ReplicaKey
 from orb.spec import TaskSpec
 
 OTHERS_KEEP_NODES_RULES: Final = 3
 """Since these rules, a replica without recorded data does not get the node of another replica."""
 FOLDERS: Final = "bound:"
 """Begins the record of a bound folder: `bound:default.shop.web/1 /srv/data`."""
+WHOLE_SERVICE: Final = 0
+"""The number in the records that list all folders of a service, also those that nodes share."""
 
 
 def nodes_with(state: State, data: str) -> list[NodeName]:
@@ -71,12 +73,26 @@ def folders_key(key: ReplicaKey) -> str:
     return f"{FOLDERS}{'.'.join(key.owner)}/{key.number}"
 
 
+def copies_of_app(state: State, app: AppKey) -> Iterator[tuple[ReplicaKey, NodeName, str]]:
+    """The own copies of bound folders that replicas had when the app was deleted."""
+    prefix = f"{FOLDERS}{app.environment}.{app.app}."
+    for word in (one for one in state.left_on if one.startswith(prefix)):
+        service, _, number = word.removeprefix(prefix).rpartition("/")
+        key = ReplicaKey(*app, service, int(number))
+        for name in nodes_with(state, word) if key.number != WHOLE_SERVICE else ():
+            yield from ((key, name, path) for path in _paths_on(state, name, word))
+
+
 def folders_left(state: State, key: ReplicaKey) -> tuple[NodeName | None, tuple[str, ...]]:
     """Where the replica had its own copies of bound folders when its app was deleted, and their
     paths. Only if its service has returned with the app: another may have gone on with the data."""
     word = folders_key(key)
     for name in nodes_with(state, word):
         if state.services[key.owner].created_at == state.apps[key.owner.owner].created_at:
-            found = (one.partition(" ") for one in state.nodes[name].left)
-            return name, tuple(path for data, _, path in found if data == word)
+            return name, _paths_on(state, name, word)
     return None, ()
+
+
+def _paths_on(state: State, node: NodeName, word: str) -> tuple[str, ...]:
+    found = (one.partition(" ") for one in state.nodes[node].left)
+    return tuple(path for data, _, path in found if data == word)

@@ -9,9 +9,10 @@ from dataclasses import replace
 
 from controlplane.state import bound_paths, indexes
 from controlplane.state.homes import LEFT_MAX
-from controlplane.state.left_data import FOLDERS, folders_key, folders_left
+from controlplane.state.left_data import FOLDERS, WHOLE_SERVICE, folders_key, folders_left
 from controlplane.state.tables import Replica, Service, State
-from orb.ids import AppKey, NodeName
+from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
+from orb.spec import TaskSpec
 
 
 def remember(state: State, app: AppKey, services: Sequence[Service]) -> None:
@@ -29,11 +30,25 @@ def remember(state: State, app: AppKey, services: Sequence[Service]) -> None:
 
 def _records(state: State, services: Sequence[Service]) -> Iterator[tuple[NodeName, str]]:
     for service in (one for one in services if not one.spec.is_global):
+        first = None
         for replica in state.replicas_in(service.key):
             node = bound_paths.node_with_copies(state, replica)
             if node is not None and node in state.nodes:
                 paths = sorted(bound_paths.own_paths(state, replica, service.spec.task))
                 yield from ((node, f"{folders_key(replica.key)} {path}") for path in paths)
+                first = first or (node if paths else None)
+        if first is not None:
+            word = folders_key(ReplicaKey(*service.key, WHOLE_SERVICE))
+            bound = sorted(bound_paths.created(service.spec.task))
+            yield from ((first, f"{word} {path}") for path in bound)
+
+
+def added(state: State, service: ServiceKey, spec: TaskSpec) -> frozenset[str]:
+    """The folders of *spec* that the service did not bind when it was deleted, if it had own copies
+    of others. A search for them would take its replicas away from those."""
+    _, before = folders_left(state, ReplicaKey(*service, WHOLE_SERVICE))
+    paths = bound_paths.created(spec)
+    return frozenset() if paths.isdisjoint(before) else paths.difference(before)
 
 
 def restored(state: State, replica: Replica) -> Replica:

@@ -1,17 +1,19 @@
 """Warns of newly bound folders that may be empty, or another copy than the one with the data."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
-from controlplane.state import bound_paths, diffs
+from controlplane.state import bound_paths, diffs, left_folders
+from controlplane.state.left_data import copies_of_app
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Replica, State
 from orb.host_paths import is_a_file, is_everywhere
-from orb.ids import AppKey, ServiceKey
+from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.spec import AppSpec, ServiceSpec
 
 NAMED_MAX: Final = 3
 """Replicas that one warning names."""
+_UNASKED: Final = "the node where it has run creates a missing folder without asking the others"
 
 
 def told(state: State, app: AppKey, spec: AppSpec, earlier: AppSpec | None) -> Iterator[str]:
@@ -22,7 +24,13 @@ def told(state: State, app: AppKey, spec: AppSpec, earlier: AppSpec | None) -> I
     nodes = Suitability(state.nodes)
     for service in spec.services:
         new = _folders(service) - _folders(before.get(service.name))
-        if new and not service.is_global and (who := _who_creates(state, app, service, nodes)):
+        if not new or service.is_global:
+            continue
+        who = _who_creates(state, app, service, nodes)
+        if not who and nodes.count(service.task.placement, 2) > 1:
+            new &= left_folders.added(state, ServiceKey(*app, service.name), service.task)
+            who = _UNASKED if new else ""
+        if who:
             yield (
                 f"warning: {service.name} may start with an empty {', '.join(sorted(new))}: {who}. "
                 "If another node has the data, name that node in `placement`, or copy the data"
@@ -40,7 +48,7 @@ def _who_creates(state: State, app: AppKey, service: ServiceSpec, nodes: Suitabi
     suiting = nodes.count(placement, most + 1)
     used = (one.bound or one.home for one in state.replicas_in(ServiceKey(*app, service.name)))
     if suiting > 1 and any(name and nodes.suits(placement, name) for name in used):
-        return "the node where it has run creates a missing folder without asking the others"
+        return _UNASKED
     if suiting > most:
         asked = f"only {bound_paths.NODES_TRIED_MAX + 1} of more than {most} nodes are asked"
         return f"{asked} before one creates a missing folder"
@@ -61,18 +69,45 @@ def of_renamed(state: State, app: AppKey, spec: AppSpec) -> Iterator[str]:
         for new in added if paths else ():
             shared = paths.intersection(one.source for one in new.task.container.mounts)
             if shared and not _is_led(tied, old, new, nodes):
-                used = ", ".join(f"{one.key.name} on {one.bound}" for one in tied[:NAMED_MAX])
-                yield (
-                    f"warning: {new.name} may start with another copy of "
-                    f"{', '.join(sorted(shared))} than {name} had "
-                    f"({used}{', …' if tied[NAMED_MAX:] else ''}): name the node in `placement`"
-                )
+                yield _another_copy(new, shared, {one.key: one.bound for one in tied})
+    if not names:
+        yield from _of_deleted(state, app, spec, nodes)
+
+
+def _of_deleted(state: State, app: AppKey, spec: AppSpec, nodes: Suitability) -> Iterator[str]:
+    """The same for an app that returns without a service that had its own copies."""
+    copies = sorted(copies_of_app(state, app))
+    for name in sorted({key.service for key, _, _ in copies}.difference(diffs.by_name(spec))):
+        its = [one for one in copies if one[0].service == name]
+        for new in (one for one in spec.services if not one.is_global):
+            sources = {one.source for one in new.task.container.mounts}
+            shared = sources.intersection(path for _, _, path in its)
+            had = {key: node for key, node, path in its if path in shared}
+            has_own = any(key.service == new.name and path in shared for key, _, path in copies)
+            if shared and not has_own and not _is_pinned(new, had.values(), nodes):
+                yield _another_copy(new, shared, had)
+
+
+def _another_copy(
+    new: ServiceSpec, paths: Collection[str], had: Mapping[ReplicaKey, NodeName | None]
+) -> str:
+    keys = [*had]
+    used = ", ".join(f"{key.name} on {had[key]}" for key in keys[:NAMED_MAX])
+    return (
+        f"warning: {new.name} may start with another copy of {', '.join(sorted(paths))} than "
+        f"{keys[0].service} had ({used}{', …' if keys[NAMED_MAX:] else ''}): name the node in "
+        "`placement`"
+    )
 
 
 def _is_led(tied: list[Replica], old: ServiceSpec, new: ServiceSpec, nodes: Suitability) -> bool:
     """Whether a volume or its placement takes the *new* service to the nodes of these replicas."""
     if {*old.task.local_volumes}.intersection(new.task.local_volumes):
         return all(one.home == one.bound for one in tied)
+    return _is_pinned(new, [one.bound for one in tied], nodes)
+
+
+def _is_pinned(new: ServiceSpec, names: Collection[NodeName | None], nodes: Suitability) -> bool:
     placement = new.task.placement
-    is_there = all(one.bound and nodes.suits(placement, one.bound) for one in tied)
+    is_there = all(name and nodes.suits(placement, name) for name in names)
     return is_there and nodes.count(placement, 2) == 1

@@ -4,10 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import DeleteApp
+from controlplane.state.commands import Applied, ApplyApp, DeleteApp
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import Placement, ServiceSpec
+from tests.factories import an_app_spec
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_several_folders import READ_ONLY, release, web
 from tests.reconcilers.test_shared_folders import DATA, MORE, without_paths
@@ -90,3 +91,58 @@ def test_its_copy_no_longer_counts_once_the_app_has_run_without_it(
     if is_deleted_again:
         down(toy)
     assert (release(toy, web(1, DATA)), toy.where("web/1")) == (DONE, ["n2"])
+
+
+def warnings_of(toy: Real, *services: ServiceSpec) -> list[str]:
+    answer = toy.do(ApplyApp(environment="default", spec=an_app_spec(*services)))
+    assert isinstance(answer, Applied)
+    return [line for line in answer.details if line.startswith("warning: ")]
+
+
+@pytest.mark.parametrize("nodes", [7, 23])
+def test_each_replica_creates_a_new_folder_beside_its_copy(nodes: int) -> None:
+    toy = Real(nodes=nodes)
+    having = without_paths(toy)
+    for count in (1, 3):
+        release(toy, web(count, DATA))
+    before = [toy.where(f"web/{number}") for number in (1, 2, 3)]
+    down(toy)
+    having.add((before[2][0], MORE.source))
+    assert release(toy, web(3, DATA, MORE)) is DONE
+    assert [toy.where(f"web/{number}") for number in (1, 2, 3)] == before
+
+
+def test_apply_warns_that_only_the_new_folder_may_be_empty() -> None:
+    toy, having = deleted()
+    warning = (
+        f"warning: web may start with an empty {MORE.source}: the node where it has run creates a "
+        "missing folder without asking the others. If another node has the data, name that node "
+        "in `placement`, or copy the data"
+    )
+    assert warnings_of(toy, web(1, DATA, MORE)) == [warning]
+    toy.run(20)
+    assert {node for node, path in having if path == MORE.source} == {"n3"}
+
+
+def test_a_former_folder_that_all_nodes_have_is_not_new() -> None:
+    toy = Real(nodes=3)
+    without_paths(toy).update((name, MORE.source) for name in toy.state.nodes)
+    for count in (1, 2):
+        release(toy, web(count, DATA, MORE))
+    down(toy)
+    assert warnings_of(toy, web(2, DATA, MORE)) == []
+
+
+def test_apply_warns_of_a_new_name() -> None:
+    toy, _ = deleted(1, 2)
+    warning = (
+        "warning: site may start with another copy of /srv/data than web had (web/1 on n3, web/2 "
+        "on n2): name the node in `placement`"
+    )
+    assert warnings_of(toy, replace(web(2, DATA), name="site")) == [warning]
+
+
+@pytest.mark.parametrize("spec", [on("n3", web(1, DATA)), web(1, MORE)])
+def test_a_new_name_on_the_same_node_or_with_another_folder_is_clear(spec: ServiceSpec) -> None:
+    toy, _ = deleted()
+    assert warnings_of(toy, replace(spec, name="site")) == []
