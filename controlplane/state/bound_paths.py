@@ -131,7 +131,7 @@ def own_node(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
     suits = node.schedulable and Suitability(state.nodes).suits(spec.placement, node.name)
     fits = spec.reservations.fits(node.facts.capacity)
     has_served = any(one.served_since and one.node == node.name for one in state.tasks_in(key))
-    if node.name in replica.lacks and not has_served:
+    if node.name in replica.lacks and not (has_served and replica.bound):  # since its app returned
         return None  # it refuses the replica, as with a full disk
     is_free = suits and fits and not is_filled_by_siblings(state, key, spec, node.name)
     return node.name if is_free else None

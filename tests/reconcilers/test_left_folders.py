@@ -8,7 +8,7 @@ from controlplane.state.commands import Applied, ApplyApp, DeleteApp
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import Placement, ServiceSpec
-from tests.factories import an_app_spec
+from tests.factories import a_service_spec, an_app_spec
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_several_folders import READ_ONLY, release, web
 from tests.reconcilers.test_shared_folders import DATA, MORE, without_paths
@@ -146,3 +146,16 @@ def test_apply_warns_of_a_new_name() -> None:
 def test_a_new_name_on_the_same_node_or_with_another_folder_is_clear(spec: ServiceSpec) -> None:
     toy, _ = deleted()
     assert warnings_of(toy, replace(spec, name="site")) == []
+
+
+def test_replicas_leave_a_removed_copy_while_their_former_tasks_are_still_known() -> None:
+    toy, backup = Real(nodes=3), a_service_spec("backup", mounts=(DATA,))
+    having = without_paths(toy)
+    for count in (1, 2):
+        release(toy, web(count, DATA), backup)
+    toy.stops_slowly = True
+    toy.do(DeleteApp(app=AppKey("default", "shop")))
+    having.remove(("n3", DATA.source))
+    toy.apply_app(web(1, DATA), backup)
+    toy.run(15, step_ms=1_000)
+    assert toy.where("backup/1") == ["n2"]
