@@ -20,8 +20,9 @@ import numpy as np
 
 from controlplane.scheduler import Scheduler
 from controlplane.scheduler.candidates import Candidates
+from controlplane.scheduler.choice import place
 from controlplane.scheduler.pending import placement_requests
-from controlplane.scheduler.place import Pass, place
+from controlplane.scheduler.place import Pass
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.reservations import Reservations
 from controlplane.scheduler.room import Room

@@ -2,9 +2,10 @@
 
 from dataclasses import dataclass
 
+from controlplane.scheduler.choice import place
 from controlplane.scheduler.explain import Refusal, refusal, why_there
 from controlplane.scheduler.pending import placement_requests
-from controlplane.scheduler.place import Pass, Scheduler, place
+from controlplane.scheduler.place import Pass, Scheduler
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.state.commands import AssignTasks
 from controlplane.state.tables import State, Task

@@ -7,9 +7,8 @@ from typing import Final
 
 from controlplane.scheduler import affinity
 from controlplane.scheduler.candidates import Candidates
+from controlplane.scheduler.choice import choose, place
 from controlplane.scheduler.explain import reachable, refusal, why_there
-from controlplane.scheduler.fill import fill
-from controlplane.scheduler.filters import admitted
 from controlplane.scheduler.foreign_data import ForeignData
 from controlplane.scheduler.gains import gains, is_moving
 from controlplane.scheduler.new_volumes import NewVolumes
@@ -17,8 +16,8 @@ from controlplane.scheduler.pending import placement_requests
 from controlplane.scheduler.placement_request import Demand, Demands, PlacementRequest
 from controlplane.scheduler.preempt import Preemption, preempted_by
 from controlplane.scheduler.reservations import Reservation, Reservations, coming
+from controlplane.scheduler.returning_apps import ReturningApps
 from controlplane.scheduler.room import Room
-from controlplane.scheduler.scores import best
 from controlplane.scheduler.shared_data import hold_back_writers
 from controlplane.scheduler.waiting_joiners import display_name
 from controlplane.state import colocation
@@ -27,8 +26,6 @@ from controlplane.state.tables import State, Task
 from controlplane.state.view import Gain
 from orb.ids import Millis, NodeName, TaskId
 
-ONE_BY_ONE_MAX: Final = 2
-"""Up to this many tasks of a group, placing each alone is faster than sorting."""
 ROWS_EXPLAINED_MAX: Final = 50_000
 """Nodes examined for explanations in one pass; later groups get a short reason."""
 NO_ROOM: Final = "no suitable node has room; `orbctl describe` gives the reason for each node"
@@ -45,42 +42,6 @@ class Decision:
     """Some tasks that would be placed clearly better on another node."""
 
 
-def place(room: Room, request: PlacementRequest, count: int) -> list[int]:
-    """Reserve rows for up to *count* tasks of *request*, in order."""
-    is_updated = bool(
-        request.current_nodes and request.demand.per_node_max
-    )  # on its own node, it adds no replica
-    if (
-        count > ONE_BY_ONE_MAX
-        and request.home is None
-        and request.cordoned_node is None
-        and not is_updated
-    ):
-        filled = fill(room, request, admitted(room, request, room.all), count)
-        if len(filled):
-            room.take_many(request, filled)
-        rows: list[int] = filled.tolist()
-        return rows
-    at, rows = reachable(room, request), []
-    while len(rows) < count:
-        row = _choose(room, request, at)
-        if row is None:
-            break
-        room.take(request, row)
-        rows.append(row)
-    return rows
-
-
-def _choose(room: Room, request: PlacementRequest, at: slice) -> int | None:
-    """The row for one task; its own cordoned node is preferred, then its preferred one."""
-    for name in filter(None, (request.cordoned_node, request.preferred_node)):
-        room.neighbours(request)  # count neighbours before adding the new task
-        row = room.candidates.row_of[name]
-        if at.start <= row < at.stop and admitted(room, request, slice(row, row + 1)).all():
-            return row
-    return best(room, request, admitted(room, request, at), at)
-
-
 @dataclass(slots=True)
 class Pass:
     """One pass over all pending tasks."""
@@ -94,6 +55,7 @@ class Pass:
     commands: list[Single] = field(default_factory=list)
     pending: dict[TaskId, str] = field(default_factory=dict)
     _preemption: Preemption | None = None
+    _returning: ReturningApps = field(default_factory=ReturningApps)
     _full: dict[Demand, None] = field(default_factory=dict)
     """Demands without a suitable node: free room only shrinks during a pass."""
     _refusals: dict[Demand, str] = field(default_factory=dict)
@@ -139,6 +101,8 @@ class Pass:
         """Decide about the next tasks of *request*; returns their number."""
         if why := request.blocked or self.new_volumes.why_it_waits(request):
             return self._leave(request, why)
+        if count := self._place_beside_returning(request):
+            return count
         if request.replica is not None:
             return self._settle_tied(request)
         if request.tried_after != self.reservations.lifts or self._lift(request):
@@ -151,6 +115,20 @@ class Pass:
             return self._leave(request, self._refuse(request))
         self.pending[first] = waits
         return 1
+
+    def _place_beside_returning(self, request: PlacementRequest) -> int:
+        """Place the tasks that fit without the room that their app is about to need at its data;
+        returns their number. The others may use that room: the app may be waiting for them."""
+        wanted = self._returning.room_to_leave(self.room, request)
+        if not wanted:
+            return 0
+        for kept in wanted:
+            self.room.hold(kept.request, kept.row)
+        count = len(self._place(request))
+        for kept in wanted:
+            self.room.release(kept.request, kept.row)
+        self._full.clear()
+        return count
 
     def _lift(self, request: PlacementRequest) -> bool:
         """Lift reservations for lower ranks; returns whether there were any."""
@@ -232,9 +210,9 @@ class Pass:
         self, unit: PlacementRequest, former: PlacementRequest, mine: Sequence[Reservation]
     ) -> bool:
         """Place *former* on a node with room for the whole unit, and reserve the rest."""
-        row = _choose(self.room, unit, self.room.all)
+        row = choose(self.room, unit, self.room.all)
         if row is None and self._lift(unit):
-            row = _choose(self.room, unit, self.room.all)
+            row = choose(self.room, unit, self.room.all)
         if row is None:
             return False
         self.room.take(former, row)

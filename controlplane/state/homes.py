@@ -57,7 +57,7 @@ def home_of(state: State, task: Task) -> NodeName | None:
     former = service.kept.get(contents_of(state.spec_of(task), state.rules), ())
     if has_other_data(state, service, task):
         spec, number = state.spec_of(task), task.replica.number
-        found = _node_with_volumes(state, service.key, number, spec)
+        found = node_with_volumes(state, service.key, number, spec)
         has_unnamed = state.rules >= BOTH_KINDS_RULES and unnamed_in(service, spec, state.rules)
         return home if found is None and has_unnamed and home in state.nodes else found
     if (there := _where_it_was(state, service, task)) is not None:
@@ -189,7 +189,7 @@ def _shared(state: State, key: ReplicaKey, unsettled: Collection[ReplicaKey]) ->
 def _left_by(state: State, service: Service, key: ReplicaKey) -> NodeName | None:
     """The node where a former revision left the data that the replica uses now."""
     if service.spec.task.named_volumes:
-        found = _node_with_volumes(state, service.key, key.number, service.spec.task)
+        found = node_with_volumes(state, service.key, key.number, service.spec.task)
         if found is not None or state.rules < BOTH_KINDS_RULES:
             return found
     return node_with_unnamed(state, key, service.keeps) if service.keeps else None
@@ -340,7 +340,7 @@ def _former_node(state: State, key: ReplicaKey) -> NodeName | None:
             indexes.put_service(state, service)
             folders = tuple(folder for folder in folders if folder not in mounted)
     if service.spec.task.named_volumes:
-        found = _node_with_volumes(state, service.key, key.number, service.spec.task)
+        found = node_with_volumes(state, service.key, key.number, service.spec.task)
         plugins = tuple(sorted(volumes_of_plugins(service.spec.task)))
         if found and plugins and state.rules >= UNNAMED_VOLUMES_STAY_RULES:
             indexes.put_service(state, replace(service, keeps=plugins))
@@ -357,7 +357,7 @@ _BEFORE_DELETION: Final = "deleted"
 """Stands for the image and mounts of a deleted service in `Service.kept`."""
 
 
-def _node_with_volumes(
+def node_with_volumes(
     state: State, service: ServiceKey, number: int, spec: TaskSpec
 ) -> NodeName | None:
     """The node with the volumes of *spec* from the last replica with that number; if some are new

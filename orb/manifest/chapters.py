@@ -98,7 +98,8 @@ BINDS: Final = (
 VOLUMES: Final = (
     "**Named volumes** stay on their node when an app is deleted or scaled down. A replica returns",
     "to the node with its data, and waits while that node is down. If the node is lost for good,",
-    "see [Lost data of a node](troubleshooting.md#lost-data-of-a-node).",
+    "see [Lost data of a node](troubleshooting.md#lost-data-of-a-node). After `down`, other apps",
+    "may take its room there. Its own app leaves that room free if it can, for up to 100 replicas.",
     "A volume on a network file system such as NFS does not tie a replica to a node, so it",
     "is replaced once its node is down, though it may still run there if that is only cut off.",
     "Nodes that run processes [need it mounted](agent.md#the-process-runtime).",

@@ -7,10 +7,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from controlplane.scheduler.candidates import Candidates
+from controlplane.scheduler.choice import place
 from controlplane.scheduler.explain import reachable
 from controlplane.scheduler.fill import fill
 from controlplane.scheduler.filters import admitted
-from controlplane.scheduler.place import place
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.room import Room
 from controlplane.scheduler.scores import best

@@ -1,0 +1,71 @@
+"""Finds the room that an app will need on the nodes with its data when it returns after `down`.
+
+A service has no tasks until its dependencies are ready. These could fill the only node on which it
+can run, although other nodes have room for them.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Final
+
+from controlplane.scheduler.affinity import request_of_next_task
+from controlplane.scheduler.placement_request import PlacementRequest
+from controlplane.scheduler.reservations import Reservation
+from controlplane.scheduler.room import Room
+from controlplane.state import colocation, homes, last_uses
+from controlplane.state.left_data import folders_left, node_with_external, unnamed_left
+from controlplane.state.tables import State
+from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
+
+REPLICAS_MAX: Final = 100
+"""The most replicas of an app whose room is left free: each costs time for each request."""
+
+
+@dataclass(slots=True)
+class ReturningApps:
+    """Caches that room by app, for one pass."""
+
+    _of_app: dict[AppKey, list[Reservation]] = field(default_factory=dict)
+
+    def room_to_leave(self, room: Room, request: PlacementRequest) -> Sequence[Reservation]:
+        """The room that new tasks of *request* should avoid if they can choose their node."""
+        if request.home is not None or request.settled or request.returns:
+            return ()
+        app = request.service.owner
+        if app not in self._of_app:
+            self._of_app[app] = list(islice(_needed(room, app), REPLICAS_MAX))
+        own = {each.replica for each in (request, *request.companions)}
+        return [kept for kept in self._of_app[app] if kept.replica not in own]
+
+
+def _needed(room: Room, app: AppKey) -> Iterator[Reservation]:
+    """The room of replicas that are still to be created at their data, and of their sidecars."""
+    state, row_of = room.state, room.candidates.row_of
+    seen: set[ReplicaKey] = set()
+    for key in _without_tasks(state, app):
+        if (node := _node_with_data(state, key)) is None or node not in row_of:
+            continue
+        for one in (key, *colocation.group(state, key)):
+            if one not in seen and not any(task.node for task in state.tasks_in(one)):
+                seen.add(one)
+                yield Reservation(one, row_of[node], request_of_next_task(state, room.demands, one))
+
+
+def _without_tasks(state: State, app: AppKey) -> Iterator[ReplicaKey]:
+    for name in state.services_of_app.get(app, ()):
+        service = state.services[ServiceKey(*app, name)]
+        if not service.spec.is_global and not state.replicas_of_service.get(service.key):
+            count = min(service.spec.replicas, REPLICAS_MAX)
+            yield from (ReplicaKey(*service.key, number) for number in range(1, count + 1))
+
+
+def _node_with_data(state: State, key: ReplicaKey) -> NodeName | None:
+    spec = state.services[key.owner].spec.task
+    return (
+        homes.node_with_volumes(state, key.owner, key.number, spec)
+        or unnamed_left(state, key)[0]
+        or last_uses.node_of(state, key, spec)
+        or node_with_external(state, key)
+        or folders_left(state, key)[0]
+    )
