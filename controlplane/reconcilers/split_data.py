@@ -10,7 +10,7 @@ from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import tasks_joining
 from controlplane.scheduler.data_nodes import data_nodes, kept_sidecars
-from controlplane.scheduler.split_volumes import another_key, why_it_waits
+from controlplane.scheduler.split_volumes import another_key, remedy_for, why_it_waits
 from controlplane.state import colocation, last_uses, own_copies
 from controlplane.state.former_revisions import is_outgoing, own_name
 from controlplane.state.homes import data_home, has_local_data, home_of
@@ -27,7 +27,7 @@ def why_data_is_apart(survey: Survey, place: Place, revision: int, home: NodeNam
     state, spec = survey.state, survey.state.specs[place.service.key, revision]
     used = {_name(mount): None for task in place.wanted for mount in _own(state.spec_of(task))}
     if _joins_its_service(state, place, spec, home):
-        return _why_it_would_wait(state, place, revision, home)
+        return _why_it_would_wait(survey, place, revision, home)
     copies = {*own_copies.volumes_at(state, place.replica.key, spec, home)}
     for mount in _own(spec):
         if _name(mount) in used or _is_known_at(survey, place, mount, home):
@@ -36,7 +36,7 @@ def why_data_is_apart(survey: Survey, place: Place, revision: int, home: NodeNam
             continue
         nodes = list(_nodes(survey, place, mount, revision))
         if nodes and home not in nodes:
-            return _is_elsewhere(place, f"volume {mount.source}", home, nodes[0], mount.source)
+            return _is_elsewhere(place, f"volume {mount.source}", home, nodes[0], remedy_for(mount))
         other = None if nodes else _bound_elsewhere(state, place.replica.key, mount, home)
         if other is not None:
             return (
@@ -45,8 +45,8 @@ def why_data_is_apart(survey: Survey, place: Place, revision: int, home: NodeNam
                 "a volume that all nodes reach, such as NFS, or a volume for each"
             )
     for data, node in last_uses.missing_at(state, place.replica.key, spec, home):
-        return _is_elsewhere(place, data.words, home, node, data.rekeyed)
-    return _why_it_would_wait(state, place, revision, home)
+        return _is_elsewhere(place, data.words, home, node, another_key(data.rekeyed))
+    return _why_it_would_wait(survey, place, revision, home)
 
 
 def cannot_follow(state: State, task: Task, successors: Iterable[TaskId]) -> bool:
@@ -126,18 +126,19 @@ def _joins_its_service(state: State, place: Place, spec: TaskSpec, home: NodeNam
     return any(task.wanted and state.spec_of(task) == spec for task in there)
 
 
-def _why_it_would_wait(state: State, place: Place, revision: int, home: NodeName) -> str:
+def _why_it_would_wait(survey: Survey, place: Place, revision: int, home: NodeName) -> str:
     """Why the scheduler would not place the successor of a task that has a node. That task must
     not stop then."""
     old = next((task for task in place.wanted if task.node is not None), None)
-    why = "" if old is None else why_it_waits(state, replace(old, revision=revision), home)
+    state, others = survey.state, survey.named_homes.other_apps
+    why = "" if old is None else why_it_waits(state, replace(old, revision=revision), home, others)
     return why and f"{place.replica.key.name} must run on {home}, so the old one stays: {why}"
 
 
-def _is_elsewhere(place: Place, volume: str, home: NodeName, node: NodeName, rekeyed: str) -> str:
+def _is_elsewhere(place: Place, volume: str, home: NodeName, node: NodeName, remedy: str) -> str:
     return (
         f"{place.replica.key.name} must run on {home}, but the data of its {volume} is on {node},"
-        f" so the old one stays: use {another_key(rekeyed)}"
+        f" so the old one stays: use {remedy}"
     )
 
 

@@ -48,7 +48,8 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
                 copies[task.replica] = copies.get(task.replica, 0) + 1
             home, stays = _home(state, task, named.other_apps), cordoned_home(state, task.replica)
             gives_way = absent.why_it_waits(task, home) if home else ""
-            if why := why_it_waits(state, task, home) or why_global_waits(state, task) or gives_way:
+            is_split = why_it_waits(state, task, home, named.other_apps)
+            if why := is_split or why_global_waits(state, task) or gives_way:
                 siblings = siblings[0], why
             left = returns and _has_left_room(state, task.replica)
             smaller = left and not siblings[0] and _may_return_smaller(state, task)

@@ -5,13 +5,14 @@ from collections.abc import Collection, Iterator
 from itertools import chain
 
 from controlplane.state import colocation, last_uses, own_copies, taken_over
+from controlplane.state.other_apps import OtherApps
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName
 from orb.lifecycle import NodeStatus
-from orb.spec import TaskSpec
+from orb.spec import Mount, TaskSpec
 
 
-def why_it_waits(state: State, task: Task, home: NodeName | None) -> str:
+def why_it_waits(state: State, task: Task, home: NodeName | None, others: OtherApps) -> str:
     """Which volume would be empty at *home*, where the data of the others lies, and what helps;
     empty if there is none. Volumes that the replica has used there do not count, nor those that it
     shares with others there."""
@@ -24,12 +25,18 @@ def why_it_waits(state: State, task: Task, home: NodeName | None) -> str:
         taken_over.of_others(state, task.replica, spec, home),
         _missing_for_sharers(state, task, home),
     ):
-        return _would_be_empty(data.words, home, node, data.rekeyed)
+        return _would_be_empty(data.words, home, node, another_key(data.rekeyed))
     for data, node in own_copies.left_behind(state, task.replica, spec, home):
         remedy = another_key(data.rekeyed)
         return f"its own copy of {data.words} is on {node}, not on {home}. Use {remedy}"
-    if not state.left_on:
-        return ""
+    for mount, node in others.missing_at(task.replica, spec, home):
+        return _would_be_empty(f"volume {mount.source}", home, node, remedy_for(mount))
+    return _why_left_data_is_missing(state, task, home) if state.left_on else ""
+
+
+def _why_left_data_is_missing(state: State, task: Task, home: NodeName) -> str:
+    """The same for the volumes that deleted replicas of its app have left."""
+    service, spec = state.services[task.replica.owner], state.spec_of(task)
     is_shared = bool(colocation.sharing(state, task.replica))  # its home may be that of others
     if len(spec.local_volumes) + len(service.keeps) < 2 and not is_shared:
         return ""
@@ -39,13 +46,20 @@ def why_it_waits(state: State, task: Task, home: NodeName | None) -> str:
     for volume in _on_one_node(spec):
         nodes = [] if volume in used else list(_nodes_with(state, task, volume))
         if nodes and home not in nodes and not _is_shared_at(state, task, volume, home, nodes):
-            return _would_be_empty(f"volume {volume}", home, nodes[0], volume)
+            return _would_be_empty(f"volume {volume}", home, nodes[0], another_key(volume))
     return ""
 
 
 def another_key(volume: str) -> str:
     """What to use if the data of a volume is on another node."""
     return f"another key for {volume}, which is then empty, and copy the data into it"
+
+
+def remedy_for(mount: Mount) -> str:
+    """The same for a mount. With a `name`, it is the same volume under any key."""
+    if not mount.own_name:
+        return another_key(mount.source)
+    return f"another `name` for {mount.source}, which is then empty, and copy the data into it"
 
 
 def _missing_for_sharers(
@@ -65,8 +79,7 @@ def _missing_for_sharers(
             yield from ((data, node) for data, node in missing if data.reported in new)
 
 
-def _would_be_empty(volume: str, home: NodeName, node: NodeName, rekeyed: str) -> str:
-    remedy = another_key(rekeyed)
+def _would_be_empty(volume: str, home: NodeName, node: NodeName, remedy: str) -> str:
     return f"its {volume} would be empty on {home}: that data is on {node}. Use {remedy}"
 
 

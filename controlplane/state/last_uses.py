@@ -286,9 +286,14 @@ def named(key: ReplicaKey, spec: TaskSpec) -> Iterator[Data]:
     """The data that only one node has. An external volume may be on each, with equal content."""
     for mount in spec.container.mounts:
         if mount.is_local and not _is_external_here(mount):
-            volume = f"{key.environment}.{key.app}.{mount.source}"
-            own_name = f" name:{mount.own_name}" if mount.own_name else ""
-            yield Data(f"{volume}/{key.number}{own_name}", mount.source, volume)
+            yield data_in(key, mount)
+
+
+def data_in(key: ReplicaKey, mount: Mount) -> Data:
+    """The data of the replica in a named volume."""
+    volume = f"{key.environment}.{key.app}.{mount.source}"
+    own_name = f" name:{mount.own_name}" if mount.own_name else ""
+    return Data(f"{volume}/{key.number}{own_name}", mount.source, volume)
 
 
 def _mounted(spec: TaskSpec) -> list[str]:

@@ -1,15 +1,17 @@
 """Finds the services and nodes with data in volumes that have the same name in all apps."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
+from itertools import chain
 from typing import Final
 
-from controlplane.state.homes import named_data
+from controlplane.state import last_uses
+from controlplane.state.homes import OTHER_APPS_RULES, named_data
 from controlplane.state.suitability import Suitability
-from controlplane.state.tables import SpecKey, State
+from controlplane.state.tables import SpecKey, State, Task
 from orb.ids import NodeName, ReplicaKey, ServiceKey
-from orb.spec import TaskSpec
+from orb.spec import Mount, TaskSpec
 
 CONTAINERS: Final = "docker"
 """The runtime whose volumes can have such names."""
@@ -24,22 +26,82 @@ class OtherApps:
 
     def node_with_data(self, version: SpecKey, number: int) -> NodeName | None:
         """The suitable node with most of the replica's volumes: of services that still exist, else
-        of others."""
+        of others. Last comes the home of a replica that has not had them yet: other data may keep
+        it from ever getting them."""
         state, task = self._state, self._state.specs[version]
         if version not in self._users:
             self._users[version] = self._other_users(version[0], task)
-        replicas = (state.replicas.get(ReplicaKey(*user, number)) for user in self._users[version])
-        homes = [replica.home for replica in replicas if replica is not None]
+        keys = (ReplicaKey(*user, number) for user in self._users[version])
+        homes = [(key, state.replicas[key].home) for key in keys if key in state.replicas]
+        mounts = [mount for mount in task.container.mounts if mount.is_local and mount.own_name]
+        used = (home for key, home in homes if any(self._uses(key, mount) for mount in mounts))
         data = named_data(task, number)
         names = dict.fromkeys(name for each in data for name in sorted(state.left_on.get(each, ())))
         left = {name: _common(task, number, state.nodes[name].left) for name in names}
         found = sorted((name for name, count in left.items() if count), key=lambda one: -left[one])
-        for name in (*homes, *found):
-            node = None if name is None else state.nodes.get(name)
-            has_names = node is not None and node.facts.runtime == CONTAINERS
-            if has_names and name is not None and self._suitability.suits(task.placement, name):
+        for name in chain(used, found, (home for _, home in homes)):
+            if name is not None and self._may_run(task, name):
                 return name
         return None
+
+    def missing_at(
+        self, key: ReplicaKey, spec: TaskSpec, home: NodeName
+    ) -> Iterator[tuple[Mount, NodeName]]:
+        """The volumes that a task would create empty at *home*, each with a suitable node where the
+        replica of another app with the same number uses it, or where one has left it."""
+        applies = self._state.rules >= OTHER_APPS_RULES and self._may_run(spec, home)
+        for mount in spec.container.mounts if applies else ():
+            is_created = mount.is_local and not (mount.volume and mount.volume.external)
+            if not (mount.own_name and is_created) or self._has_had(key, mount, home):
+                continue
+            left = sorted(self._state.left_on.get(_key(mount, key.number), ()))
+            nodes = () if self._is_at(mount, home) else (*self._used_on(key, mount), *left)
+            node = next((name for name in nodes if self._may_run(spec, name)), None)
+            if node is not None and home not in nodes:
+                yield mount, node
+
+    def _may_run(self, task: TaskSpec, name: NodeName) -> bool:
+        node = self._state.nodes.get(name)
+        has_names = node is not None and node.facts.runtime == CONTAINERS
+        return has_names and self._suitability.suits(task.placement, name)
+
+    def _used_on(self, key: ReplicaKey, mount: Mount) -> Iterator[NodeName]:
+        """The homes of those replicas. A global service has a volume on each of its nodes."""
+        state = self._state
+        for _, user in self._by_data.get(_key(mount, 1), ()):
+            replica = state.replicas.get(ReplicaKey(*user, key.number))
+            if replica is None or replica.home is None or user.owner == key.owner.owner:
+                continue
+            if not state.services[user].spec.is_global and self._uses(replica.key, mount):
+                yield replica.home
+
+    def _uses(self, key: ReplicaKey, mount: Mount) -> bool:
+        """Whether the replica has had a volume of that name at its home, under whichever key."""
+        home, spec = self._state.replicas[key].home, self._state.services[key.owner].spec.task
+        its = (one for one in spec.container.mounts if one.own_name == mount.own_name)
+        return home is not None and any(self._has_had(key, one, home) for one in its)
+
+    def _has_had(self, key: ReplicaKey, mount: Mount, node: NodeName) -> bool:
+        """Whether the replica has had the volume on the node."""
+        state = self._state
+        tasks = [task for task in state.tasks_in(key) if task.node == node]
+        data = last_uses.data_in(key, mount)
+        uses = (data.key, last_uses.own_key(data.key, key.service))
+        if self._any_has(mount, tasks) or any(last_uses.node_with(state, u) == node for u in uses):
+            return True
+        # Older rules have recorded no uses. Nodes report a volume by its key, whatever its name.
+        had_another = any(mount.source in state.spec_of(task).named_volumes for task in tasks)
+        return not had_another and last_uses.has_copy(state, key, data, node)
+
+    def _is_at(self, mount: Mount, node: NodeName) -> bool:
+        """Whether any replica has the volume on the node, or has left it there."""
+        name, left = _key(mount, 1).rpartition("/")[0], self._state.nodes[node].left
+        is_left = any(one.rpartition("/")[0] == name for one in left)
+        return is_left or self._any_has(mount, self._state.tasks_at(node))
+
+    def _any_has(self, mount: Mount, tasks: Iterable[Task]) -> bool:
+        mounts = (one for task in tasks for one in self._state.spec_of(task).container.mounts)
+        return any(one.own_name == mount.own_name for one in mounts)
 
     def _other_users(self, service: ServiceKey, task: TaskSpec) -> list[ServiceKey]:
         """The other services with such volumes of *task*; those with most of them first."""
@@ -59,6 +121,11 @@ class OtherApps:
             for data in named_data(service.spec.task, 1):
                 found.setdefault(data, []).append((position, service.key))
         return found
+
+
+def _key(mount: Mount, number: int) -> str:
+    """The key of one volume in `named_data`."""
+    return f"name:{mount.own_name.replace(' ', '')}/{number}"
 
 
 def _common(task: TaskSpec, number: int, there: Collection[str]) -> int:

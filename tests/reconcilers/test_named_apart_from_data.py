@@ -1,0 +1,112 @@
+"""A service gets a named volume of another app, and has other data on another node."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.scheduler import schedule
+from controlplane.state.commands import DeleteApp
+from orb.lifecycle import Availability, ReleaseStatus
+from orb.spec import ServiceSpec, VolumeSpec
+from tests.reconcilers.test_data_of_other_apps import PGDATA, apply_all
+from tests.reconcilers.test_external_after_delete import DUMPS
+from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_move_to_named_volume import side
+from tests.reconcilers.test_named_beside_shared import SHOP, having, shop_with
+from tests.reconcilers.test_named_on_unfit_node import BLOG
+from tests.reconcilers.test_removed_data_user import on
+
+OLD = "old/1@n2 r1 RUNNING"
+REMEDY = "another `name` for data, which is then empty, and copy the data into it"
+IS_EMPTY = f"its volume data would be empty on n1: that data is on n2. Use {REMEDY}"
+
+
+def blog_on_n1(*services: ServiceSpec) -> Real:
+    toy = shop_with(PGDATA)
+    toy.set_availability("n2", Availability.CORDONED)
+    apply_all(toy, "blog", *(services or [having("web", DUMPS)]))
+    toy.run(20)
+    toy.set_availability("n2", Availability.ACTIVE)
+    assert toy.where("web/1") == ["n1"]
+    return toy
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_the_old_task_stays_and_the_release_says_what_helps(*, is_deleted: bool) -> None:
+    toy = blog_on_n1()
+    if is_deleted:
+        toy.do(DeleteApp(app=SHOP))
+    apply_all(toy, "blog", having("web", DUMPS, PGDATA))
+    toy.run(700, step_ms=20_000)
+    release = toy.state.releases[BLOG][2]
+    why = f"but the data of its volume data is on n2, so the old one stays: use {REMEDY}"
+    why = why if is_deleted else f"so the old one stays: {IS_EMPTY}"
+    assert (release.status, release.message, toy.living()[-1]) == (
+        ReleaseStatus.FAILED,
+        f"web/1 must run on n1, {why}: no progress within the deadline",
+        "web/1@n1 r1 RUNNING",
+    )
+
+    renamed = replace(PGDATA, volume=VolumeSpec(name="data", outside_name="another"))
+    apply_all(toy, "blog", having("web", DUMPS, renamed))
+    toy.run(30)
+    assert toy.living()[-1] == "web/1@n1 r4 RUNNING"
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_a_replica_without_a_task_waits(*, is_deleted: bool) -> None:
+    toy = blog_on_n1()
+    for app in (BLOG, SHOP) if is_deleted else (BLOG,):
+        toy.do(DeleteApp(app=app))
+    toy.run(10)
+    apply_all(toy, "blog", having("web", DUMPS, PGDATA))
+    toy.run(30)
+    assert list(schedule(toy.state, toy.now).pending.values()) == [IS_EMPTY]
+
+
+def test_a_service_stays_with_the_data_of_its_sidecar() -> None:
+    toy = blog_on_n1(having("web"), side(DUMPS))
+    apply_all(toy, "blog", having("web", PGDATA), side(DUMPS))
+    toy.run(30)
+    assert toy.living() == [OLD, "side/1@n1 r1 RUNNING", "web/1@n1 r1 RUNNING"]
+
+
+def test_constraints_give_it_a_volume_of_its_own_which_it_keeps_without_them() -> None:
+    toy = blog_on_n1()
+    apply_all(toy, "blog", on("n1", having("web", DUMPS, PGDATA)))
+    toy.run(60)
+    apply_all(toy, "blog", having("web", DUMPS, PGDATA))
+    toy.run(60)
+    assert toy.living() == [OLD, "web/1@n1 r3 RUNNING"]
+
+    toy.do(DeleteApp(app=BLOG))
+    toy.run(10)
+    apply_all(toy, "blog", having("web", DUMPS, PGDATA))
+    toy.run(30)
+    assert toy.living() == [OLD, "web/1@n1 r1 RUNNING"]
+
+
+def test_it_shares_the_volume_if_another_replica_has_one_on_its_node() -> None:
+    toy = shop_with(PGDATA, replicas=2)
+    apply_all(toy, "blog", on("n3", having("web", DUMPS)))
+    toy.run(20)
+    apply_all(toy, "blog", having("web", DUMPS, PGDATA))
+    toy.run(30)
+    assert toy.living() == [OLD, "old/2@n3 r1 RUNNING", "web/1@n3 r2 RUNNING"]
+
+
+def test_a_third_app_does_not_follow_a_service_that_only_waits_for_the_volume() -> None:
+    toy = blog_on_n1()
+    apply_all(toy, "blog", having("web", DUMPS, PGDATA))
+    toy.do(DeleteApp(app=SHOP))
+    toy.run(10)
+    apply_all(toy, "wiki", having("reader", PGDATA))
+    toy.run(30)
+    assert toy.living() == ["reader/1@n2 r1 RUNNING", "web/1@n1 r1 RUNNING"]
+
+
+def test_a_new_service_waits_if_it_shares_data_on_another_node() -> None:
+    toy = blog_on_n1()
+    apply_all(toy, "blog", having("web", DUMPS), having("db", DUMPS, PGDATA))
+    toy.run(30)
+    assert list(schedule(toy.state, toy.now).pending.values()) == [IS_EMPTY]
