@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 
-from controlplane.reconcilers.named_data import next_home
+from controlplane.reconcilers.named_data import next_home, own_data_elsewhere
 from controlplane.reconcilers.replica_tasks import Place, is_over, runs_once
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
@@ -36,9 +36,9 @@ def one_per_node(survey: Survey, places: Iterable[Place]) -> Iterator[Place]:
 
 
 def _where_it_needs_more(survey: Survey, place: Place) -> list[NodeName]:
-    """The named volume's node to which its update moves it; else its own, if it grows."""
+    """The node with data to which its update moves it; else its own, if it grows."""
     nodes = [task.node for task in place.wanted if task.node]
-    home = next_home(survey, place)
+    home = next_home(survey, place) or own_data_elsewhere(survey, place)
     if home is not None and home not in nodes:
         return [home]
     if not grows(survey, place, place.service.revision):
@@ -62,6 +62,12 @@ def between_tasks(survey: Survey, node: NodeName) -> Sequence[Place]:
                     if home != last.node and home in survey.between_tasks:
                         survey.between_tasks[home].append(place)
     return survey.between_tasks[node]
+
+
+def bound_to(survey: Survey, node: NodeName) -> Sequence[Place]:
+    """Those of them whose data is on the node."""
+    between = between_tasks(survey, node)
+    return [one for one in between if (one.replica.home or next_home(survey, one)) == node]
 
 
 def joiners_between_tasks(survey: Survey, place: Place) -> Iterator[Task]:
@@ -89,10 +95,12 @@ def missing_globals(survey: Survey, node: NodeName) -> Iterator[Service]:
             yield service
 
 
-def claims(survey: Survey, node: Node, key: ReplicaKey, free: Resources) -> Resources:
-    """What the next tasks of other replicas take of *free* on the node. Those of a lower priority
-    do not count, nor those that would not fit anyway."""
-    state, others = survey.state, between_tasks(survey, node.name)
+def claims(
+    survey: Survey, node: Node, key: ReplicaKey, free: Resources, others: Iterable[Place]
+) -> Resources:
+    """What the next tasks of the *others* and of global services take of *free* on the node. Those
+    of a lower priority do not count, nor those that would not fit anyway."""
+    state = survey.state
     each = [
         (other.service.key, _next_needs(survey, other, node.name, free))
         for other in others

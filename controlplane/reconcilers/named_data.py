@@ -7,6 +7,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import has_served
 from controlplane.state import colocation
 from controlplane.state.former_revisions import retained_revision
+from controlplane.state.homes import data_home
 from orb.ids import NodeName
 
 
@@ -24,6 +25,15 @@ def next_home(survey: Survey, place: Place) -> NodeName | None:
     key = place.replica.key
     home = survey.named_homes.of_next_task(key)
     return home if home is not None and survey.data_home(key) is None else None
+
+
+def own_data_elsewhere(survey: Survey, place: Place) -> NodeName | None:
+    """The node with its own data to which the newest revision leads a replica that runs on another
+    one, as when it gets a volume back."""
+    nodes = {task.node for task in place.wanted if task.node}
+    if not nodes or place.replica.home in nodes or place.service.spec.is_global:
+        return None
+    return data_home(survey.state, place.replica.key)
 
 
 def why_leader_is_elsewhere(survey: Survey, place: Place) -> str:

@@ -6,8 +6,18 @@ from functools import cached_property
 from itertools import chain
 from typing import NamedTuple
 
-from controlplane.reconcilers.growing import between_tasks, claims, grows, joiners_between_tasks
-from controlplane.reconcilers.named_data import next_home, why_leader_is_elsewhere
+from controlplane.reconcilers.growing import (
+    between_tasks,
+    bound_to,
+    claims,
+    grows,
+    joiners_between_tasks,
+)
+from controlplane.reconcilers.named_data import (
+    next_home,
+    own_data_elsewhere,
+    why_leader_is_elsewhere,
+)
 from controlplane.reconcilers.recovery_wait import why_recovery_holds
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.split_data import (
@@ -92,6 +102,13 @@ class Successor:
         is_newest = self.revision == self.place.service.revision
         return next_home(self.survey, self.place) if is_newest and self.home is None else None
 
+    @cached_property
+    def destination(self) -> NodeName | None:
+        """Its next home, or the node with its own data if it runs on another one."""
+        is_newest = self.revision == self.place.service.revision
+        own = own_data_elsewhere(self.survey, self.place) if is_newest else None
+        return self.next_home or own
+
     @property
     def only_node(self) -> NodeName | None:
         """Its present or next home; None if several nodes are allowed."""
@@ -99,17 +116,17 @@ class Successor:
 
     @cached_property
     def expected(self) -> tuple[Planned, ...]:
-        """The planned tasks, and those of other replicas that are between two tasks at its next
-        home: they may get their port or place there again before this one has stopped.
+        """The planned tasks, and those of other replicas that are between two tasks at its
+        destination: they may get their port or place there again before this one has stopped.
         `displaces` counts their room."""
-        survey, home = self.survey, self.next_home
-        if home is None:
+        survey, home = self.survey, self.destination
+        if home is None or home not in survey.state.nodes:
             return self.planned
         node, ports = survey.state.nodes[home], host_ports(self.spec).keys()
         known = {self.key, *(each.replica for each in self.planned)}
         returning = (
             Planned(home, other.replica.key, other.service.spec.task)
-            for other in between_tasks(survey, home)
+            for other in (between_tasks if self.next_home else bound_to)(survey, home)
             if other.service.key == self.key.owner
             or (ports and not ports.isdisjoint(host_ports(other.service.spec.task)))
             if other.replica.key not in known
@@ -257,13 +274,17 @@ class Successor:
     def displaces(self, node: Node) -> bool:
         """Whether it grows or moves into room that others need for their next task."""
         survey = self.survey
-        moves = node.name == self.next_home and all(t.node != node.name for t in self.place.wanted)
-        if self.is_repair or not (moves or grows(survey, self.place, self.revision)):
+        is_there = any(task.node == node.name for task in self.place.wanted)
+        moves = node.name == self.destination and not is_there
+        is_larger = grows(survey, self.place, self.revision)
+        if self.is_repair or not (moves or is_larger):
             return False
+        # One that leaves the node of this data may have stopped to hand it over.
+        others = (between_tasks if is_larger or self.next_home else bound_to)(survey, node.name)
         room = self.room_on(node)
         own = (task for task in self.place.wanted if task.node in {None, node.name})
         now = room - sum((survey.state.spec_of(task).reservations for task in own), Resources())
-        return not self.spec.reservations.fits(room - claims(survey, node, self.key, now))
+        return not self.spec.reservations.fits(room - claims(survey, node, self.key, now, others))
 
     def taken_ports(self, node: Node) -> Iterator[int]:
         """The ports that the task needs on the node and others use."""
