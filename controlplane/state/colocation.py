@@ -223,11 +223,14 @@ def _is_outdated(state: State, done: Task, follower: Task) -> bool:
     return any(task.wanted or _is_done(state, task) for task in later)
 
 
-def _keeping_rank(state: State, task: Task) -> tuple[bool, int, bool, int, int]:
-    """The rank by which one of several tasks of a replica stays: ready, newest revision, joins
-    tasks that stay, ready for longest."""
-    follows = state.rules < JOINS_KEPT_TASKS_RULES or _joins_kept_tasks(state, task)
-    return task.ready, task.revision, follows, -(task.ready_since or 0), -task.id
+def _keeping_rank(state: State, task: Task) -> tuple[bool, bool, int, bool, int, int]:
+    """The rank by which one of several tasks of a replica stays: ready, revision of the service
+    (an older one after a rollback), newest revision, joins tasks that stay, ready for longest."""
+    is_old_rule = state.rules < JOINS_KEPT_TASKS_RULES
+    service = state.services.get(task.replica.owner)
+    is_current = is_old_rule or service is None or task.revision == service.revision
+    follows = is_old_rule or _joins_kept_tasks(state, task)
+    return task.ready, is_current, task.revision, follows, -(task.ready_since or 0), -task.id
 
 
 def _joins_kept_tasks(state: State, task: Task) -> bool:
