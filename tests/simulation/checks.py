@@ -286,7 +286,8 @@ def _of_replica(
 
 def _of_task(state: State, service: Service, task: Task) -> Iterator[str]:
     if task.state is not TaskState.RUNNING or not task.ready:
-        if not _waits_for_its_node(state, task):
+        is_finishing = task.revision != service.revision and may_finish(state, service, task)
+        if not (_waits_for_its_node(state, task) or is_finishing):
             yield f"{_words(task)} is not ready"
     elif task.revision != service.revision and not (
         is_outgoing(state, service.key)  # it serves as it is, until its release is done
