@@ -81,10 +81,11 @@ def why_confining(sidecar: ServiceSpec, services: Mapping[str, ServiceSpec]) -> 
 def outnumbered_by(sidecar: ServiceSpec, services: Mapping[str, ServiceSpec]) -> Iterator[str]:
     """The joined services with fewer replicas than a sidecar that has data. Its additional replicas
     have no container of their own, so they may find none on the node of their data."""
-    if sidecar.task.local_volumes and not (sidecar.is_job or sidecar.is_global):
+    has_own_number = not sidecar.is_global and scaled_with(sidecar, services) is None
+    if sidecar.task.local_volumes and has_own_number and not sidecar.is_job:
         for name, _ in inside_of(sidecar):
             other = services.get(name)
-            if other is not None and 0 < other.replicas < sidecar.replicas:
+            if other is not None and not other.is_global and 0 < other.replicas < sidecar.replicas:
                 yield name
 
 

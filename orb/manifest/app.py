@@ -222,6 +222,11 @@ def _most_replicas(service: ServiceSpec) -> int:
     return service.replicas if autoscale is None else autoscale.bounded(REPLICAS_MAX)
 
 
+def _first_replicas(service: ServiceSpec) -> int:
+    autoscale = service.autoscale
+    return service.replicas if autoscale is None else autoscale.bounded(service.replicas)
+
+
 def warn_of_missing_sidecars(app: AppSpec, context: Context) -> None:
     """Warn where autoscaling can give a service more replicas than its sidecar has."""
     owners = owners_of(app.services)
@@ -250,8 +255,8 @@ def warn_of_missing_sidecars(app: AppSpec, context: Context) -> None:
 
 def warn_of_surplus_sidecars(app: AppSpec, context: Context) -> None:
     """Warn of sidecars with data that have more replicas than their service."""
-    services = {one.name: one for one in app.services}
-    for sidecar in app.services:
+    services = {one.name: replace(one, replicas=_first_replicas(one)) for one in app.services}
+    for sidecar in services.values():
         for name in outnumbered_by(sidecar, services):
             message = f"{sidecar.name} has a volume and more replicas than {name}"
             remedy = "Give both the same number, or those with data on another node can stay down."

@@ -37,6 +37,10 @@ def test_scale_warns(sidecar, count, others, warnings):
         ("scale: 2", "scale: 3, volumes: ['data:/data']", 1),
         ("scale: 3", "scale: 3, volumes: ['data:/data']", 0),
         ("scale: 2", "scale: 3", 0),
+        ("x-orb: {autoscale: {max: 5}}", "scale: 3, volumes: ['data:/data']", 1),
+        ("x-orb: {autoscale: {min: 3, max: 5}}", "scale: 3, volumes: ['data:/data']", 0),
+        ("x-orb: {autoscale: {max: 5}}", "scale: 3, volumes: ['data:/data:ro']", 0),
+        ("scale: 2", "x-orb: {autoscale: {min: 3, max: 5}}, volumes: ['data:/data']", 1),
     ],
 )
 def test_a_manifest_gets_a_warning(tmp_path, web, sidecar, count):
