@@ -12,7 +12,7 @@ from controlplane.state.records import Cause
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import is_forbidden_copy, surplus_around
 from controlplane.state.tables import Replica, Service, Task
-from orb.ids import Millis, NodeName, ReplicaKey, TaskId
+from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Availability, TaskState
 
 FINDS_ROOM_MS: Final = Millis(3_000)
@@ -78,7 +78,7 @@ def _revision_of_new(survey: Survey, service: Service) -> int:
 
 def _nodes_without(survey: Survey, service: Service) -> Iterator[CreateTasks]:
     """Create a task on every suitable node without a task of the global service."""
-    if not service.opened or is_opening(survey, service) or starts_no_tasks(survey, service):
+    if not service.opened or _comes_next_pass(survey, service) or starts_no_tasks(survey, service):
         return
     known = survey.state.replicas_in(service.key)
     homes = {each.home: each for each in known if each.home is not None}
@@ -91,6 +91,18 @@ def _nodes_without(survey: Survey, service: Service) -> Iterator[CreateTasks]:
             number = next(free) if replica is None else replica.key.number
             revision = _revision_of_new(survey, service)
             yield _at_home(service, revision, number, node.name)
+
+
+def _comes_next_pass(survey: Survey, service: Service) -> bool:
+    """Whether the service, or one that it joins, is opened in this pass. A global sidecar fails on
+    a node where the other one has no replica yet."""
+    app, services = service.key.owner, survey.state.services
+    ties = survey.state.ties.get(app)
+    follows = {} if ties is None else ties.follows
+    names = [service.key.service]
+    for name in names:
+        names += [other for other in follows.get(name, ()) if other not in names]
+    return any(is_opening(survey, services[ServiceKey(*app, name)]) for name in names)
 
 
 def _at_home(service: Service, revision: int, number: int, home: NodeName) -> CreateTasks:

@@ -1,11 +1,12 @@
-"""A service with `order: stop-first` keeps serving while its mode changes."""
+"""A service keeps serving while its mode changes, also with `order: stop-first` or sidecars."""
 
 from dataclasses import replace
 
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import Mode, UpdateConfig, UpdateOrder
-from tests.factories import a_service_spec
+from tests.factories import a_service_spec, joining
 from tests.reconcilers.settling import Toy
+from tests.reconcilers.test_joiners import a_cluster
 from tests.reconcilers.test_room_of_returning import after_releases, plain
 
 STOP_FIRST = UpdateConfig(order=UpdateOrder.STOP_FIRST)
@@ -57,3 +58,20 @@ def test_the_only_replica_left_gets_the_room_of_the_others():
     cluster.apply_app(replace(plain("web", 60, Mode.GLOBAL), update=STOP_FIRST))
     cluster.run(30)
     assert cluster.living() == ["web/1@n1 r2 RUNNING"]
+
+
+def test_unchanged_sidecars_start_only_where_they_have_a_container_to_join():
+    sidecars = [joining("side", "web"), joining("outer", "side")]
+    cluster = a_cluster(*(replace(one, replicas=1) for one in (a_service_spec(), *sidecars)))
+    services = (a_service_spec(image="app:v2"), *sidecars)
+    cluster.apply_app(*(replace(one, mode=Mode.GLOBAL) for one in services))
+    cluster.settle()
+    added = [task for task in cluster.state.tasks.values() if task.replica.number > 1]
+    assert sorted((task.replica.name, len(task.beside)) for task in added) == [
+        ("outer/2", 1),
+        ("outer/3", 1),
+        ("side/2", 1),
+        ("side/3", 1),
+        ("web/2", 0),
+        ("web/3", 0),
+    ]
