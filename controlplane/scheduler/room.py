@@ -28,6 +28,8 @@ _EMPTINESS_MAX: Final = EMPTINESS_UNIT - 1
 _AT_ONCE: Final = 2_048
 """Rows processed at once, so that temporary arrays fit into the processor's cache."""
 _WASTE_MAX: Final = (1 << _WASTE_BITS) - 1
+_SEARCHES_MAX: Final = 16
+"""Up to this many volumes in a pass, searching the nodes is faster than building an index."""
 
 
 class Room:
@@ -52,6 +54,7 @@ class Room:
         self._replaced: dict[ServiceKey, dict[ReplicaKey, list[int]]] = {}
         """The rows with old tasks that a higher limit allowed, and that have a successor elsewhere.
         They stay during a canary, and do not count towards the lower limit."""
+        self._searched: dict[str, list[int]] = {}
         self._ports: dict[HostPort, list[int]] | None = None
         self._fit = self.fit_of(np.arange(len(candidates.names)), self.free.table)
 
@@ -101,8 +104,15 @@ class Room:
     def _lacking(self, volumes: tuple[str, ...]) -> Mask:
         found = np.zeros(len(self.candidates.names), np.int64)
         for volume in volumes:
-            found[self._rows_of_volume.get(volume, [])] += 1
+            found[self._rows_with(volume)] += 1
         return found < len(volumes)
+
+    def _rows_with(self, volume: str) -> list[int]:
+        if volume not in self._searched and len(self._searched) < _SEARCHES_MAX:
+            nodes = enumerate(self.candidates.nodes)
+            self._searched[volume] = [row for row, node in nodes if volume in node.facts.volumes]
+        rows = self._searched.get(volume)
+        return self._rows_of_volume.get(volume, []) if rows is None else rows
 
     @cached_property
     def _rows_of_volume(self) -> dict[str, list[int]]:

@@ -26,6 +26,17 @@ def test_new_replicas_go_to_the_nodes_with_their_anonymous_volumes(first: str, s
     assert places(state) == {1: first, 2: second}
 
 
+def test_so_do_many() -> None:
+    numbers = range(1, 41)
+    state = a_state_with(
+        *(a_node(f"n{41 - one}", volumes=(volume_of(f"web/{one}"),)) for one in numbers),
+        a_service(spec=a_service_spec(replicas=40)),
+        *(a_task(one, f"web/{one}") for one in numbers),
+    )
+
+    assert places(state) == {one: f"n{41 - one}" for one in numbers}
+
+
 @pytest.mark.parametrize("volume", [volume_of("web/11"), volume_of("web/1", app="blog")])
 def test_those_of_other_replicas_do_not_count(volume: str) -> None:
     nodes = a_node("n1"), a_node("n2", volumes=(volume,))
