@@ -8,6 +8,7 @@ from controlplane.state.former_revisions import retained_revision
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
 from orb.ids import NodeName, ReplicaKey, ServiceKey
+from orb.lifecycle import NodeStatus
 from orb.resources import Resources
 from orb.spec import PublishMode, TaskSpec
 
@@ -31,6 +32,8 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
         return True
     if most and len(state.replicas_in(service.key)) > most * _nodes_of_shared_data(state, service):
         return True
+    if home is None and _gets_data_of_silent_node(state, service, task):
+        return True
     shared = set() if home else _homes_of_sharers(state, task.replica)
     return not any(
         bound <= {node.name}
@@ -41,6 +44,26 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
         and _has_room(state, service.spec.task, task.replica, node)
         for node in state.nodes.values()
     )
+
+
+def _gets_data_of_silent_node(state: State, service: Service, task: Task) -> bool:
+    """Whether the successor gets a volume with an explicit name that the replica of another app
+    with the same number has had at its home, which suits the successor but does not answer."""
+    new = _explicit_names(service.spec.task) - _explicit_names(state.spec_of(task))
+    return bool(new) and any(
+        state.nodes[other.node].status is not NodeStatus.READY
+        and Suitability(state.nodes).suits(service.spec.task.placement, other.node)
+        for other in state.tasks.values()
+        if other.replica.owner.owner != service.key.owner
+        if other.replica.number == task.replica.number
+        if other.node in state.nodes and other.node == state.replicas[other.replica].home
+        if new & _explicit_names(state.spec_of(other))
+    )
+
+
+def _explicit_names(spec: TaskSpec) -> set[str]:
+    """The local volumes that have the same name in all apps."""
+    return {one.own_name for one in spec.container.mounts if one.is_local and one.own_name}
 
 
 def has_data_elsewhere(state: State, service: Service, task: Task, home: NodeName) -> bool:
@@ -75,10 +98,14 @@ def _former_task_made_it_elsewhere(
     state: State, key: ReplicaKey, volume: str, home: NodeName
 ) -> bool:
     """Whether *home* lacks the volume, and a task with the replica's number has created it on
-    another node. `Node.left` lacks it if the task started after a release took the volume away."""
+    another node. `Node.left` lacks it if the task started after a release took the volume away, and
+    only `Node.used` has it once that task is forgotten."""
     app, name = key.owner.owner, f"{key.environment}.{key.app}.{volume}"
     nodes = {node.name for node in state.nodes.values() if name in node.facts.volumes}
-    return home not in nodes and any(
+    if home in nodes:
+        return False
+    uses = (use.key for node in nodes for use in state.nodes[node].used)
+    return f"{name}/{key.number}" in uses or any(
         task.ended and task.node in nodes and volume in state.spec_of(task).local_volumes
         for service in state.services_of_app[app]
         for task in state.tasks_in(ReplicaKey(*app, service, key.number))

@@ -1,13 +1,13 @@
 """Simulations that combine and change any features, as real users do."""
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from dataclasses import replace
 from typing import Final
 
 from controlplane.leader import TICK_MS
 from controlplane.state.commands import SetAvailability
 from controlplane.state.tables import State
-from orb.ids import Millis
+from orb.ids import AppKey, Millis
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus
 from tests.simulation.checks import Violated, still_there, unfinished
 from tests.simulation.combining import Combining
@@ -26,7 +26,7 @@ from tests.simulation.outages import NODES_MIN, Outages
 from tests.simulation.promises import DataUsers, Finished, LostWork, MadeAgain, secrets_are_current
 from tests.simulation.sidecars import a_sidecar_serves_the_port
 from tests.simulation.situations import Scene, meet
-from tests.simulation.wishes import is_excused, look_at, unfulfilled, untrue
+from tests.simulation.wishes import bound_to_fail, is_excused, look_at, unfulfilled, untrue
 from tests.simulation.world import World
 
 REPLICAS_MAX: Final = 4
@@ -153,10 +153,11 @@ def come_to_rest(world: World) -> None:
     if _may_be_late(world.control.state):
         world.run(LOOK_MS)
     world.people.rest()
+    failing = set(bound_to_fail(world.control.state))
     end, left = Millis(world.clockwork.now + QUIET_MS), ["nothing was looked at"]
     while left and world.clockwork.now < end:
         world.run(LOOK_MS)
-        left = list(_left(world))
+        left = list(_left(world, failing))
     world.control.tick_ms = TICK_MS
     if left:
         raise Violated(f"after {QUIET_MS // 1000} s of quiet: {'; '.join(left[:5])}")
@@ -204,11 +205,11 @@ def _drain_and_return(world: World) -> None:
     world.run(RETRY_MS)
 
 
-def _left(world: World) -> Iterator[str]:
+def _left(world: World, failing: Container[tuple[AppKey, int]]) -> Iterator[str]:
     state = world.control.state
     excused = [app for app in state.apps if is_excused(state, app)]
     yield from unfinished(state, world.agents, excused)
     refused = world.people.refused if isinstance(world.people, Combining) else {}
     wishes = {name: wish for name, wish in world.people.wishes.items() if name not in refused}
-    yield from unfulfilled(state, wishes)
+    yield from unfulfilled(state, wishes, failing)
     yield from untrue(world.control, world.agents)

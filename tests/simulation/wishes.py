@@ -1,6 +1,6 @@
 """Checks that users have what they requested after a period without faults."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 
 from controlplane.api.look import Filter, Look
 from controlplane.api.status import status
@@ -21,8 +21,25 @@ from tests.simulation.people import ENVIRONMENT
 from tests.simulation.placements import ends_in_vain, has_room, lacks_ports, waits_for_data
 
 
-def unfulfilled(state: State, wishes: Mapping[str, AppSpec]) -> Iterator[str]:
-    """Apps that are not in the desired state, without an excuse."""
+def bound_to_fail(state: State) -> Iterator[tuple[AppKey, int]]:
+    """The rolling releases that must miss a short deadline: a new task fits on no node. After their
+    rollback, the state no longer shows that."""
+    for task in state.tasks.values():
+        service = state.services.get(task.replica.owner)
+        if service is None or service.spec.rollout is None or not service.spec.rollout.deadline_ms:
+            continue
+        app = state.apps[service.key.owner]
+        rolls = state.releases[app.key][app.release].status is ReleaseStatus.ROLLING
+        is_old = task.wanted and task.revision != service.revision
+        if rolls and is_old and fits_nowhere(state, service, task):
+            yield app.key, app.release
+
+
+def unfulfilled(
+    state: State, wishes: Mapping[str, AppSpec], failing: Container[tuple[AppKey, int]]
+) -> Iterator[str]:
+    """Apps that are not in the desired state, without an excuse. The *failing* releases may have
+    been rolled back."""
     for name, wish in wishes.items():
         app = state.apps.get(AppKey(ENVIRONMENT, name))
         if app is None:
@@ -35,6 +52,8 @@ def unfulfilled(state: State, wishes: Mapping[str, AppSpec]) -> Iterator[str]:
                 yield f"release {release.number} of {name} is {status}: {release.message}"
             if app.outgoing:
                 yield f"{name} still has {', '.join(app.outgoing)}"
+        if release.automatic and (app.key, release.number - 1) in failing:
+            continue
         could_not_return = release.automatic and release.status is ReleaseStatus.PAUSED
         if not (could_not_return and is_excused(state, app.key)) and not _ended(state, release):
             yield from _not_as_declared(state, wish, release)
