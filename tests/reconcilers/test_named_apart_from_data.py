@@ -7,7 +7,7 @@ import pytest
 from controlplane.scheduler import schedule
 from controlplane.state.commands import DeleteApp
 from orb.lifecycle import Availability, ReleaseStatus
-from orb.spec import ServiceSpec, VolumeSpec
+from orb.spec import Dependency, ServiceSpec, VolumeSpec
 from tests.reconcilers.test_data_of_other_apps import PGDATA, apply_all
 from tests.reconcilers.test_external_after_delete import DUMPS
 from tests.reconcilers.test_joiners import Real
@@ -15,6 +15,7 @@ from tests.reconcilers.test_move_to_named_volume import side
 from tests.reconcilers.test_named_beside_shared import SHOP, having, shop_with
 from tests.reconcilers.test_named_on_unfit_node import BLOG
 from tests.reconcilers.test_removed_data_user import on
+from tests.reconcilers.test_room_of_newcomers import crash
 
 OLD = "old/1@n2 r1 RUNNING"
 REMEDY = "another `name` for data, which is then empty, and copy the data into it"
@@ -110,3 +111,19 @@ def test_a_new_service_waits_if_it_shares_data_on_another_node() -> None:
     apply_all(toy, "blog", having("web", DUMPS), having("db", DUMPS, PGDATA))
     toy.run(30)
     assert list(schedule(toy.state, toy.now).pending.values()) == [IS_EMPTY]
+
+
+def test_a_restart_of_the_old_version_does_not_keep_the_new_one_from_its_data() -> None:
+    former = replace(DUMPS, volume=VolumeSpec(name=DUMPS.source, outside_name="former"))
+    toy = blog_on_n1(having("web", former))
+    web = replace(having("web", PGDATA), depends_on=(Dependency(service="api"),))
+    toy.set_availability("n3", Availability.CORDONED)
+    apply_all(toy, "blog", web, on("n3", having("api")))
+    toy.run(5)
+    crash(toy, "web/1")
+    toy.run(20)
+    assert toy.living()[-1] == "web/1@n1 r1 RUNNING"
+
+    toy.set_availability("n3", Availability.ACTIVE)
+    toy.run(30)
+    assert toy.living()[-1] == "web/1@n2 r2 RUNNING"
