@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from controlplane.scheduler.data_nodes import data_node, home_of_group
 from controlplane.state import colocation, last_uses
 from controlplane.state.former_revisions import is_outgoing
-from controlplane.state.homes import OTHER_APPS_RULES, named_data, node_with_volumes
+from controlplane.state.homes import OTHER_APPS_RULES, named_data
 from controlplane.state.left_data import creates_named_volume
 from controlplane.state.other_apps import OtherApps
 from controlplane.state.suitability import Suitability
@@ -35,8 +35,9 @@ class NamedHomes:
         apps."""
         if self._state.rules < OTHER_APPS_RULES or service.spec.is_global:
             return {None: list(numbers)}
-        asking = [one for one in numbers if not _has_left_data(self._state, service, revision, one)]
-        own = self._homes(service, revision, asking)
+        if revision != service.revision and self._has_other_volumes(service, revision):
+            return {None: list(numbers)}  # a home is for the data of the newest revision
+        own = self._homes(service, revision, numbers)
         of_sharers = self._homes_of_sharers(service) if revision == service.revision else []
         found: dict[NodeName | None, list[int]] = {}
         for number in numbers:
@@ -61,6 +62,10 @@ class NamedHomes:
             if is_own and data_node(state, one) is None and (home := self.of_next_task(one)):
                 return one, home
         return None
+
+    def _has_other_volumes(self, service: Service, revision: int) -> bool:
+        old = self._state.specs[service.key, revision]
+        return {*old.local_volumes}.isdisjoint(service.spec.task.local_volumes)
 
     def _homes_of_sharers(self, service: Service) -> list[Mapping[int, NodeName]]:
         """`_homes` of the services that share data with it, and would create such a volume."""
@@ -107,12 +112,3 @@ def arrivals(state: State, between: Iterable[ReplicaKey]) -> Iterator[tuple[Repl
 def _has_own_data(state: State, service: Service, number: int) -> bool:
     """Whether the replica has data in its own app to return to, which comes first."""
     return last_uses.node_of(state, ReplicaKey(*service.key, number), service.spec.task) is not None
-
-
-def _has_left_data(state: State, service: Service, revision: int, number: int) -> bool:
-    """Whether a task of an older revision returns to volumes that the newest one has exchanged for
-    others. It finds them without a home, which would keep the next task from its own data."""
-    spec, newest = state.specs[service.key, revision], {*service.spec.task.local_volumes}
-    if not newest or not spec.local_volumes or not newest.isdisjoint(spec.local_volumes):
-        return False
-    return node_with_volumes(state, service.key, number, spec) is not None

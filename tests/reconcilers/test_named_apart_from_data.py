@@ -6,6 +6,7 @@ import pytest
 
 from controlplane.scheduler import schedule
 from controlplane.state.commands import DeleteApp
+from orb.ids import ReplicaKey
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import Dependency, ServiceSpec, VolumeSpec
 from tests.reconcilers.test_data_of_other_apps import PGDATA, apply_all
@@ -127,3 +128,17 @@ def test_a_restart_of_the_old_version_does_not_keep_the_new_one_from_its_data() 
     toy.set_availability("n3", Availability.ACTIVE)
     toy.run(30)
     assert toy.living()[-1] == "web/1@n2 r2 RUNNING"
+
+
+def test_it_leaves_no_home_that_would_count_for_later_anonymous_volumes() -> None:
+    toy = shop_with(PGDATA)
+    apply_all(toy, "blog", having("web", PGDATA))
+    toy.run(20)
+    toy.set_availability("n3", Availability.CORDONED)
+    web = replace(having("web"), depends_on=(Dependency(service="api"),))
+    apply_all(toy, "blog", web, on("n3", having("api")))
+    toy.run(5)
+    crash(toy, "web/1")
+    toy.run(20)
+    home = toy.state.replicas[ReplicaKey(*BLOG, "web", 1)].home
+    assert (toy.living()[-1], home) == ("web/1@n2 r1 RUNNING", None)

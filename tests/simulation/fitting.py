@@ -32,7 +32,7 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
         return True
     if most and len(state.replicas_in(service.key)) > most * _nodes_of_shared_data(state, service):
         return True
-    if home is None and _gets_data_of_silent_node(state, service, task):
+    if home is None and _gets_data_on_unfit_node(state, service, task):
         return True
     shared = set() if home else _homes_of_sharers(state, task.replica)
     return not any(
@@ -46,12 +46,16 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
     )
 
 
-def _gets_data_of_silent_node(state: State, service: Service, task: Task) -> bool:
+def _gets_data_on_unfit_node(state: State, service: Service, task: Task) -> bool:
     """Whether the successor gets a volume with an explicit name that the replica of another app
-    with the same number has had at its home, which suits the successor but does not answer."""
+    with the same number has had at its home, which suits the successor but does not answer or
+    has no room."""
     new = _explicit_names(service.spec.task) - _explicit_names(state.spec_of(task))
     return bool(new) and any(
-        state.nodes[other.node].status is not NodeStatus.READY
+        (
+            state.nodes[other.node].status is not NodeStatus.READY
+            or not _has_room(state, service.spec.task, task.replica, state.nodes[other.node])
+        )
         and Suitability(state.nodes).suits(service.spec.task.placement, other.node)
         for other in state.tasks.values()
         if other.replica.owner.owner != service.key.owner
