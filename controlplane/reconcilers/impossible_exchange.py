@@ -1,16 +1,17 @@
 """Finds reasons not to begin an exchange of data: its services all stop before any starts."""
 
 from collections.abc import Iterator, Sequence
-from itertools import chain
+from dataclasses import replace
 
 from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.fitting import objections, why_it_finds_no_data
 from controlplane.reconcilers.replica_tasks import Place, has_succeeded, runs_once
 from controlplane.reconcilers.returning import was_scaled_away
+from controlplane.reconcilers.successor import Planned, Successor, tasks_of
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import releases
 from controlplane.state.former_revisions import is_outgoing
-from orb.ids import ServiceKey
+from orb.ids import NodeName, ServiceKey
 
 
 def why_exchange_waits(survey: Survey, ring: Services) -> str | None:
@@ -23,10 +24,44 @@ def why_exchange_waits(survey: Survey, ring: Services) -> str | None:
     if down := [place for key in ring for place in _to_repair(survey, key)]:
         why = _why_no_repair(survey, down, stopping, [*kept, *down, *_changing(survey)])
         return f"waits for a node: {why}" if why else None
-    if not any(objections(survey, stopping, kept)):
+    if not any(_objections(survey, stopping, kept)):
         return None
-    going = chain(kept, _changing(survey))  # these may wait for the exchange in turn
-    return next((f"waits for a node: {why}" for why in objections(survey, stopping, going)), None)
+    going = [*kept, *_changing(survey)]  # these may wait for the exchange in turn
+    return next((f"waits for a node: {why}" for why in _objections(survey, stopping, going)), None)
+
+
+def _objections(survey: Survey, stopping: Sequence[Place], going: Sequence[Place]) -> Iterator[str]:
+    """Why no node takes the new task of each replica that is *stopping*. Those that are *going* too
+    free nothing that their own next tasks need on the node with their data."""
+    gone, keys = tasks_of([*stopping, *going]), {place.replica.key for place in stopping}
+    bound: dict[NodeName | None, list[Planned]] = {}
+    for place in {one.replica.key: one for one in going}.values():
+        key = place.replica.key
+        if (kept := _next_task(survey, place, stops=key in keys)) is not None:
+            bound.setdefault(kept.node, []).append(kept)
+    for place in stopping:
+        new = Successor(survey, place, place.service.revision, gone)
+        there = bound.get(new.only_node, ())
+        others = tuple(one for one in there if one.replica != place.replica.key)
+        if why := replace(new, planned=others).objection:
+            yield why
+
+
+def _next_task(survey: Survey, place: Place, *, stops: bool) -> Planned | None:
+    """The task that the replica will have on the node to which it is bound. Unless it *stops* for
+    the exchange, it only grows or moves if there is room."""
+    state, key, new = survey.state, place.replica.key, place.service.spec.task
+    home = place.replica.home if place.service.spec.is_global else survey.data_home(key)
+    if home is None or is_outgoing(state, key.owner):
+        return None
+    if stops:
+        return Planned(home, key, new)
+    old = next((state.spec_of(task) for task in place.wanted if task.node == home), None)
+    if old is None:
+        return None
+    needs = new.reservations if new.reservations.fits(old.reservations) else old.reservations
+    ports = tuple(port for port in new.ports if port in old.ports)
+    return Planned(home, key, replace(new, reservations=needs, ports=ports))
 
 
 def _to_repair(survey: Survey, key: ServiceKey) -> list[Place]:

@@ -39,3 +39,26 @@ def test_one_takes_the_room_of_a_service_that_hands_its_volume_over() -> None:
     toy.apply_app(service("api", "x", cpus=0), service("job", "y"), service("web", "z"))
     toy.run(60)
     assert toy.living() == ["api/1@n1 r2 RUNNING", "job/1@n2 r2 RUNNING", "web/1@n3 r2 RUNNING"]
+
+
+@pytest.mark.parametrize("cpus", [40, 24])
+def test_an_exchange_counts_a_service_that_is_updated_on_the_same_node(cpus: int) -> None:
+    def web(cpus: int) -> ServiceSpec:
+        return on("n2", service("web", "z", cpus=cpus))
+
+    toy = Real()
+    toy.apply_app(on("n2", service("api", "x", cpus=0)), on("n1", service("job", "y")), web(39))
+    toy.run(60)
+    toy.apply_app(service("api", "y", cpus=0), service("job", "x"), web(cpus))
+    toy.run(60)
+    assert toy.where("job/1") == ["n1" if cpus == 40 else "n2"]
+
+
+def test_an_exchange_does_not_lead_two_services_to_the_room_for_one() -> None:
+    toy = Real()
+    db = on("n3", service("db", "x", "y", cpus=0))
+    toy.apply_app(service("api", "a"), db, service("job", "b"))
+    toy.run(60)
+    toy.apply_app(service("api", "x"), service("db", "a", cpus=0), service("job", "y"))
+    toy.run(60)
+    assert toy.living() == ["api/1@n1 r1 RUNNING", "db/1@n3 r1 RUNNING", "job/1@n3 r1 RUNNING"]
