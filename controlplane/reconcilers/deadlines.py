@@ -15,6 +15,7 @@ from controlplane.reconcilers.failing import Failure, has_failed_with_newest, wh
 from controlplane.reconcilers.first_data import awaited_services
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
 from controlplane.reconcilers.named_data import why_data_is_away
+from controlplane.reconcilers.new_sharers import why_sharers_stay
 from controlplane.reconcilers.recovery_wait import would_wait
 from controlplane.reconcilers.replica_tasks import (
     Place,
@@ -309,7 +310,8 @@ def why_it_stays(survey: Survey, place: Place) -> str:
     is_old = bool(place.wanted) and not place.count(service.revision)
     if not is_old or not service.stops_first or service.opened != service.revision:
         return ""
-    return why_data_is_away(survey, place) or why_it_fits_nowhere(survey, place, service.revision)
+    why = why_data_is_away(survey, place) or why_it_fits_nowhere(survey, place, service.revision)
+    return why or why_sharers_stay(survey, place)
 
 
 def awaited_engine(survey: Survey, place: Place) -> str:

@@ -16,6 +16,7 @@ from controlplane.reconcilers.fitting import (
 )
 from controlplane.reconcilers.growing import one_per_node
 from controlplane.reconcilers.named_data import why_data_is_away
+from controlplane.reconcilers.new_sharers import without_unfit_sharers
 from controlplane.reconcilers.replica_tasks import (
     Place,
     came_since,
@@ -64,6 +65,7 @@ def rollout(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
         yield StopTasks(tasks=never_ready, reason=reason, never_ready=is_marked)
     yield from _left_by_completed(survey)
     chosen = without_early_sidecars(survey, without_held(survey, list(_chosen(survey))))
+    chosen = without_unfit_sharers(survey, chosen)
     yield from _overtaken(survey, chosen)
     withdrawn = list(one_per_node(survey, _withdrawn(survey, chosen)))
     chosen += (place for place in withdrawn if not place.stays_at)

@@ -1,0 +1,88 @@
+"""Running services get a new volume that they share, so they must move to one node."""
+
+from dataclasses import replace
+
+import pytest
+
+from orb.ids import AppKey
+from orb.lifecycle import ReleaseStatus
+from orb.spec import Dependency, ServiceSpec
+from tests.factories import a_volume
+from tests.reconcilers.test_joiners import Real, breaks, newest
+from tests.reconcilers.test_move_to_named_volume import side
+from tests.reconcilers.test_named_on_unfit_node import with_port
+from tests.reconcilers.test_removed_data_user import on
+from tests.reconcilers.test_return_to_own_volume import service
+
+APART = ["job/1@n1 r1 RUNNING", "web/1@n2 r1 RUNNING"]
+
+
+def running(*services: ServiceSpec) -> Real:
+    toy = Real()
+    toy.apply_app(*services)
+    toy.run(60, step_ms=2_000)
+    return toy
+
+
+@pytest.mark.parametrize("limit", ["room", "port"])
+def test_both_stay_if_no_node_takes_them_together(limit: str) -> None:
+    def big(name: str, volume: str) -> ServiceSpec:
+        small = service(name, volume, cpus=1)
+        return service(name, volume) if limit == "room" else with_port(small)
+
+    toy = running(big("job", "x"), big("web", "y"))
+    toy.apply_app(big("job", "z"), big("web", "z"))
+    toy.run(700, step_ms=20_000)
+    release = toy.state.releases[AppKey("default", "shop")][2]
+    why = "n3 has too little room left" if limit == "room" else "port 8080 of n3 is taken"
+    assert (toy.living(), release.status) == (APART, ReleaseStatus.FAILED)
+    assert release.message == (
+        "job and web must be on one node for their new volume, and find no place together, so the "
+        f"old job/1 stays: {why}: no progress within the deadline"
+    )
+
+
+@pytest.mark.parametrize("stops_slowly", [False, True])
+def test_they_use_the_room_of_their_old_tasks(*, stops_slowly: bool) -> None:
+    toy = Real(nodes=2, stops_slowly=stops_slowly)
+    toy.apply_app(service("job", "x"), service("web", "y"))
+    toy.run(60, step_ms=2_000)
+    toy.apply_app(service("job", "z", cpus=32), service("web", "z", cpus=32))
+    toy.run(20)
+    assert toy.living() == ["job/1@n1 r2 RUNNING", "web/1@n1 r2 RUNNING"]
+
+
+def test_the_first_stays_if_it_has_no_room_beside_one_that_waits_for_it() -> None:
+    toy = running(service("job", "x"), service("web", "y"))
+    web = replace(service("web", "z"), depends_on=(Dependency(service="job"),))
+    toy.apply_app(service("job", "z"), web)
+    toy.run(20)
+    assert toy.living() == APART
+
+
+def test_one_stays_if_it_has_no_room_beside_the_service_of_a_sidecar() -> None:
+    toy = running(service("job", "x"), service("web"), side())
+    toy.apply_app(service("job", "z"), service("web"), side(a_volume("z")))
+    toy.run(20)
+    assert toy.living() == sorted([*APART, "side/1@n2 r1 RUNNING"])
+
+
+def test_they_go_on_once_there_is_room() -> None:
+    fillers = [on(f"n{number}", service(f"f{number}", cpus=24)) for number in (1, 2, 3)]
+    toy = running(*fillers, service("job", "x", cpus=24), service("web", "y", cpus=24))
+    new = service("job", "z", cpus=24), service("web", "z", cpus=24)
+    toy.apply_app(*fillers, *new)
+    toy.run(20)
+    assert (toy.where("job/1"), toy.where("web/1")) == (["n1"], ["n2"])
+
+    toy.apply_app(*fillers[:2], service("f3", cpus=0), *new)
+    toy.run(60)
+    assert (toy.where("job/1"), toy.where("web/1")) == (["n3"], ["n3"])
+
+
+def test_a_crash_of_one_does_not_stop_the_other() -> None:
+    toy = running(service("job", "x"), service("web", "y"))
+    toy.apply_app(service("job", "z"), service("web", "z"))
+    toy.behaviour = breaks(newest(toy, "job/1").id)
+    toy.run(30)
+    assert toy.living() == APART
