@@ -27,7 +27,7 @@ class OtherApps:
     def node_with_data(self, version: SpecKey, number: int) -> NodeName | None:
         """The suitable node with most of the replica's volumes: of services that still exist, else
         of others. Last comes the home of a replica that has not had them yet: other data may keep
-        it from ever getting them."""
+        it from ever getting them. A node where it need not wait for any comes before all."""
         state, task = self._state, self._state.specs[version]
         if version not in self._users:
             self._users[version] = self._other_users(version[0], task)
@@ -39,10 +39,13 @@ class OtherApps:
         names = dict.fromkeys(name for each in data for name in sorted(state.left_on.get(each, ())))
         left = {name: _common(task, number, state.nodes[name].left) for name in names}
         found = sorted((name for name, count in left.items() if count), key=lambda one: -left[one])
-        for name in chain(used, found, (home for _, home in homes)):
-            if name is not None and self._may_run(task, name):
-                return name
-        return None
+        each = chain(used, found, (home for _, home in homes))
+        suitable = (name for name in each if name is not None and self._may_run(task, name))
+        first, key = next(suitable, None), ReplicaKey(*version[0], number)
+        if first is None or len(mounts) == 1:
+            return first
+        nodes = chain([first], suitable)
+        return next((name for name in nodes if not any(self.missing_at(key, task, name))), first)
 
     def missing_at(
         self, key: ReplicaKey, spec: TaskSpec, home: NodeName

@@ -8,7 +8,7 @@ from controlplane.scheduler import schedule
 from controlplane.state.commands import DeleteApp
 from orb.ids import ReplicaKey
 from orb.lifecycle import Availability, ReleaseStatus
-from orb.spec import Dependency, ServiceSpec, VolumeSpec
+from orb.spec import Dependency, Mode, ServiceSpec, VolumeSpec
 from tests.reconcilers.test_data_of_other_apps import PGDATA, apply_all
 from tests.reconcilers.test_external_after_delete import DUMPS
 from tests.reconcilers.test_joiners import Real
@@ -142,3 +142,22 @@ def test_it_leaves_no_home_that_would_count_for_later_anonymous_volumes() -> Non
     toy.run(20)
     home = toy.state.replicas[ReplicaKey(*BLOG, "web", 1)].home
     assert (toy.living()[-1], home) == ("web/1@n2 r1 RUNNING", None)
+
+
+@pytest.mark.parametrize("logs_are_left", [False, True])
+def test_a_new_app_starts_on_the_node_that_has_all_its_volumes(*, logs_are_left: bool) -> None:
+    volume = VolumeSpec(name="logs", outside_name="logs")
+    logs = replace(PGDATA, source="logs", target="/logs", volume=volume)
+    toy = Real()
+    apply_all(toy, "another", on("n1", having("web", logs)))
+    if logs_are_left:  # the app is renamed
+        apply_all(toy, "shop", on("n2", having("old", PGDATA, logs)))
+    else:
+        apply_all(toy, "shop", on("n2", having("old", PGDATA)))
+        apply_all(toy, "wiki", replace(having("shipper", logs), mode=Mode.GLOBAL))
+    toy.run(30)
+    toy.do(DeleteApp(app=SHOP))
+    toy.run(10)
+    apply_all(toy, "blog", having("db", PGDATA, logs))
+    toy.run(30)
+    assert toy.where("db/1") == ["n2"]
