@@ -4,10 +4,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from orb.certificate_files import owner_of
-from orb.clock import SystemClock
 from orb.errors import NotFound
+from orb.ids import Millis
 from orb.tls import Authority, Credentials, Identity, addresses_of, validity
-from orb.tls_renewal import ends_soon, period_of
 
 
 def folder_of(directory: Path, identity: Identity) -> Path:
@@ -38,7 +37,7 @@ def authority_in(directory: Path, cluster: str, *, renew: bool = False) -> tuple
         authority = Authority.create(cluster)
         authority.save(folder)
         return authority, "new"
-    begins_later = validity(folder / "ca.pem")[0].timestamp() * 1000 > SystemClock().now()
+    begins_later = validity(folder / "ca.pem")[0].timestamp() * 1000 > _now()
     if not renew or not (authority.ends_too_soon or begins_later):
         return authority, "kept"
     renewed = authority.renewed()
@@ -102,9 +101,17 @@ def ensure(
 
 def is_due(folder: Path) -> bool:
     """Whether the certificate in *folder*, or its CA, is not valid now or expires soon."""
+    from orb.tls_renewal import ends_soon, period_of  # imports asyncio, like the clock
+
     start, end = period_of(Credentials.in_directory(folder))
-    now = SystemClock().now()
+    now = _now()
     return now < start or ends_soon(end, now)
+
+
+def _now() -> Millis:
+    from orb.clock import SystemClock  # imports asyncio, which would slow down `--help`
+
+    return SystemClock().now()
 
 
 def _is_there(folder: Path) -> bool:
