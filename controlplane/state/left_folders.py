@@ -16,15 +16,19 @@ from orb.spec import TaskSpec
 
 
 def remember(state: State, app: AppKey, services: Sequence[Service]) -> None:
-    """Replace the records of an app that is deleted. Older ones may name an outdated copy."""
+    """Replace the records of an app that is deleted. Older ones may name an outdated copy, except
+    those of a service that has returned with the app and has not started since."""
     left: dict[NodeName, list[str]] = {}
     for name, record in _records(state, services):
         left.setdefault(name, []).append(record)
     prefix = f"{FOLDERS}{app.environment}.{app.app}."
+    since = state.apps[app].created_at
+    waiting = (one for one in services if not one.opened and one.created_at == since)
+    valid = tuple(f"{prefix}{one.key.service}/" for one in waiting)
     older = (node for key in state.left_on if key.startswith(prefix) for node in state.left_on[key])
     for name in sorted({*older, *left}):
         node = state.nodes[name]
-        kept = (one for one in node.left if not one.startswith(prefix))
+        kept = (one for one in node.left if not one.startswith(prefix) or one.startswith(valid))
         indexes.put_node(state, replace(node, left=(*kept, *left.get(name, ()))[-LEFT_MAX:]))
 
 

@@ -7,7 +7,7 @@ import pytest
 from controlplane.state.commands import Applied, ApplyApp, DeleteApp
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus
-from orb.spec import Placement, ServiceSpec
+from orb.spec import Dependency, Placement, ServiceSpec
 from tests.factories import a_service_spec, an_app_spec
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_several_folders import READ_ONLY, release, web
@@ -159,3 +159,12 @@ def test_replicas_leave_a_removed_copy_while_their_former_tasks_are_still_known(
     toy.apply_app(web(1, DATA), backup)
     toy.run(15, step_ms=1_000)
     assert toy.where("backup/1") == ["n2"]
+
+
+def test_it_keeps_its_copy_if_the_app_is_deleted_again_before_it_has_started() -> None:
+    toy, _ = deleted()
+    waiting = replace(web(1, DATA), depends_on=(Dependency(service="db"),))
+    toy.apply_app(waiting, on("n9", a_service_spec("db", replicas=1)))
+    toy.run(20)
+    down(toy)
+    assert (release(toy, web(1, DATA)), toy.where("web/1")) == (DONE, ["n3"])
