@@ -120,6 +120,7 @@ class Pass:
         """Place the tasks that fit without the room that their app is about to need at its data;
         returns their number. The others may use that room: the app may be waiting for them."""
         wanted = self._returning.room_to_leave(self.room, request)
+        wanted = [kept for kept in wanted if not self.reservations.of([kept.replica], kept.row)]
         if not wanted:
             return 0
         for kept in wanted:

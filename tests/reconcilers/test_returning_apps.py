@@ -62,3 +62,20 @@ def test_a_dependency_without_another_node_takes_the_room():
         "api/2@n1 r1 RUNNING",
         "web/1@None r1 NEW",
     ]
+
+
+def test_room_that_is_reserved_for_a_sidecar_counts_once():
+    after_vpn = (Dependency(service="vpn"),)
+    side = joining("side", "vpn", replicas=1, needs=some_resources(cpus=25))
+    container = replace(side.task.container, mounts=(a_volume(),))
+    side = replace(side, task=replace(side.task, container=container))
+    cluster = Real(nodes=2)
+    cluster.apply_app(only("node.name == n1", plain("vpn", 1)), side)
+    cluster.run(20)
+    down(cluster)
+    api = replace(plain("api", 20), replicas=2, depends_on=after_vpn)
+    side = replace(side, depends_on=(Dependency(service="api"), *after_vpn))
+    cluster.apply_app(plain("vpn", 1), side, api)
+    cluster.run(30)
+    nodes = [cluster.where(name) for name in ("api/1", "api/2", "side/1")]
+    assert nodes == [["n1"], ["n2"], ["n1"]]
