@@ -228,6 +228,8 @@ class Units:
             request.home, request.moves_as_a_whole = home, True
             request.home_reason = f"goes where the data of {display_name(sidecar)} lies"
         else:
+            if home is None and not (request.returns or request.current_nodes):
+                home = self.named.of_new_sidecars(key)
             request.preferred_node = node_of_old_sidecars(self.state, key) or home
 
     def finish(self) -> list[PlacementRequest]:

@@ -183,7 +183,7 @@ def why_there(room: Room, request: PlacementRequest, rows: Sequence[int]) -> str
     if request.home is not None:
         return "its volumes lie here" if request.demand.volumes else "one on every suitable node"
     if request.preferred_node == room.candidates.names[rows[0]]:
-        return "an older version of its sidecar has its data here"
+        return "its sidecar has its data here"
     if len(rows) == 1:
         return f"{_neighbourhood(room, request, rows[0])}{_fullness(room, rows[0])}"
     return f"{_spread(room, request, rows)}the fullest nodes with the fewest first"

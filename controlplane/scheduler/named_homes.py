@@ -63,6 +63,18 @@ class NamedHomes:
                 return one, home
         return None
 
+    def of_new_sidecars(self, key: ReplicaKey) -> NodeName | None:
+        """The home that a sidecar will get which is only created once the replica runs."""
+        state = self._state
+        for one in colocation.all_followers(state, [key]):
+            is_own = one.number == key.number and not is_outgoing(state, one.owner)
+            if is_own and one not in state.replicas:
+                service = state.services[one.owner]
+                (home,) = self.by_home(service, service.revision, (one.number,))
+                if home is not None:
+                    return home
+        return None
+
     def _has_other_volumes(self, service: Service, revision: int) -> bool:
         old = self._state.specs[service.key, revision]
         return {*old.local_volumes}.isdisjoint(service.spec.task.local_volumes)

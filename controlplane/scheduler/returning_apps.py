@@ -30,7 +30,7 @@ class ReturningApps:
 
     def room_to_leave(self, room: Room, request: PlacementRequest) -> Sequence[Reservation]:
         """The room that new tasks of *request* should avoid if they can choose their node."""
-        if request.home is not None or request.settled or request.returns:
+        if request.home or request.preferred_node or request.settled or request.returns:
             return ()
         app = request.service.owner
         if app not in self._of_app:
