@@ -214,7 +214,7 @@ class Successor:
         """Whether the node takes tasks of the replica. A closed one does if it has their data,
         unless it would refuse a sidecar that comes along."""
         state = self.survey.state
-        if node.name == self.next_home and keeps_data_users(state, node):
+        if not node.schedulable and node.name == self.next_home and keeps_data_users(state, node):
             coming = (task.replica for task, _ in self.followers if task.node != node.name)
             if all(self.survey.named_homes.of_next_task(key) == node.name for key in coming):
                 return True
