@@ -27,7 +27,8 @@ class OtherApps:
     def node_with_data(self, version: SpecKey, number: int) -> NodeName | None:
         """The suitable node with most of the replica's volumes: of services that still exist, else
         of others. Last comes the home of a replica that has not had them yet: other data may keep
-        it from ever getting them. A node where it need not wait for any comes before all."""
+        it from ever getting them. A node where it need not wait for any comes before all,
+        unless it has an outdated copy of only some of them."""
         state, task = self._state, self._state.specs[version]
         if version not in self._users:
             self._users[version] = self._other_users(version[0], task)
@@ -44,7 +45,9 @@ class OtherApps:
         first, key = next(suitable, None), ReplicaKey(*version[0], number)
         if first is None or len(mounts) == 1:
             return first
-        nodes = chain([first], suitable)
+        whole = {name for name, count in left.items() if count == len(data)}
+        good = (one for one in suitable if one in whole or not self._is_stale(key, mounts, one))
+        nodes = chain([first], good)
         return next((name for name in nodes if not any(self.missing_at(key, task, name))), first)
 
     def missing_at(
@@ -62,6 +65,12 @@ class OtherApps:
             node = next((name for name in nodes if self._may_run(spec, name)), None)
             if node is not None and home not in nodes:
                 yield mount, node
+
+    def _is_stale(self, key: ReplicaKey, mounts: Iterable[Mount], node: NodeName) -> bool:
+        """Whether one of the volumes was left on the node, and is now used only on others."""
+        left = (m for m in mounts if node in self._state.left_on.get(_key(m, key.number), ()))
+        uses = ({*self._used_on(key, mount)} for mount in left)
+        return any(nodes and node not in nodes for nodes in uses)
 
     def _may_run(self, task: TaskSpec, name: NodeName) -> bool:
         node = self._state.nodes.get(name)

@@ -161,3 +161,19 @@ def test_a_new_app_starts_on_the_node_that_has_all_its_volumes(*, logs_are_left:
     apply_all(toy, "blog", having("db", PGDATA, logs))
     toy.run(30)
     assert toy.where("db/1") == ["n2"]
+
+
+def test_it_waits_rather_than_start_with_an_outdated_copy_of_one() -> None:
+    volume = VolumeSpec(name="logs", outside_name="logs")
+    logs = replace(PGDATA, source="logs", target="/logs", volume=volume)
+    toy = Real()
+    apply_all(toy, "shop", on("n2", having("old", PGDATA)))
+    toy.run(30)
+    toy.do(DeleteApp(app=SHOP))
+    toy.run(10)
+    apply_all(toy, "store", on("n1", having("db", PGDATA)))
+    apply_all(toy, "wiki", on("n2", having("web", logs)))
+    toy.run(30)
+    apply_all(toy, "blog", having("backup", PGDATA, logs))
+    toy.run(30)
+    assert toy.where("backup/1") == ["-"]
