@@ -29,14 +29,17 @@ class ReturningApps:
     _of_app: dict[AppKey, list[Reservation]] = field(default_factory=dict)
 
     def room_to_leave(self, room: Room, request: PlacementRequest) -> Sequence[Reservation]:
-        """The room that new tasks of *request* should avoid if they can choose their node."""
-        if request.home or request.preferred_node or request.settled or request.returns:
+        """The room that new tasks of *request* should avoid if they can choose their node.
+        None of it is on their preferred node; that one may refuse them, so the rest counts."""
+        if request.home is not None or request.settled or request.returns:
             return ()
         app = request.service.owner
         if app not in self._of_app:
             self._of_app[app] = list(islice(_needed(room, app), REPLICAS_MAX))
         own = {each.replica for each in (request, *request.companions)}
-        return [kept for kept in self._of_app[app] if kept.replica not in own]
+        names, preferred = room.candidates.names, request.preferred_node
+        elsewhere = (kept for kept in self._of_app[app] if names[kept.row] != preferred)
+        return [kept for kept in elsewhere if kept.replica not in own]
 
 
 def _needed(room: Room, app: AppKey) -> Iterator[Reservation]:

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import DeleteApp
+from orb.lifecycle import Availability
 from orb.spec import Dependency, ServiceSpec, VolumeSpec
 from tests.factories import a_service_spec, a_volume, some_resources
 from tests.reconcilers.test_data_of_other_apps import PGDATA, apply_all
@@ -40,3 +41,17 @@ def test_it_leaves_no_room_there_to_a_service_that_waits_for_the_sidecar() -> No
     apply_all(toy, "blog", after("side", api), having("web"), after("web", side(PGDATA, cpus=40)))
     toy.run(30)
     assert toy.where("side/1") == ["n2"]
+
+
+def test_it_leaves_room_on_other_nodes_if_that_one_refuses_it() -> None:
+    toy, volume = shop_with(PGDATA), replace(a_volume("own"), volume=VolumeSpec(name="own"))
+    api = a_service_spec("api", replicas=1, needs=some_resources(cpus=40), mounts=(volume,))
+    apply_all(toy, "blog", on("n1", api))
+    toy.run(20)
+    toy.do(DeleteApp(app=BLOG))
+    toy.run(10)
+    toy.set_availability("n2", Availability.CORDONED)
+    web = a_service_spec("web", replicas=1, needs=some_resources(cpus=40))
+    apply_all(toy, "blog", after("web", api), web, after("web", side(PGDATA)))
+    toy.run(30)
+    assert [toy.where("api/1"), toy.where("web/1")] == [["n1"], ["n3"]]
