@@ -23,7 +23,8 @@ def remember(state: State, app: AppKey, services: Sequence[Service]) -> None:
         left.setdefault(name, []).append(record)
     prefix = f"{FOLDERS}{app.environment}.{app.app}."
     since = state.apps[app].created_at
-    waiting = (one for one in services if not one.opened and one.created_at == since)
+    closed = (one for one in services if not one.opened and one.created_at == since)
+    waiting = (one for one in closed if not state.replicas_in(one.key))  # not one that was off
     valid = tuple(f"{prefix}{one.key.service}/" for one in waiting)
     older = (node for key in state.left_on if key.startswith(prefix) for node in state.left_on[key])
     for name in sorted({*older, *left}):

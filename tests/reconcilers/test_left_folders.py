@@ -168,3 +168,17 @@ def test_it_keeps_its_copy_if_the_app_is_deleted_again_before_it_has_started() -
     toy.run(20)
     down(toy)
     assert (release(toy, web(1, DATA)), toy.where("web/1")) == (DONE, ["n3"])
+
+
+def test_it_does_not_return_to_a_former_copy_after_it_was_off_and_has_waited() -> None:
+    toy, having = deleted()
+    having.add(("n1", DATA.source))
+    release(toy, on("n1", web(1, DATA)))
+    down(toy)
+    for spec in (web(1, DATA), on("n3", web(1, DATA)), web(0, DATA)):
+        release(toy, spec)
+    waiting = replace(web(1, DATA, image="web:2"), depends_on=(Dependency(service="db"),))
+    toy.apply_app(waiting, on("n9", a_service_spec("db", replicas=1)))
+    toy.run(20)
+    down(toy)
+    assert (release(toy, web(1, DATA)), toy.where("web/1")) == (DONE, ["n3"])
