@@ -159,7 +159,8 @@ release_option = click.option(
     metavar="RELEASE",
     help="Only if this is the current release; 0 means that the app must be new.",
 )
-@usual("--remove-orphans", "--wait", "--no-recreate")
+@click.option("--wait", is_flag=True, hidden=True)
+@usual("--remove-orphans")
 @release_option
 @timeout_option
 @with_scope
@@ -179,6 +180,7 @@ def apply(
     no_deps: bool,
     take_over: bool,
     detach: bool,
+    wait: bool,
     expected: int | None,
     output: str,
     timeout: float,
@@ -191,9 +193,9 @@ def apply(
     Waits until every replica is ready and has stayed so for a while, and gives the reason if that
     fails. If a release of other services is in progress, it waits for its end first.
     """
-    seconds = None if detach else timeout
+    seconds = None if detach and not wait else timeout  # `up -d --wait` of Compose waits
     arguments = read_arguments(words, files)
-    if plan := plan_file_in(arguments, beside=("detach", "output", "timeout", *SCOPE)):
+    if plan := plan_file_in(arguments, beside=("detach", "wait", "output", "timeout", *SCOPE)):
         return scope.run(lambda client: _as_planned(client, scope, plan, seconds, output))
     environment, names = scope.environment, arguments.services
     loaded = load_manifest(

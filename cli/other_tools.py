@@ -66,6 +66,8 @@ _FRESH: Final = "`orbctl restart web` replaces containers without a change"
 OPTIONS_INSTEAD: Final[Mapping[str, Mapping[str, str]]] = {
     "apply": {
         "--force-recreate": _FRESH,
+        "--no-recreate": "`orbctl plan` shows what would be replaced, and `orbctl apply --no-deps "
+        "web` changes only web",
         "--pull": _PULL,
         "--scale": "`orbctl scale web=3` changes the number of replicas",
     },

@@ -105,6 +105,21 @@ def test_it_warns_of_ports_that_other_programs_have(orbctl: Orbctl, cluster: Fak
     assert "warning: web: n1: port 80 is taken (and 1 more)\n" in result.stderr
 
 
+@pytest.mark.parametrize("words", ["up -d --wait", "up --wait -d"])
+def test_wait_of_compose_waits_also_beside_detach(
+    orbctl: Orbctl, cluster: FakeCluster, words: str
+) -> None:
+    _rolling(cluster)
+    cluster.steps.append(_it_has_failed)
+    assert orbctl(*words.split()).exit_code == 1
+
+
+def test_no_recreate_of_compose_replaces_nothing(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    result = orbctl("up", "-d", "--no-recreate")
+    assert (result.exit_code, cluster.asked("Apply")) == (2, [])
+    assert "`orbctl plan` shows what would be replaced" in result.stderr
+
+
 def test_a_failed_release_exits_with_1_and_shows_the_last_lines_of_the_replica(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
