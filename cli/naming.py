@@ -4,6 +4,7 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from cli.asked_app import asked_app
 from cli.container_names import services_called
 from cli.queries import Query
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
@@ -138,9 +139,11 @@ async def refuse_other_project(
 async def _refuse_service_of_other_project(
     client: "Client", environment: str, meant: Target
 ) -> None:
-    """Raises Conflict if only the name of this folder leads to the app of the service."""
-    here = _of_manifest(environment)
-    if here is not None and here.app == meant.app:
+    """Raises Conflict if only the name of this folder leads to the app of the service, and
+    NotFound if COMPOSE_PROJECT_NAME names another one."""
+    if (here := _of_manifest(environment)) is None:
+        asked_app([meant.app], environment, meant.service)
+    elif here.app == meant.app:
         await _refuse_unless_copy(client, environment, here, meant.service)
 
 
@@ -290,6 +293,8 @@ def _choose_app(apps: list[str], service: str, environment: str, *, changes: boo
     ambiguous. Raises NotFound if the manifest declares the service in another app, so that a
     command does not affect the wrong one."""
     here = _if_readable(environment, service, f"{apps[0]}.{service}", changes=changes)
+    if here is None and (asked := asked_app(apps, environment, service)):
+        return asked
     if here is not None and here.app in apps:
         return here.app
     if here is not None and service in here.services:
@@ -364,6 +369,8 @@ def _of_this_folder(apps: list[str], environment: str) -> "Declared | None":
 
 
 def _only_app(apps: list[str], environment: str) -> str:
+    if asked := asked_app(apps, environment):
+        return asked
     if len(apps) == 1:
         return apps[0]
     if not apps:

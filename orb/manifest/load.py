@@ -175,6 +175,13 @@ def load(
     )
 
 
+def asked_name(environment: Mapping[str, str], target_environment: str) -> str:
+    """COMPOSE_PROJECT_NAME in a folder without a manifest; empty if it is not set."""
+    files = Files(problems := Problems())
+    variables = _variables((Path(),), target_environment, environment, files, problems)
+    return variables.get("COMPOSE_PROJECT_NAME", "")
+
+
 def _context(
     assembly: Assembly, folder: Path, variables: Mapping[str, str], *, here: bool
 ) -> Context:

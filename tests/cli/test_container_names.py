@@ -118,3 +118,11 @@ def test_the_past_of_a_removed_service_with_that_name_is_still_found(
     del cluster.events[0]
     orbctl("events", "front")
     assert cluster.asked("Get")[-1].service == "web"
+
+
+def test_it_leads_to_no_other_app_than_that_of_the_variable(
+    orbctl: Orbctl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    call_web(cluster, "front")
+    monkeypatch.setenv("COMPOSE_PROJECT_NAME", "preview")
+    assert (orbctl("restart", "-d", "front").exit_code, cluster.asked("Restart")) == (1, [])

@@ -222,3 +222,37 @@ def test_an_app_that_was_applied_here_under_the_name_of_its_service_can_be_delet
         assert orbctl("delete", "web", "-y", "-d").exit_code == 2
     cluster.services = applied
     assert orbctl("delete", "web", "-y", "-d").exit_code == 0
+
+
+@pytest.mark.parametrize(
+    "words", ["scale web=0 -d", "undo -d", "undo web -d", "restart -d", "exec web x", "wait"]
+)
+@pytest.mark.parametrize("is_in_file", [False, True])
+def test_without_a_manifest_the_name_in_the_variable_leads_to_no_other_app(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    home: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    words: str,
+    *,
+    is_in_file: bool,
+) -> None:
+    cluster.services = [a_service_view()]
+    if is_in_file:
+        (home / "project/.env").write_text("COMPOSE_PROJECT_NAME=preview\n")
+    else:
+        monkeypatch.setenv("COMPOSE_PROJECT_NAME", "preview")
+    result = orbctl(*words.split())
+    assert (result.exit_code, "COMPOSE_PROJECT_NAME names" in result.stderr) == (1, True)
+    assert [call for call in (*CHANGES, "Exec") if cluster.asked(call)] == []
+
+
+def test_without_a_manifest_the_variable_chooses_the_app_unless_another_is_named(
+    orbctl: Orbctl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.services = [a_service_view(), a_service_view(app="preview")]
+    monkeypatch.setenv("COMPOSE_PROJECT_NAME", "preview")
+    codes = [orbctl("scale", word, "-d").exit_code for word in ("web=2", "shop.web=2")]
+    assert codes == [0, 0]
+    assert [call.service.app for call in cluster.asked("Scale")] == ["preview", "shop"]
+    assert orbctl("delete", "-y").exit_code == 2
