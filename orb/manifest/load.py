@@ -337,9 +337,12 @@ def _variables(
         _note_ignored(own, listed, "--env-file", problems)
         own = []
     found: dict[str, str] = {}
-    for path in (*listed, *filter(files.has_variables, (*usual, *own))):
+    for path in (*listed, *filter(files.has_variables, (*reversed(usual), *own))):
+        # As in Compose, `.env` of the current folder also wins inside that of the manifest.
+        first = {**found, **environment} if path in usual else environment
         if (text := files.read(path)) is not None:
-            found.update(parse_dotenv(text, str(path), environment, problems, found))
+            read = parse_dotenv(text, str(path), first, problems, found)
+            found = {**read, **found} if path in usual else {**found, **read}
     return {**found, **environment}
 
 

@@ -194,6 +194,17 @@ def test_variables_of_the_current_folder_go_before_those_beside_the_manifest(
     assert image([manifest], "default") == "i:beside-beside-x"  # as in Compose, -f says where it is
 
 
+def test_variables_beside_the_manifest_use_those_of_the_current_folder(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "deploy").mkdir()
+    (tmp_path / "deploy/compose.yaml").write_text("services: {web: {image: '$IMAGE-$KIND'}}\n")
+    (tmp_path / "deploy/.env").write_text("TAG=1\nIMAGE=i:$TAG\nSIZE=small\n")
+    (tmp_path / ".env").write_text("COMPOSE_FILE=deploy/compose.yaml\nTAG=2\nKIND=${SIZE:-any}\n")
+    monkeypatch.chdir(tmp_path)
+    assert load([], environment={}).app.services[0].task.container.image == "i:2-any"
+
+
 def test_an_environment_has_its_own_override_and_variables(tmp_path: Path) -> None:
     (tmp_path / "shop.yaml").write_text("services: {web: {image: 'i:${TAG}'}}\n")
     (tmp_path / "shop.prod.yaml").write_text("services: {web: {deploy: {replicas: 5}}}\n")
