@@ -8,7 +8,7 @@ from typing import Final
 
 from orb.manifest.diagnostics import Place, Problems, did_you_mean, excerpt
 from orb.manifest.dotenv import parse_dotenv
-from orb.manifest.files import STANDARD_INPUT, Files
+from orb.manifest.files import Files, is_stream
 from orb.manifest.interpolate import Substitution, interpolate
 from orb.manifest.merge import merge, without_directives
 from orb.manifest.nodes import Directive, Entry, MapNode, Node, Scalar, describe, is_null, same
@@ -326,4 +326,4 @@ def services_in(root: Node | None) -> Mapping[str, Entry]:
 def folder_of(path: Path) -> Path:
     """The folder for relative paths of a manifest: its own, or the current one for standard
     input."""
-    return Path() if path == STANDARD_INPUT or path.is_relative_to("/dev") else path.parent
+    return Path() if is_stream(path) else path.parent

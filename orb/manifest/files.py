@@ -36,6 +36,8 @@ EXAMPLES: Final = ("example", "sample", "template", "dist")
 STANDARD_INPUT: Final = Path("-")
 NOTHING: Final = Path("/dev/null")
 """The only device that is read: it stands for an empty file."""
+_STREAMS: Final = frozenset(map(Path, ("/dev", "/dev/fd", "/dev/shm", "/proc/self/fd")))  # noqa: S108 - only compared
+"""The folders in which shells and scripts put the output of a command."""
 _PIPED: ContextVar[dict[Path, bytes] | None] = ContextVar("piped", default=None)
 """The contents of pipes, inside `pipes_kept`."""
 
@@ -152,11 +154,17 @@ def _read(path: Path) -> bytes:
     if path == NOTHING:
         return b""
     kind = path.stat().st_mode
-    # `<(command)` in a shell is a pipe in /dev; other pipes may have no writer.
-    if not stat.S_ISREG(kind) and not (stat.S_ISFIFO(kind) and path.is_relative_to("/dev")):
+    # `<(command)` in a shell is a pipe; other pipes may have no writer.
+    is_pipe = stat.S_ISFIFO(kind) and (is_stream(path) or path.is_relative_to("/dev"))
+    if not stat.S_ISREG(kind) and not is_pipe:
         raise ValueError("it is not a file")
     with path.open("rb") as file:
         return file.read(FILE_BYTES_MAX + 1)
+
+
+def is_stream(path: Path) -> bool:
+    """Whether the path stands for the output of a command, and so has no folder of its own."""
+    return path == STANDARD_INPUT or path.parent in _STREAMS
 
 
 def is_file(path: Path) -> bool:

@@ -3,6 +3,7 @@
 import os
 import sys
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -146,12 +147,24 @@ def test_without_a_path_the_environment_or_the_folder_says_which_files(
     assert load([], environment={}).files == (tmp_path / "compose.yaml",)
 
 
-def test_a_manifest_may_come_by_a_pipe(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_project_in_shared_memory_has_its_own_folder() -> None:
+    with TemporaryDirectory(dir="/dev/shm") as memory:
+        (folder := Path(memory, "blog")).mkdir()
+        (folder / "compose.yaml").write_text("services: {web: {image: 'i:$TAG'}}\n")
+        (folder / ".env").write_text("TAG=2\n")
+        app = load([folder / "compose.yaml"], environment={}).app
+    assert (app.name, app.services[0].task.container.image) == ("blog", "i:2")
+
+
+@pytest.mark.parametrize("pipes", ["/dev/fd", "/proc/self/fd"])
+def test_a_manifest_may_come_by_a_pipe(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pipes: str
+) -> None:
     monkeypatch.chdir(tmp_path)
     reading, writing = os.pipe()
     os.write(writing, b"services: {web: {image: i, volumes: ['./x:/x']}}\n")
     os.close(writing)
-    (web,) = load([Path(f"/dev/fd/{reading}")], environment={}).app.services
+    (web,) = load([Path(f"{pipes}/{reading}")], environment={}).app.services
     os.close(reading)
     assert web.task.container.mounts[0].source == str(tmp_path / "x")
     monkeypatch.setattr(sys, "stdin", None)
