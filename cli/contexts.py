@@ -234,6 +234,8 @@ def _parse(name: str, path: Path, text: str) -> Context:
         raise _damaged(path, f"`servers` must be a list of 1 to {SERVERS_PER_CONTEXT_MAX}")
     if not isinstance(certificates, str) or not isinstance(environment, str):
         raise _damaged(path, "`certificates` must be a folder")
+    if {"/", "\0"} & set(environment):  # it becomes a part of file names
+        raise _damaged(path, "`environment` is not a valid name")
     if "\0" in f"{certificates}{folder}":
         raise _damaged(path, "a path contains a zero byte")
     try:

@@ -382,6 +382,14 @@ def test_a_new_cluster_does_not_take_the_context_of_another_one(home: Path) -> N
     assert third.exit_code == 0
 
 
+@pytest.mark.parametrize("environment", ["eu/prod", "a\0"])
+def test_an_impossible_environment_of_a_context_is_named(home: Path, environment: str) -> None:
+    (home / "project/compose.yaml").write_text("services: {web: {image: i}}\n")
+    save(replace(a_context("prod"), environment=environment))
+    result = CliRunner().invoke(main, ["--context", "prod", "plan"], catch_exceptions=False)
+    assert (result.exit_code, "`environment` is not a valid name" in result.stderr) == (2, True)
+
+
 def test_a_damaged_choice_of_context_is_named(home: Path) -> None:
     save(a_context("prod"))
     use("prod")
