@@ -28,7 +28,7 @@ FRAME_MAGIC: Final = b"\xf5Orb"
 _HEADER: Final = struct.Struct("<8sHH8sI")
 _FRAME: Final = struct.Struct("<4sIIQ")
 _PREFIX: Final = "log-"
-_NAME: Final = re.compile(r"log-[0-9]{16,}")
+_NAME: Final = re.compile(r"log-[0-9]{16}")
 _Count = Annotated[int, Meta(ge=0, le=2**62)]
 
 

@@ -161,7 +161,7 @@ def test_what_was_cut_is_told_once_and_not_at_the_next_start() -> None:
 def test_copies_of_files_are_ignored_and_named(caplog: pytest.LogCaptureFixture) -> None:
     disk = written(entries(2, 3))
     identified(disk)
-    copies = ["log-0000000000000001.bak", "log-old", "snapshot-1 (copy)"]
+    copies = ["log-0000000000000001.bak", "log-00000000000000012", "log-old", "snapshot-1 (copy)"]
     for name in copies:
         disk.create(name)
     with caplog.at_level("WARNING"):
