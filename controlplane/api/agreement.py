@@ -133,12 +133,24 @@ def why_not_here(status: LogStatus) -> Unavailable:
     voters = [one for one in status.members if one.role is not Role.LEARNER]
     if 2 * sum(one.healthy for one in voters) <= len(voters):
         return _no_majority(voters)
-    if status.silent_s > ELECTION_S_MAX:
+    return _no_leader(status) if status.silent_s > ELECTION_S_MAX else NotLeader(None)
+
+
+def _no_leader(status: LogStatus) -> NoQuorum:
+    """A server with a full disk can neither vote nor lead. Without a leader, the others do not know
+    of it."""
+    what = f"the servers have had no leader for {status.silent_s:.0f} s: nothing can be changed"
+    if full := [one.name for one in status.members if one.disk_full]:
         return NoQuorum(
-            f"the servers have had no leader for {status.silent_s:.0f} s: nothing can be changed",
-            remedy=f"check that all servers run and reach each other; {STALE_REMEDY}",
+            f"{what}, and the disk under server {full[0]} is full",
+            remedy="free some space there, and check the disks of the other servers",
         )
-    return NotLeader(None)
+    return NoQuorum(
+        what,
+        remedy=(
+            f"check that all servers run, reach each other and have free disk space; {STALE_REMEDY}"
+        ),
+    )
 
 
 def _no_majority(voters: Sequence[Member]) -> NoQuorum:

@@ -66,6 +66,18 @@ def test_servers_without_a_vote_do_not_count_for_the_majority() -> None:
     )
 
 
+def test_servers_that_elect_nobody_name_full_disks_as_a_cause() -> None:
+    def why(*members: Member) -> Unavailable:
+        status = an_agreement(members, leader=None, quorum=False)
+        return why_not_here(replace(status, role=Role.FOLLOWER, silent_s=9.0))
+
+    assert why(replace(S1, disk_full=True), S2, S3).message == (
+        "the servers have had no leader for 9 s: nothing can be changed, and the disk under "
+        "server s1 is full"
+    )
+    assert "free disk space" in why(S1, S2, S3).remedy
+
+
 def test_a_restarted_server_without_a_majority_says_how_new_its_data_is() -> None:
     """After a loss of the majority, people continue with the newest data."""
     alone = replace(an_agreement([S1], leader=None, quorum=False), applied=0, last=(7, 92))
