@@ -140,6 +140,7 @@ class Server:
             dispatcher=self._dispatcher,
             addresses=lambda agreed: client_addresses(configured, agreed),
             clock=clock,
+            renewals=self._keeper.renewals,
             history=history,
         )
         asking = (parts.addresses, ask_with(credentials))

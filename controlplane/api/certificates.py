@@ -26,8 +26,8 @@ CHAINS_MAX: Final = 1_024
 """Certificates in secrets whose parsed content is cached."""
 DAY_MS: Final = 86_400_000
 RETRY_TAKES_MS_MAX: Final = 3_600_000
-"""How long a repeated request may wait and run. Only the keeper knows that one is under way before
-the certificate is due, as when the directory is about to revoke it."""
+"""How long a failure is shown after the time of its retry if the certificate is not due: a new
+leader has yet to ask whether the directory wants an early renewal."""
 
 _READ: Final[dict[str, pem.Chain | str]] = {}
 
@@ -239,7 +239,7 @@ def _failure(look: Look, one: Certificate) -> str:
     """Why the last request failed. Empty if it is not repeated because the certificate is not due:
     it only seemed so while a clock was ahead."""
     is_over = one.retry_at + RETRY_TAKES_MS_MAX <= look.now < kept.due_at(look.state, one)
-    return "" if is_over else one.message
+    return "" if is_over and not look.renewals.is_wanted(one, look.now) else one.message
 
 
 def _without_directory(look: Look, one: Certificate) -> str:

@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from controlplane.api.traffic import Proxies
+from controlplane.certificates.renewals import Renewals
 from controlplane.dispatcher.cloned_machines import Twins
 from controlplane.dispatcher.mesh import Mesh
 from controlplane.dispatcher.registries import Refusal
@@ -70,6 +71,8 @@ class Look:
     """Machines that use the certificate of another machine."""
     ends: Mapping[str, Millis] = field(default_factory=dict)
     """When the certificates of nodes, people and this server expire, by names such as `node n1`."""
+    renewals: Renewals = field(default_factory=Renewals)
+    """When the ACME directory wants certificates renewed; only the leader knows."""
     age_ms: Millis | None = None
     """How long ago this server last heard from a leader; only in a stale look."""
     _surveys: dict[int, Survey] = field(default_factory=dict, init=False, compare=False, repr=False)

@@ -10,6 +10,7 @@ from typing import Final
 from controlplane.api.agreement import why_not_here
 from controlplane.api.look import Look
 from controlplane.api.traffic import Proxies
+from controlplane.certificates.renewals import Renewals
 from controlplane.dispatcher.dispatcher import Dispatcher
 from controlplane.edge import CertificateExpiries
 from controlplane.leader import Leader
@@ -46,6 +47,8 @@ class Parts:
     clock: Clock
     ends: CertificateExpiries = field(default_factory=CertificateExpiries)
     """When certificates expire."""
+    renewals: Renewals = field(default_factory=Renewals)
+    """When the ACME directory wants certificates renewed; only the leader knows."""
     history: Store | None = None
     """The history of metrics."""
 
@@ -141,6 +144,7 @@ class Reading:
             forgotten=parts.dispatcher.belonging.forgotten,
             twins=parts.dispatcher.names.twins,
             ends=parts.ends.accepted(parts.state),
+            renewals=parts.renewals,
             age_ms=age_ms,
         )
 

@@ -133,7 +133,7 @@ class Keeper:
         """A time on the monotonic clock."""
         self._had: dict[NeedCertificate, float] = {}
         """Until when a recently obtained certificate is not ordered again (monotonic clock)."""
-        self._renewals = Renewals()
+        self.renewals = Renewals()
         self._leads_since: float | None = None
         """Since when this server leads (monotonic clock); None if it does not."""
         self._authority_lock = asyncio.Lock()
@@ -178,8 +178,8 @@ class Keeper:
             yield "issuer", partial(self._agree_on_issuer, issuer)
             return
         now = self._outside.clock.now()
-        found = self._renewals.adjusted(self._state, needs(self._state, now), now)
-        if next(self._renewals.unasked(self._state, now), None) is not None:
+        found = self.renewals.adjusted(self._state, needs(self._state, now), now)
+        if next(self.renewals.unasked(self._state, now), None) is not None:
             yield "renewals", self._ask_for_renewals
         own = [one.host for one in found if isinstance(one, NeedCertificate) and one.source == OWN]
         if own:
@@ -284,7 +284,7 @@ class Keeper:
         """Ask the directory when its certificates should be renewed."""
         state, clock = self._state, self._outside.clock
         acme = Acme(self._outside, state.issuer, b"")
-        for one in list(self._renewals.unasked(state, clock.now()))[:ASKED_MAX]:
+        for one in list(self.renewals.unasked(state, clock.now()))[:ASKED_MAX]:
             if (chain := state.blobs.get(one.digest)) is None:
                 continue
             try:
@@ -292,9 +292,9 @@ class Keeper:
                 window = await acme.renewal(identity) if identity else None
             except AcmeTrouble as trouble:
                 log.debug("no time of renewal", host=one.host, why=trouble.message)
-                self._renewals.note_silence(one.digest, clock.now())
+                self.renewals.note_silence(one, clock.now())
             else:
-                self._renewals.note(state, one.digest, window, clock.now())
+                self.renewals.note(state, one.digest, window, clock.now())
 
     async def _make_account(self, need: NeedAccount) -> None:
         key = await self._outside.aside(pem.new_key)

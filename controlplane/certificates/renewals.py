@@ -72,10 +72,17 @@ class Renewals:
         at = Millis(window.start + int((window.end - window.start) * share))
         self._known[digest] = _Known(at, Millis(now + wait))
 
-    def note_silence(self, digest: str, now: Millis) -> None:
-        """Record a failed query; the previous answer stays valid."""
-        known = self._known.get(digest)
-        self._known[digest] = _Known(known and known.at, Millis(now + ASK_MS_MIN))
+    def note_silence(self, one: Certificate, now: Millis) -> None:
+        """Record a failed query; the previous answer stays valid. Without one, a renewal that has
+        failed continues: the directory may have asked a former leader for it."""
+        known = self._known.get(one.digest)
+        at = known.at if known is not None else one.retry_at if one.failures else None
+        self._known[one.digest] = _Known(at, Millis(now + ASK_MS_MIN))
+
+    def is_wanted(self, one: Certificate, now: Millis) -> bool:
+        """Whether the time has come at which the directory wants the certificate renewed."""
+        known = self._known.get(one.digest)
+        return known is not None and known.at is not None and known.at <= now
 
     def adjusted(self, state: State, found: Iterable[Need], now: Millis) -> list[Need]:
         """The needed certificates, by the directory's renewal times instead of their expiry."""
@@ -86,9 +93,8 @@ class Renewals:
                 needed.append(need)
         hosts = {need.host for need in needed if isinstance(need, NeedCertificate)}
         for one in state.certificates.values():
-            known = self._known.get(one.digest)
-            is_time = known is not None and known.at is not None and known.at <= now
-            if is_time and one.host not in hosts and _is_shown(state, one) and now >= one.retry_at:
+            is_time = self.is_wanted(one, now) and now >= one.retry_at
+            if is_time and one.host not in hosts and _is_shown(state, one):
                 needed.append(NeedCertificate(host=one.host, source=one.source))
         return needed
 

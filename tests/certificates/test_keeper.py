@@ -584,6 +584,43 @@ def test_an_early_renewal_that_fails_stays_a_problem_while_it_is_repeated() -> N
     assert told == {(f"the certificate of {HOST} cannot be renewed: {why}",)}
 
 
+def told_by(scene: Scene, day: int) -> list[str]:
+    """The problems that its leader reports on that day."""
+    now = Millis(EPOCH_MS + day * DAY_MS)
+    seen = replace(a_look(scene.state), now=now, renewals=scene.keeper.renewals)
+    return list(problems(seen))
+
+
+def failing_early() -> Scene:
+    """A scene in which an early renewal has failed."""
+    scene = Scene(directory_is_set=True)
+    scene.acme.window = Millis(EPOCH_MS + 2 * DAY_MS), Millis(EPOCH_MS + 3 * DAY_MS)
+
+    async def story() -> None:
+        await scene.declare(HOST)
+        await asyncio.sleep(30)
+        scene.has_proxy = False
+        await scene.days_later(4)
+        await asyncio.sleep(30)
+
+    return play(scene, story)
+
+
+def test_a_failed_early_renewal_stays_a_problem_while_its_retry_is_overdue() -> None:
+    """When a directory revokes many certificates, their orders wait for each other."""
+    scene = failing_early()
+    why = "no node has a proxy to answer the directory's challenge"
+    assert told_by(scene, 6) == [f"the certificate of {HOST} cannot be renewed: {why}"]
+
+
+def test_a_new_leader_continues_an_early_renewal_while_the_directory_is_down() -> None:
+    former = failing_early()
+    scene = Scene(directory_is_set=True, state=former.state, clock=former.clock)
+    scene.acme.bad.down = True
+    play(scene, lambda: scene.days_later(1))
+    assert (scene.of().failures, len(told_by(scene, 6))) == (2, 1)
+
+
 def test_a_short_certificate_is_renewed_at_half_its_life() -> None:
     assert renewed(None, 2.9, life=6) == 1
     assert renewed(None, 3.1, life=6) == 2
