@@ -84,6 +84,8 @@ def _of_member(agreement: LogStatus, member: Member) -> Iterator[str]:
         yield f"server {member.name} is new and has no vote yet{behind}"
     if member.disk_full and member.name != agreement.leader:
         yield f"the disk under server {member.name} is full: it takes nothing more"
+    if member.is_stuck:
+        yield f"server {member.name} answers, but stores no changes: check whether its disk hangs"
     if member.cut is not None:
         yield _of_cut(agreement, member)
 

@@ -137,7 +137,7 @@ def heir_of(status: LogStatus) -> ServerName | None:
     able = [
         one
         for one in status.members
-        if one.role is Role.FOLLOWER and one.healthy and not one.disk_full
+        if one.role is Role.FOLLOWER and one.healthy and not (one.disk_full or one.is_stuck)
     ]
     return min(able, key=lambda one: (one.behind or 0, one.name)).name if able else None
 

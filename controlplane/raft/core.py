@@ -4,6 +4,7 @@ pysyncobj's SyncObj holds the state; `controlplane.raft.syncobj` maps these name
 here reads a clock, a random number or a disk directly: all of them are arguments.
 """
 
+import math
 import random
 from abc import ABC, abstractmethod
 from collections import deque
@@ -105,6 +106,8 @@ class Progress:
     """Whether the follower has answered this leader."""
     disk_full: bool = False
     """Whether the follower reports a full disk."""
+    owes_since: float = math.inf
+    """Since when the follower answers, but stores none of the entries that it lacks."""
     round: int = 0
     """The newest read round that the follower has acknowledged."""
     snapshot: SnapshotInfo | None = None

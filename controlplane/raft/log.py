@@ -58,6 +58,8 @@ class Member:
     server has answered it."""
     disk_full: bool = False
     """Whether its disk is full; only the leader knows this of others."""
+    is_stuck: bool = False
+    """Whether it answers, but its writes do not end; only the leader knows this of others."""
     software: Software | None = None
     """Its program according to its last greeting; None before that."""
     too_old: bool = False

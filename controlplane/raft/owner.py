@@ -22,6 +22,7 @@ from controlplane.raft.messages import Message
 from controlplane.raft.server import Server
 from controlplane.raft.snapshots import Configuration
 from controlplane.raft.transport import PeerTransport
+from controlplane.raft.trial_write import try_disks
 from controlplane.raft.worker import ThreadWorker
 from orb.errors import Conflict, OrbError, Unavailable
 from orb.ids import ServerName
@@ -195,6 +196,8 @@ class ClusterLog:
         def ask(answer: Callable[[bytes | None, OrbError | None], None]) -> None:
             self._server.propose_config(config(), answer)
 
+        self._check_running()
+        await try_disks(self._server, config())
         await self._answer(ask)
 
     async def _answer(
@@ -361,6 +364,7 @@ class ClusterLog:
             disk_full=progress.disk_full
             if progress
             else name == server.name and server.takes_nothing,
+            is_stuck=server.is_stuck(name),
             software=software,
             too_old=software is not None and not self._can_read(software),
             has_lost_folder=server.has_lost_folder(name),

@@ -4,6 +4,7 @@ The leader tracks what a majority has made durable. The follower handles AppendE
 figure 2 of the paper.
 """
 
+import math
 from typing import Final
 
 from controlplane.raft.core import Core, Kind, Phase, Progress, RaftState
@@ -28,6 +29,7 @@ class Replication(Core):
         """Send pending entries to all followers; returns when the next heartbeat is due."""
         due = now + self.settings.heartbeat_s
         for peer, progress in self.progress.items():
+            self._note_delay(progress, now)
             if self.around.connected(peer):
                 self._send_pending(peer, progress, now)
             elif progress.phase is Phase.REPLICATE:
@@ -36,6 +38,12 @@ class Replication(Core):
                 self.heartbeat(peer, progress, now)
             due = min(due, progress.sent_at + self.settings.heartbeat_s)
         return due
+
+    def _note_delay(self, progress: Progress, now: float) -> None:
+        answers = now - progress.heard_at < self.settings.election_max_s
+        lacks = progress.match < self.journal.last_index and progress.phase is not Phase.SNAPSHOT
+        owes = answers and lacks and not progress.disk_full
+        progress.owes_since = min(progress.owes_since, now) if owes else math.inf
 
     def _send_pending(self, peer: str, progress: Progress, now: float) -> None:
         match progress.phase:
@@ -116,7 +124,7 @@ class Replication(Core):
         while progress.inflight and progress.inflight[0] <= index:
             progress.inflight.popleft()
         if index > progress.match:
-            progress.match = index
+            progress.match, progress.owes_since = index, math.inf
             progress.next = max(progress.next, index + 1)
         confirmed = progress.match >= progress.next - 1
         if progress.phase is Phase.PROBE and confirmed:
@@ -161,10 +169,7 @@ class Replication(Core):
 
     def advance_commit(self) -> None:
         """Commit entries of this term that a majority has made durable (paper 5.4.2)."""
-        held = sorted(
-            self.journal.durable_index if name == self.name else self._match_of(name)
-            for name in self.voters
-        )
+        held = sorted(self.stored_by(name) for name in self.voters)
         if not held:
             return
         index = held[(len(held) - 1) // 2]
@@ -172,7 +177,10 @@ class Replication(Core):
             self.commit_index = index
             self.around.wake()
 
-    def _match_of(self, name: str) -> int:
+    def stored_by(self, name: str) -> int:
+        """The last entry that a server has made durable, as far as this leader knows."""
+        if name == self.name:
+            return self.journal.durable_index
         progress = self.progress.get(name)
         return progress.match if progress else 0
 

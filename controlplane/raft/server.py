@@ -2,6 +2,7 @@
 
 import contextlib
 import errno
+import math
 from abc import abstractmethod
 from collections import deque
 from typing import Final, assert_never
@@ -85,7 +86,7 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
         self.cut: Cut | None = None
         """The broken end of the log that was cut off at the start."""
         self._waiting: deque[Proposal] = deque()
-        self._writing = False
+        self._writing_since = math.inf
         self._retry_at = 0.0
 
     def begin(self, found: Recovered, bootstrap: Configuration, around: Surroundings) -> None:
@@ -165,6 +166,22 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
         self.take_queue()
         self._enqueue(command[1:], Kind.MEMBERSHIP, answer)
         self.take_queue()
+
+    def propose_trial(self, config: Configuration) -> int:
+        """Append an entry without effect; returns its index. Raises as `propose_config` would."""
+        self._accepting()
+        self.change(config)
+        self._enqueue(b"", Kind.NO_OP, lambda _result, _error: None)
+        self.take_queue()
+        return self.journal.last_index
+
+    def is_stuck(self, name: str) -> bool:
+        """Whether a server has needed longer for a write than any request waits. Only the leader
+        knows this of others."""
+        since = self._writing_since if name == self.name else math.inf
+        if name in self.progress:
+            since = self.progress[name].owes_since
+        return self.around.clock() - since > self.settings.answer_within_s
 
     def _accepting(self) -> None:
         """Raise the reason if a proposal would certainly fail now."""
@@ -256,9 +273,9 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
 
     def _write(self, now: float) -> None:
         """Pass all unsaved data to the storage thread, as one write with one sync."""
-        if self._writing or not self.journal.dirty or now < self._retry_at:
+        if self._writing_since < math.inf or not self.journal.dirty or now < self._retry_at:
             return
-        self._writing = True
+        self._writing_since = now
         sequence, records = self.journal.take()
 
         def done(result: Exception | None) -> None:
@@ -267,7 +284,7 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
         self.around.disk.submit(lambda: self.storage.append(records), done)
 
     def _written(self, sequence: int, result: Exception | None) -> None:
-        self._writing = False
+        self._writing_since = math.inf
         if result is None:
             self.disk_full = False
             self.journal.synced(sequence)

@@ -36,6 +36,12 @@ def test_a_log_that_cannot_be_shortened_is_a_problem() -> None:
     assert "cannot write a snapshot (no space left on device): its log grows" in problem
 
 
+def test_a_server_whose_disk_hangs_is_a_problem() -> None:
+    assert told(an_agreement([S1, S2, replace(S3, is_stuck=True)])) == [
+        "server s3 answers, but stores no changes: check whether its disk hangs"
+    ]
+
+
 def test_a_majority_without_its_data_is_named_with_the_way_back() -> None:
     lost = [replace(one, healthy=False, has_lost_folder=True) for one in (S2, S3)]
     status = replace(an_agreement([S1, *lost], leader=None, quorum=False), role=Role.FOLLOWER)
