@@ -118,6 +118,8 @@ def that_stay(state: State, release: Release) -> Iterator[str]:
         if service.spec.replicas != declared.replicas:
             count = service.spec.replicas
             told = f"{declared.name}: keeps the {count} replicas that autoscaling has chosen"
+            if service.choice.metric == choices.RELEASED:
+                told = f"{declared.name}: autoscaling goes on from {count} replicas"
             if _is_below(service):
                 told += f": `min` asks for {declared.autoscale.bounded(count)}, but {_IDLERS}"
             yield told

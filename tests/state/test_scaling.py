@@ -59,6 +59,14 @@ def test_releases_and_undos_keep_the_chosen_number_and_say_so() -> None:
     assert count(state) == 8
 
 
+def test_a_release_that_removes_replicas_does_not_claim_to_keep_them() -> None:
+    state = State()
+    declare(state, scaling())
+    do(state, CHOSEN)
+    declare(state, scaling(autoscale=replace(AUTOSCALE, most=5)))
+    assert list(that_stay(state, current(state))) == ["web: autoscaling goes on from 5 replicas"]
+
+
 def test_a_release_starts_one_replica_of_a_new_version_of_a_service_that_has_none() -> None:
     state = State()
     sleeps = replace(AUTOSCALE, least=0)
