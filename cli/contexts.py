@@ -51,15 +51,18 @@ def home(environ: Mapping[str, str] = os.environ) -> Path:
         ) from None
 
 
-def resolve(chosen: str | None, environ: Mapping[str, str], standing_in: Path) -> Context:
+def resolve(
+    chosen: str | None, environ: Mapping[str, str], standing_in: Path, *, changes: bool = False
+) -> Context:
     """The context to use: the named one, ORB_SERVERS with ORB_CERTS, that of the current folder,
-    the current one, or the only one. Raises NotFound, InvalidInput."""
+    the current one, or the only one. Raises NotFound, InvalidInput; for a command that *changes*
+    something also if none is named and one is damaged, because that one may be meant."""
     name = environ.get("ORB_CONTEXT") or None if chosen is None else chosen
     if name is not None:
         return load(name, environ)
     if environ.get("ORB_SERVERS") or environ.get("ORB_CERTS"):
         return _from_environment(environ)
-    known = all_contexts(environ)
+    known = all_contexts(environ, strict=changes)
     here = _of_folder(known, standing_in)
     if here is not None:
         return here
@@ -94,16 +97,24 @@ def load(name: str, environ: Mapping[str, str] = os.environ) -> Context:
     return _parse(name, path, text)
 
 
-def all_contexts(environ: Mapping[str, str] = os.environ) -> list[Context]:
-    """All readable contexts, by name; prints a warning for the others."""
+def all_contexts(environ: Mapping[str, str] = os.environ, *, strict: bool = False) -> list[Context]:
+    """All readable contexts, by name; prints a warning for the others. *strict* raises InvalidInput
+    for them instead."""
     found = []
     for path in sorted((home(environ) / "contexts").glob("*.toml")):
         try:
             found.append(_parse(path.stem, path, _text(path)))
+            continue
         except InvalidInput as error:
-            note(f"{error.message}; it is left out")
+            why = error.message
         except FileNotFoundError:  # a link that leads nowhere, or removed meanwhile
-            note(f"the context file {path} leads nowhere; it is left out")
+            why = f"the context file {path} leads nowhere"
+        if strict and CONTEXT_NAME.fullmatch(path.stem):  # not `.#prod.toml` of an editor
+            raise InvalidInput(
+                f"{why}; it may be that of the cluster that you mean",
+                remedy="correct or delete the file, or name the cluster with --context NAME",
+            )
+        note(f"{why}; it is left out")
     return found
 
 

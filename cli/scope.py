@@ -54,6 +54,11 @@ RUNNER: Final = "orb.runner"
 """The key of the event loop in the data of a command."""
 LISTS: Final = ("events", "get", "top")
 """Commands that list objects, and whose argument is only a filter."""
+READERS: Final = frozenset(
+    {*LISTS, "authority", "config", "describe", "graph", "history", "list", "logs", "ls", "status"}
+    | {"wait"}
+)
+"""Commands that change nothing, by their last word. `plan` may copy images to nodes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,13 +67,16 @@ class Scope:
 
     context_name: str | None = None
     environment_name: str | None = None
+    changes: bool = False
+    """Whether the command may change the cluster."""
     _found: list[Context] = field(default_factory=list, repr=False, compare=False)
 
     def context(self) -> Context:
         """The selected cluster. It stays the same until the command ends, even if another terminal
         selects a new context meanwhile. Raises NotFound, InvalidInput."""
         if not self._found:
-            self._found.append(resolve(self.context_name, os.environ, Path.cwd()))
+            found = resolve(self.context_name, os.environ, Path.cwd(), changes=self.changes)
+            self._found.append(found)
         return self._found[0]
 
     @property
@@ -185,6 +193,7 @@ def with_scope_of(command: Callable[Concatenate[Scope, P], None]) -> Callable[..
         scope = Scope(
             outer.context_name if context_name is None else context_name,
             environment_name or outer.environment_name,
+            changes=context.command.name not in READERS,
         )
         context.meta[SCOPE_OF_COMMAND] = scope
         context.meta[OPTIONS] = scope.context_name, scope.environment_name

@@ -1,5 +1,6 @@
 """A command never acts on another app or cluster than the person means."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -256,3 +257,40 @@ def test_without_a_manifest_the_variable_chooses_the_app_unless_another_is_named
     assert codes == [0, 0]
     assert [call.service.app for call in cluster.asked("Scale")] == ["preview", "shop"]
     assert orbctl("delete", "-y").exit_code == 2
+
+
+@pytest.fixture
+def stored_contexts(orbctl: Orbctl, home: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The folder of the contexts. It has `prod`, the fake cluster, which no variable selects."""
+    server, certificates = os.environ["ORB_SERVERS"], os.environ["ORB_CERTS"]
+    monkeypatch.delenv("ORB_SERVERS")
+    monkeypatch.delenv("ORB_CERTS")
+    orbctl("context", "add", "prod", "--server", server, "--certs", certificates)
+    return home / "config/orb/contexts"
+
+
+@pytest.mark.parametrize(
+    "words", ["down shop -y", "scale web=0 -d", "undo -d", "restart -d", "exec web x", "cordon n1"]
+)
+@pytest.mark.parametrize("is_current", [False, True])
+def test_a_damaged_context_leads_no_change_to_another_cluster(
+    orbctl: Orbctl, cluster: FakeCluster, stored_contexts: Path, words: str, *, is_current: bool
+) -> None:
+    cluster.services = [a_service_view()]
+    (stored_contexts / "staging.toml").write_text(f'folder = "{Path.cwd()}"\nservers = [')
+    if not is_current:
+        (stored_contexts.parent / "current").unlink()
+    result = orbctl(*words.split())
+    assert (result.exit_code, "staging.toml cannot be read" in result.stderr) == (2, True)
+    assert [call for call in (*CHANGES, "Exec", "SetAvailability") if cluster.asked(call)] == []
+
+
+def test_a_damaged_context_holds_up_neither_reading_nor_a_named_cluster(
+    orbctl: Orbctl, cluster: FakeCluster, stored_contexts: Path
+) -> None:
+    cluster.services = [a_service_view()]
+    (stored_contexts / ".#prod.toml").symlink_to("lock of an editor")
+    assert orbctl("scale", "web=2", "-d").exit_code == 0
+    (stored_contexts / "staging.toml").symlink_to("nowhere")
+    lines = ("scale web=2 -d", "ls", "scale web=2 -d --context prod")
+    assert [orbctl(*line.split()).exit_code for line in lines] == [2, 0, 0]
