@@ -9,10 +9,10 @@ import click
 
 from cli.formatting import coloured, count
 from cli.output import JSON_VERSION, document_option, print_document
-from cli.scope import confirm, yes_option
+from cli.scope import Scope, confirm, yes_option
 from cli.screen import note
 from cli.tables import table
-from orb.errors import NotFound
+from orb.errors import InvalidInput, NotFound
 from orb.extras import check_extra
 
 if TYPE_CHECKING:
@@ -92,6 +92,12 @@ def stop(
     from cli import devcluster
 
     plan = _plan(directory or outer)
+    scope = click.get_current_context().find_object(Scope)
+    if scope is not None and scope.context_name not in {None, plan.context}:
+        raise InvalidInput(
+            f"the local cluster in {plan.directory} is {plan.context}, not {scope.context_name!r}",
+            remedy="`orbctl dev stop` selects a cluster by its folder: pass --dir, not --context",
+        )
     if wipe:
         confirm(f"This deletes {plan.directory} with all state and volumes.", yes=yes)
     devcluster.stop(plan, keep_tasks=keep_tasks, wipe=wipe, tell=click.echo)

@@ -150,6 +150,13 @@ def test_a_copy_of_a_local_cluster_ends_and_deletes_nothing_of_the_original(
     assert (home / "copy/.orb/dev/cluster.json").is_file()
 
 
+def test_the_cluster_here_is_not_wiped_in_place_of_a_named_one(home: Path) -> None:
+    prepare(plan := a_plan(home / "project/.orb/dev"))
+    for name, expected in (("other", (2, True)), ("", (2, True)), (plan.context, (0, False))):
+        result = CliRunner().invoke(main, ["--context", name, "dev", "stop", "--wipe", "-y"])
+        assert (result.exit_code, plan.directory.exists()) == expected
+
+
 def test_what_is_meant_for_a_local_cluster_that_was_moved_reaches_no_other_one(home: Path) -> None:
     prepare(a_plan(home / "shop/.orb/dev"))
     save(Context(name="prod", servers=("127.0.0.1:1",), certificates=home))
