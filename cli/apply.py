@@ -12,12 +12,12 @@ from cli.apply_release import (
     apply_after_others,
     apply_planned,
     current_app,
+    refuse_removal_of_orphans,
     warn_of_ignored_settings,
     with_other_services,
 )
 from cli.formatting import plain
 from cli.naming import COUNT_MAX
-from cli.other_tools import usual
 from cli.queries import AppliedRelease, StillGoing
 from cli.read_notes import unread
 from cli.release_state import ReleaseState, continued_by, is_scaled_again, successor
@@ -160,7 +160,7 @@ release_option = click.option(
     help="Only if this is the current release; 0 means that the app must be new.",
 )
 @click.option("--wait", is_flag=True, hidden=True)
-@usual("--remove-orphans")
+@click.option("--remove-orphans", is_flag=True, hidden=True)
 @release_option
 @timeout_option
 @with_scope
@@ -181,6 +181,7 @@ def apply(
     take_over: bool,
     detach: bool,
     wait: bool,
+    remove_orphans: bool,
     expected: int | None,
     output: str,
     timeout: float,
@@ -209,6 +210,7 @@ def apply(
         from cli.requests import apply_request
 
         seen = await current_app(client, environment, loaded.app.name)
+        refuse_removal_of_orphans(seen, loaded, decided=keep or remove_orphans)
         with messages_to_stderr(output):
             options = ImageOptions(build=build, push=push, from_here=from_here)
             app = await resolve_images(client, environment, loaded, options)

@@ -13,7 +13,8 @@ from cli.older_servers import changed_parts, is_outdated, newer_parts, paused_by
 from cli.queries import AppliedRelease, Query, StillGoing, Unreachable
 from cli.screen import note
 from cli.second_writers import refuse_beside_unselected, refuse_second_writers
-from orb.errors import Conflict, NotFound, Unavailable
+from orb.combined_specs import missing
+from orb.errors import Conflict, InvalidInput, NotFound, Unavailable
 from orb.spec import AppSpec
 
 if TYPE_CHECKING:
@@ -66,6 +67,21 @@ async def _current_release(client: "Client", environment: str, app: str) -> int:
     query = Query(kind="releases", environment=environment, app=app, limit=1)
     views = cast("tuple[ReleaseView, ...]", await client.get(query))
     return next((view.number for view in views if view.current), 0)
+
+
+def refuse_removal_of_orphans(seen: Seen, loaded: "Loaded", *, decided: bool) -> None:
+    """Raises InvalidInput if services would be removed against COMPOSE_IGNORE_ORPHANS, unless an
+    option has *decided* it. The variable does not stand for `--keep`, which would leave a renamed
+    service running twice."""
+    if decided or seen.spec is None or loaded.whole is not None or not loaded.ignore_orphans:
+        return
+    lacking = missing(seen.spec.services, loaded.app.services)
+    if names := [one.name for one in lacking if one.name not in loaded.unselected]:
+        raise InvalidInput(
+            f"this would remove {', '.join(names)} of {loaded.app.name}, although "
+            "COMPOSE_IGNORE_ORPHANS is set",
+            remedy="pass --keep to keep what the manifest lacks, or --remove-orphans to remove it",
+        )
 
 
 def with_other_services(

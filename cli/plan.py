@@ -24,6 +24,7 @@ from cli.apply_release import (
     Seen,
     current_app,
     merge_later_releases,
+    refuse_removal_of_orphans,
     with_changes_since,
     with_other_services,
 )
@@ -79,6 +80,7 @@ _COLOURS: Final = {"create": "green", "replace": "yellow", "move": "yellow", "re
     is_flag=True,
     help="Exit with 0 if nothing would change, 1 if something would, 2 for an error.",
 )
+@click.option("--remove-orphans", is_flag=True, hidden=True)
 @with_scope
 def plan(
     scope: Scope,
@@ -95,6 +97,7 @@ def plan(
     take_over: bool,
     output: str,
     by_exit_code: bool,
+    remove_orphans: bool,
 ) -> None:
     """Show what `apply` would change, without changing anything.
 
@@ -126,7 +129,9 @@ def plan(
             )
             loaded = selected(loaded, arguments.services, with_needs=not no_deps)
             only, only_look = bool(arguments.services), written is None
-            wishes = _Wishes(reason, keep, share_data, take_over, from_here, only, only_look)
+            wishes = _Wishes(
+                reason, keep, share_data, take_over, from_here, only, only_look, remove_orphans
+            )
             view, planned = _planned(scope, loaded, wishes)
         if written is not None:
             write(written, scope, planned, view)
@@ -161,6 +166,7 @@ class _Wishes(NamedTuple):
     only: bool
     """Whether services were named."""
     only_look: bool
+    remove_orphans: bool
 
 
 async def _preview_again(client: "Client", planned: "Planned") -> PlanView:
@@ -185,6 +191,7 @@ def _planned(scope: Scope, loaded: "Loaded", wishes: _Wishes) -> "tuple[PlanView
 
         environment = scope.environment
         seen = await current_app(client, environment, loaded.app.name)
+        refuse_removal_of_orphans(seen, loaded, decided=wishes.keep or wishes.remove_orphans)
         options = ImageOptions(from_here=wishes.from_here, only_look=wishes.only_look)
         app = await resolve_images(client, environment, loaded, options)
         spec = with_other_services(

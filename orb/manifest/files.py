@@ -183,6 +183,14 @@ def is_folder(path: Path) -> bool:
         return False
 
 
+def is_current(folder: Path) -> bool:
+    """Whether it is the current folder; True if unknown, because one of the two may be gone."""
+    try:
+        return folder.samefile(Path())
+    except OSError:
+        return True
+
+
 def manifest_in(folder: Path) -> Path | None:
     """The manifest in a folder, if there is one."""
     return next((path for name in NAMES if is_file(path := folder / name)), None)

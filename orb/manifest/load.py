@@ -42,6 +42,7 @@ from orb.manifest.files import (
     Files,
     called_default,
     compose_overrides,
+    is_current,
     is_file,
     is_folder,
     manifest_in,
@@ -59,6 +60,7 @@ from orb.validate import findings
 
 FALLBACK_NAME: Final = "app"
 """The name of an app whose folder's name has no letter or digit."""
+_YES: Final = frozenset({"1", "t", "true", "y"})
 
 _WITHOUT_FOLDER = (
     "Unlike in Compose, `${PWD}/data` is then `/data`, as under `sudo`. Write `./data`; if the app "
@@ -102,6 +104,8 @@ class Loaded:
     """The manifest with all services, if this one is limited to some."""
     unselected_links: Mapping[str, tuple[tuple[str, str], ...]] = field(default_factory=dict)
     """For each unselected service, its linked services with their additional names."""
+    ignore_orphans: bool = False
+    """Whether COMPOSE_IGNORE_ORPHANS says that the app has services of other manifests."""
 
     @property
     def remarks(self) -> tuple[Diagnostic, ...]:
@@ -172,6 +176,7 @@ def load(
         context.profiles,
         _listed_profiles(variables),
         unselected_links=context.unselected_links,
+        ignore_orphans=variables.get("COMPOSE_IGNORE_ORPHANS", "").lower() in _YES,
     )
 
 
@@ -326,7 +331,7 @@ def _variables(
 ) -> dict[str, str]:
     """The variables, each source overriding the previous ones: `.env` in *folders* or the files of
     COMPOSE_ENV_FILES, `.env.<environment>` in these folders, and the environment of the process."""
-    folders = folders[:1] if _is_current(folders[0]) else folders
+    folders = folders[:1] if is_current(folders[0]) else folders
     named = environment.get("COMPOSE_ENV_FILES", "")
     # `--env-file` writes one path a line.
     listed = [Path(name) for name in named.split("\n" if "\n" in named else ",") if name]
@@ -344,14 +349,6 @@ def _variables(
             read = parse_dotenv(text, str(path), first, problems, found)
             found = {**read, **found} if path in usual else {**found, **read}
     return {**found, **environment}
-
-
-def _is_current(folder: Path) -> bool:
-    """Whether it is the current folder; True if unknown, because one of the two may be gone."""
-    try:
-        return folder.samefile(Path())
-    except OSError:
-        return True
 
 
 def _assembled(

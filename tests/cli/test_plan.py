@@ -243,6 +243,26 @@ def test_an_app_that_was_created_again_during_a_build_keeps_its_new_services(
     assert "my-app was deleted and created again by ann, and both change web" in result.stderr
 
 
+@pytest.mark.parametrize("verb", ["apply -d", "plan"])
+def test_services_are_removed_against_the_variable_of_compose_only_on_request(
+    orbctl: Orbctl, cluster: FakeCluster, verb: str
+) -> None:
+    def run(*more: str) -> int:
+        return orbctl(*verb.split(), *more).exit_code
+
+    cluster.plan = PLAN
+    cluster.description = a_description("app:v1", "db")
+    Path(".env").write_text("COMPOSE_IGNORE_ORPHANS=True\n")
+    assert "this would remove db of my-app" in orbctl(*verb.split()).stderr
+    assert (run(), cluster.asked("Apply")) == (2, [])
+    assert [run("--keep"), run("web"), run("--remove-orphans")] == [0, 0, 0]
+    cluster.description = a_description("app:v1")
+    assert run() == 0
+    cluster.description = a_description("app:v1", "db")
+    Path(".env").write_text("COMPOSE_IGNORE_ORPHANS=false\n")
+    assert run() == 0
+
+
 def test_a_plan_that_was_done_already_is_not_taken_for_somebody_elses_release(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
