@@ -2,16 +2,26 @@
 
 import os
 from collections.abc import Collection
+from contextlib import suppress
+from pathlib import Path
 
-from orb.errors import NotFound
+from orb.errors import InvalidInput, NotFound
 
 
 def asked_app(apps: Collection[str], environment: str, service: str = "") -> str:
     """The app that the variable names; empty if it is not set. Raises NotFound unless it is one of
-    *apps*, which are those with the *service* if there is one."""
+    *apps*, which are those with the *service* if there is one, and InvalidInput if an error in a
+    file may hide its value."""
+    from orb.manifest.diagnostics import Problems, Severity
     from orb.manifest.load import asked_name
 
-    name = asked_name(os.environ, environment)
+    name = asked_name(os.environ, environment, problems := Problems())
+    for error in () if name else problems.of(Severity.ERROR):
+        if _has_variable(Path(error.place.file)):
+            raise InvalidInput(
+                f"COMPOSE_PROJECT_NAME cannot be read: {error}",
+                remedy="correct the file, or name the app",
+            )
     if name and name not in apps:
         what = f"has no service {service!r}" if service else "is not"
         raise NotFound(
@@ -21,3 +31,10 @@ def asked_app(apps: Collection[str], environment: str, service: str = "") -> str
             "`orbctl get services` lists them",
         )
     return name
+
+
+def _has_variable(path: Path) -> bool:
+    """Whether the file is known to mention the variable: `.env` may be that of another program."""
+    with suppress(OSError, ValueError):
+        return path.is_file() and b"COMPOSE_PROJECT_NAME" in path.read_bytes()
+    return False

@@ -180,10 +180,9 @@ def load(
     )
 
 
-def asked_name(environment: Mapping[str, str], target_environment: str) -> str:
+def asked_name(environment: Mapping[str, str], target_environment: str, problems: Problems) -> str:
     """COMPOSE_PROJECT_NAME in a folder without a manifest; empty if it is not set."""
-    files = Files(problems := Problems())
-    variables = _variables((Path(),), target_environment, environment, files, problems)
+    variables = _variables((Path(),), target_environment, environment, Files(problems), problems)
     return variables.get("COMPOSE_PROJECT_NAME", "")
 
 

@@ -248,6 +248,24 @@ def test_without_a_manifest_the_name_in_the_variable_leads_to_no_other_app(
     assert [call for call in (*CHANGES, "Exec") if cluster.asked(call)] == []
 
 
+@pytest.mark.parametrize(
+    ("content", "code"),
+    [
+        (b"COMPOSE_PROJECT_NAME=${PREVIEW:?}\n", 2),
+        (b"COMPOSE_PROJECT_NAME=preview\n# \xe4\n", 2),
+        (b"A='open\nCOMPOSE_PROJECT_NAME=preview\n", 2),
+        (b"COMPOSE_PROJECT_NAME=shop\nno pair\n", 0),
+        (b"source venv/bin/activate\n", 0),
+    ],
+)
+def test_without_a_manifest_an_error_that_hides_the_variable_leads_to_no_other_app(
+    orbctl: Orbctl, cluster: FakeCluster, content: bytes, code: int
+) -> None:
+    cluster.services = [a_service_view()]
+    Path(".env").write_bytes(content)
+    assert [orbctl("scale", word, "-d").exit_code for word in ("web=2", "shop.web=2")] == [code, 0]
+
+
 def test_without_a_manifest_the_variable_chooses_the_app_unless_another_is_named(
     orbctl: Orbctl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
