@@ -70,16 +70,15 @@ async def _current_release(client: "Client", environment: str, app: str) -> int:
 
 
 def refuse_removal_of_orphans(seen: Seen, loaded: "Loaded", *, decided: bool) -> None:
-    """Raises InvalidInput if services would be removed against COMPOSE_IGNORE_ORPHANS, unless an
-    option has *decided* it. The variable does not stand for `--keep`, which would leave a renamed
-    service running twice."""
-    if decided or seen.spec is None or loaded.whole is not None or not loaded.ignore_orphans:
+    """Raises InvalidInput if services would be removed that other files may declare, unless an
+    option has *decided* it. They are not simply kept: a renamed service would run twice."""
+    if decided or seen.spec is None or loaded.whole is not None or not loaded.why_partial:
         return
     lacking = missing(seen.spec.services, loaded.app.services)
     if names := [one.name for one in lacking if one.name not in loaded.unselected]:
         raise InvalidInput(
             f"this would remove {', '.join(names)} of {loaded.app.name}, although "
-            "COMPOSE_IGNORE_ORPHANS is set",
+            f"{loaded.why_partial}",
             remedy="pass --keep to keep what the manifest lacks, or --remove-orphans to remove it",
         )
 

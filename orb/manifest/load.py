@@ -51,6 +51,7 @@ from orb.manifest.files import (
     overrides_of_others,
 )
 from orb.manifest.fixed_addresses import warn_of_fixed_addresses, warn_of_ports_without_bridge
+from orb.manifest.listed_files import listed_in, why_partial
 from orb.manifest.merge import once, without_directives
 from orb.manifest.nodes import MapNode, Node
 from orb.manifest.pre_start import with_jobs
@@ -60,7 +61,6 @@ from orb.validate import findings
 
 FALLBACK_NAME: Final = "app"
 """The name of an app whose folder's name has no letter or digit."""
-_YES: Final = frozenset({"1", "t", "true", "y"})
 
 _WITHOUT_FOLDER = (
     "Unlike in Compose, `${PWD}/data` is then `/data`, as under `sudo`. Write `./data`; if the app "
@@ -104,8 +104,8 @@ class Loaded:
     """The manifest with all services, if this one is limited to some."""
     unselected_links: Mapping[str, tuple[tuple[str, str], ...]] = field(default_factory=dict)
     """For each unselected service, its linked services with their additional names."""
-    ignore_orphans: bool = False
-    """Whether COMPOSE_IGNORE_ORPHANS says that the app has services of other manifests."""
+    why_partial: str = ""
+    """Why the app may have services of other files; empty if nothing says so."""
 
     @property
     def remarks(self) -> tuple[Diagnostic, ...]:
@@ -142,8 +142,8 @@ def load(
     folder = folder_of(manifests[0])
     folders = (folder,) if paths else (folder, Path())
     variables = _variables(folders, target_environment, environment, files, problems)
-    assembly = Assembly(files, problems)
-    documents = _documents(assembly, manifests)
+    partial = why_partial(() if listed else manifests, variables, target_environment, problems)
+    documents = _documents(assembly := Assembly(files, problems), manifests)
     asked = project_name or variables.get("COMPOSE_PROJECT_NAME")
     written = written_name(documents, variables, Problems() if asked else problems)
     name = asked or written or name_of_folder(folder) or FALLBACK_NAME
@@ -176,7 +176,7 @@ def load(
         context.profiles,
         _listed_profiles(variables),
         unselected_links=context.unselected_links,
-        ignore_orphans=variables.get("COMPOSE_IGNORE_ORPHANS", "").lower() in _YES,
+        why_partial=partial,
     )
 
 
@@ -245,10 +245,7 @@ def _listed(
     environment: Mapping[str, str], target_environment: str, files: Files, problems: Problems
 ) -> tuple[Path, ...]:
     """The files of COMPOSE_FILE, from the environment or from `.env` of the current folder."""
-    variables = _variables((Path(),), target_environment, environment, files, problems)
-    separator = variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
-    listed = variables.get("COMPOSE_FILE", "").split(separator)
-    return tuple(Path(path) for path in listed if path)
+    return listed_in(_variables((Path(),), target_environment, environment, files, problems))
 
 
 def _manifests(

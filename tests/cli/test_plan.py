@@ -263,6 +263,22 @@ def test_services_are_removed_against_the_variable_of_compose_only_on_request(
     assert run() == 0
 
 
+def test_in_a_subfolder_the_services_of_files_that_the_project_lists_are_not_removed(
+    orbctl: Orbctl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.description = a_description("app:v1", "db")
+    (variables := Path(".env").absolute()).write_text("COMPOSE_FILE=compose.yaml:db.yaml\n")
+    Path("src").mkdir()
+    monkeypatch.chdir("src")
+    result = orbctl("apply", "-d")
+    assert (result.exit_code, cluster.asked("Apply")) == (2, [])
+    assert "would remove db of my-app, although COMPOSE_FILE lists other files" in result.stderr
+    assert orbctl("apply", "-d", "-f", "..").exit_code == 0
+    variables.write_text("COMPOSE_FILE=./compose.yaml\n")
+    result = orbctl("apply", "-d")
+    assert (result.exit_code, "COMPOSE_FILE" in result.stderr) == (0, False)
+
+
 def test_a_plan_that_was_done_already_is_not_taken_for_somebody_elses_release(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:

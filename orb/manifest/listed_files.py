@@ -1,0 +1,29 @@
+"""The files of COMPOSE_FILE, and whether an app has more files than were read."""
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from orb.manifest.diagnostics import Place, Problems
+from orb.manifest.files import overrides
+
+
+def listed_in(variables: Mapping[str, str]) -> tuple[Path, ...]:
+    """The files that COMPOSE_FILE lists."""
+    separator = variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
+    return tuple(Path(path) for path in variables.get("COMPOSE_FILE", "").split(separator) if path)
+
+
+def why_partial(
+    found: Sequence[Path], variables: Mapping[str, str], environment: str, problems: Problems
+) -> str:
+    """Why the app may have services of other files; empty if nothing says so. Warns if files were
+    *found* above the current folder, and `.env` there lists others: Compose ignores that list."""
+    listed = [found[0].parent / name for name in listed_in(variables)] if found else []
+    meant = [*listed, *overrides(listed[0], environment, found=False)] if listed else found
+    if set(map(os.path.realpath, meant)) != set(map(os.path.realpath, found)):
+        message = "COMPOSE_FILE in `.env` lists other files; it is ignored here, as in Compose"
+        problems.warn(Place(str(found[0])), message, f"Run the command in {found[0].parent}.")
+        return "COMPOSE_FILE lists other files"
+    is_set = variables.get("COMPOSE_IGNORE_ORPHANS", "").lower() in {"1", "t", "true", "y"}
+    return "COMPOSE_IGNORE_ORPHANS is set" if is_set else ""
