@@ -201,12 +201,14 @@ def _correct_home(state: State, group: Sequence[ReplicaKey]) -> None:
         indexes.put_replica(state, replace(replica, home=found, home_since=TaskId(0)))
 
 
-def may_have_data(state: State, key: ReplicaKey, home: NodeName) -> bool:
+def may_have_data(state: State, key: ReplicaKey, home: NodeName, *, external: bool = True) -> bool:
     """Whether *home* has data for the next task of the replica, or may have some that is not
-    recorded: in external volumes, those of plugins, or unnamed ones from before these records."""
+    recorded: in *external* volumes, those of plugins, or unnamed ones from before these records.
+    """
     service, replica = state.services[key.owner], state.replicas.get(key)
     spec, is_own = service.spec.task, replica is not None and replica.home == home
-    if is_own and any(m.is_of_plugin or _is_external_here(m) for m in spec.container.mounts):
+    mounts = spec.container.mounts
+    if is_own and any(m.is_of_plugin or (external and _is_external_here(m)) for m in mounts):
         return True
     inherited = (node_with(state, _unnamed_key(key, folder)) for folder in unnamed(service))
     if any(node == home or (node is None and is_own) for node in inherited):

@@ -13,6 +13,7 @@ from typing import Final
 from controlplane.state import indexes, last_uses
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.last_uses import OF, Data, own_key
+from controlplane.state.left_data import node_with_external
 from controlplane.state.records import Use
 from controlplane.state.tables import Release, Service, State
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey, TaskId
@@ -127,8 +128,19 @@ def move_waiting(state: State, before: Sequence[Service]) -> None:
             if runs or home is None or home not in state.nodes:  # a removed node has no records
                 continue
             found = node_of(state, key, spec) or _node_of_shared(state, key, spec)
-            if found not in {None, home} and not last_uses.may_have_data(state, key, home):
+            if found in {None, home}:
+                continue
+            external = not _has_only_waited(state, key, spec)
+            if not last_uses.may_have_data(state, key, home, external=external):
                 indexes.put_replica(state, replace(replica, home=found, home_since=TaskId(0)))
+
+
+def _has_only_waited(state: State, key: ReplicaKey, spec: TaskSpec) -> bool:
+    """Whether the replica has had no node since it was deleted, and left its external volumes
+    beside its own copies. Its home is then only that of a service which shares those volumes."""
+    own = node_of(state, key, spec)
+    is_new = all(task.node is None for task in state.tasks_in(key))
+    return is_new and own is not None and node_with_external(state, key) == own
 
 
 def _node_of_shared(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:

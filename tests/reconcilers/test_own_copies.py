@@ -331,3 +331,15 @@ def test_an_old_task_stays_if_its_successor_would_wait_for_its_own_copy(
         "web/2@n2 r4 RUNNING",
         "web/3@n1 r3 RUNNING",
     ]
+
+
+def test_after_they_have_only_waited_beside_a_user_of_their_external_volume(shop: Shop) -> None:
+    archive, logs = "archive:/archive", "logs:/logs"
+    db, web = service(volumes=[archive]), service(replicas=3, volumes=[archive, FILES])
+    apart = {"replicas": 3, "placement": {"constraints": ["node.hostname != n1"]}}
+    shop.release_of(web=web, worker=service(volumes=[logs], deploy=apart))
+    delete(shop)
+    shop.release_of(db=db, web=service(replicas=3, volumes=[archive, logs]))
+    assert shop.users("web") == [["-"]] * 3
+    shop.release_of(db=db, web=web)
+    assert (shop.users("web"), shop.release()) == (APART, (2, DONE, ""))

@@ -50,6 +50,7 @@ class Shop(WithVolumes):
     def release_of(self, **services: object) -> list[str]:
         """Apply these services; returns the warnings."""
         volumes: dict[str, object] = {"files": {}, "rows": {}, "new": {}, "logs": {}}
+        volumes["archive"] = {"external": True}
         text = yaml.safe_dump({"name": "shop", "services": services, "volumes": volumes})
         answer = self.do(ApplyApp(environment="default", spec=loaded(self.folder, text).app))
         self.wait()
