@@ -6,7 +6,7 @@ from math import inf
 from controlplane.state import colocation, homes
 from controlplane.state.former_revisions import retained_revision
 from controlplane.state.suitability import Suitability
-from controlplane.state.tables import Node, Service, State, Task
+from controlplane.state.tables import Node, Replica, Service, State, Task
 from orb.ids import NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import NodeStatus
 from orb.resources import Resources
@@ -29,6 +29,8 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
     if home is not None and has_data_elsewhere(state, service, task, home):
         return True
     if home is not None and _returns_to_copy_apart(state, service, task, home):
+        return True
+    if home is not None and _follows_stopped_replica(state, service, task, home):
         return True
     if most and len(state.replicas_in(service.key)) > most * _nodes_of_shared_data(state, service):
         return True
@@ -150,6 +152,19 @@ def _stopped_service_has_it_elsewhere(
     )
 
 
+def _follows_stopped_replica(state: State, service: Service, task: Task, home: NodeName) -> bool:
+    """Whether the successor gets a volume of a service that is scaled to zero, whose replica with
+    the same number has only its other data at *home*."""
+    new = {*service.spec.task.local_volumes}.difference(state.spec_of(task).local_volumes)
+    return any(
+        state.replicas[other].home == home and len(volumes) > 1
+        for other in colocation.scaled_down(state, task.replica)
+        for volumes in [state.services[other.owner].spec.task.local_volumes]
+        for volume in new.intersection(volumes)
+        if _stopped_service_has_it_elsewhere(state, service, volume, home)
+    )
+
+
 def _sharer_has_it_elsewhere(state: State, key: ReplicaKey, volume: str, home: NodeName) -> bool:
     """Whether *home* lacks the volume, and a replica that must share it there has its data on
     another node. A task that was lost before it started counts as having left data, too."""
@@ -196,7 +211,16 @@ def _nodes_of_shared_data(state: State, service: Service) -> float:
 def _homes_of_sharers(state: State, key: ReplicaKey) -> set[NodeName | None]:
     """The nodes with the data that a replica without any of its own will share."""
     others = filter(None, map(state.replicas.get, colocation.sharing(state, key)))
-    return {one.home for one in others if one.key.owner != key.owner} - {None}
+    return {_node_of_sharer(state, one) for one in others if one.key.owner != key.owner} - {None}
+
+
+def _node_of_sharer(state: State, replica: Replica) -> NodeName | None:
+    """Its home; if its new constraints exclude that, the node where its old task stays."""
+    placement = state.services[replica.key.owner].spec.task.placement
+    if replica.home not in state.nodes or Suitability(state.nodes).suits(placement, replica.home):
+        return replica.home
+    running = (task.node for task in state.tasks_in(replica.key) if task.wanted and task.node)
+    return next(running, replica.home)
 
 
 def _homes_of_joined(state: State, key: ReplicaKey) -> Iterator[NodeName | None]:

@@ -25,7 +25,7 @@ from orb.lifecycle import ReleaseStatus, TaskState
 from orb.resources import Resources
 from orb.spec import MountKind, PublishMode, ServiceSpec, TaskSpec
 from tests.simulation.agents import Agent
-from tests.simulation.features import ENDING, WORKING, kind_of
+from tests.simulation.features import ENDING, WORKING, kind_of, may_end
 from tests.simulation.fitting import fits_nowhere
 from tests.simulation.machines import Container
 
@@ -321,15 +321,17 @@ def maintained(state: State) -> Iterator[Service]:
     release is done; if that fails, nobody repairs it any more."""
     for service in state.services.values():
         is_kept = not is_outgoing(state, service.key) or kind_of(service.spec) in {WORKING, *ENDING}
-        if is_kept and not ends_in_vain(service):
+        if is_kept and not ends_in_vain(state, service):
             yield service
 
 
-def ends_in_vain(service: Service) -> bool:
+def ends_in_vain(state: State, service: Service) -> bool:
     """Whether its program ends, and is always started again: an earlier good release had a worker
-    of that name."""
+    of that name, or a rollback has restored one of the first release, which let none finish."""
     is_worker = service.spec.may_finish and not service.may_finish
-    return is_worker and kind_of(service.spec) in ENDING
+    app = state.apps[service.key.owner]
+    is_restored = state.releases[app.key][app.release].automatic and not may_end(service.spec)
+    return (is_worker or is_restored) and kind_of(service.spec) in ENDING
 
 
 def has_room(state: State, spec: ServiceSpec) -> bool:

@@ -102,7 +102,7 @@ def is_excused(state: State, app: AppKey) -> bool:
     mine = [state.services[ServiceKey(*app, name)] for name in state.services_of_app.get(app, ())]
     if any(each.opened != each.revision and waits_for_data(state, each) for each in mine):
         return True
-    if any(map(ends_in_vain, mine)):
+    if any(ends_in_vain(state, each) for each in mine):
         return True
     for task in state.tasks.values():
         if task.replica.owner.owner == app and task.wanted:
