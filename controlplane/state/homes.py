@@ -82,7 +82,7 @@ def _where_it_was(state: State, service: Service, task: Task) -> NodeName | None
         return None
     placed = [one for one in state.tasks_in(task.replica) if one.node in state.nodes]
     nodes = [one.node for one in placed if volumes <= {*_local(state, state.spec_of(one))}]
-    if not nodes and (own := own_copies.node_of(state, task.replica, state.spec_of(task))):
+    if not nodes and (own := own_copies.node_of_older(state, task)):
         nodes = [own]
     return nodes[-1] if nodes and state.replicas[task.replica].home not in nodes else None
 

@@ -15,7 +15,7 @@ from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.last_uses import OF, Data, own_key
 from controlplane.state.left_data import node_with_external
 from controlplane.state.records import Use
-from controlplane.state.tables import Release, Service, State
+from controlplane.state.tables import Release, Service, State, Task
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.spec import AppSpec, TaskSpec
 
@@ -168,6 +168,17 @@ def volumes_at(state: State, key: ReplicaKey, spec: TaskSpec, node: NodeName) ->
 def node_of(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
     """The node with an own copy of a volume of *spec*."""
     return next((node for _, node in of_replica(state, key, spec)), None)
+
+
+def node_of_older(state: State, task: Task) -> NodeName | None:
+    """The same for a task of an older version, unless its replica has had one of its external
+    volumes at its home: nothing records which copy of that is the newer one."""
+    key, spec = task.replica, state.spec_of(task)
+    external = {m.source for m in spec.container.mounts if m.volume and m.volume.external}
+    home = state.replicas[key].home
+    there = (state.spec_of(one) for one in state.tasks_in(key) if home and one.node == home)
+    has_moved = any(external.intersection(one.local_volumes) for one in there)
+    return None if has_moved else node_of(state, key, spec)
 
 
 def of_replica(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[tuple[Data, NodeName]]:

@@ -343,3 +343,17 @@ def test_after_they_have_only_waited_beside_a_user_of_their_external_volume(shop
     assert shop.users("web") == [["-"]] * 3
     shop.release_of(db=db, web=web)
     assert (shop.users("web"), shop.release()) == (APART, (2, DONE, ""))
+
+
+def test_an_older_task_does_not_return_to_a_former_copy_of_an_external_volume(shop: Shop) -> None:
+    archive = "archive:/archive"
+    db = service(volumes=[archive])
+    shop.release_of(web=service(replicas=3, volumes=[archive, FILES]))
+    delete(shop)
+    shop.release_of(db=db, web=service(replicas=3, volumes=[archive]))
+    shop.release_of(db=db, web=service(volumes=[archive]))
+    shop.release_of(db=db, web=service(replicas=3, volumes=[archive, FILES]))
+    shop.release_of(db=db, web=service("plain:2", 3, volumes=[archive, FILES]))
+    assert shop.users("web") == [["n1"], ["-"], ["-"]]
+    shop.release_of(db=db, web=service("plain:2", 3, volumes=[archive, NEW]))
+    assert (shop.users("web"), shop.release()) == ([["n1"]] * 3, (5, DONE, ""))
