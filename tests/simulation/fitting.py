@@ -55,16 +55,24 @@ def _gets_data_on_unfit_node(state: State, service: Service, task: Task) -> bool
     new = _explicit_names(service.spec.task) - _explicit_names(state.spec_of(task))
     return bool(new) and any(
         (
-            state.nodes[other.node].status is not NodeStatus.READY
-            or not _has_room(state, service.spec.task, task.replica, state.nodes[other.node])
+            node.status is not NodeStatus.READY
+            or not _has_room(state, service.spec.task, task.replica, node)
         )
-        and Suitability(state.nodes).suits(service.spec.task.placement, other.node)
-        for other in state.tasks.values()
-        if other.replica.owner.owner != service.key.owner
-        if other.replica.number == task.replica.number
-        if other.node in state.nodes and other.node == state.replicas[other.replica].home
-        if new & _explicit_names(state.spec_of(other))
+        and Suitability(state.nodes).suits(service.spec.task.placement, node.name)
+        for other in state.replicas.values()
+        if other.key.owner.owner != service.key.owner and other.key.number == task.replica.number
+        if other.home is not None and (node := state.nodes.get(other.home)) is not None
+        if new & _names_had_on(state, other.key, node)
     )
+
+
+def _names_had_on(state: State, key: ReplicaKey, node: Node) -> set[str]:
+    """The explicit names of the volumes that the replica has had on the node, also before its app
+    was deleted and applied again."""
+    declared = _explicit_names(state.services[key.owner].spec.task)
+    left = {name for name in declared if f"name:{name}/{key.number}" in node.left}
+    there = (state.spec_of(task) for task in state.tasks_in(key) if task.node == node.name)
+    return left.union(*map(_explicit_names, there))
 
 
 def _explicit_names(spec: TaskSpec) -> set[str]:
