@@ -7,6 +7,7 @@ from controlplane.api.status import status
 from controlplane.raft.log import LogStatus, Role
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.scaling import all_in_force
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Release, State
 from orb.cluster import StatusView
 from orb.ids import AppKey, NodeName, ServerName, ServiceKey
@@ -150,7 +151,19 @@ def untrue(control: Control, agents: Mapping[NodeName, Agent]) -> Iterator[str]:
     is_well = all(node.status is NodeStatus.READY for node in state.nodes.values())
     is_served = all(task.ready for task in state.tasks.values() if task.wanted)
     if is_well and is_served and not any(is_excused(state, app) for app in state.apps):
-        yield from (f"status complains: {problem}" for problem in view.problems)
+        problems = view.problems if len(view.problems) != _global_without_node(state) else ()
+        yield from (f"status complains: {problem}" for problem in problems)
+
+
+def _global_without_node(state: State) -> int:
+    """The number of published global services whose constraints no node satisfies; `status` names
+    each."""
+    suitability = Suitability(state.nodes)
+    return sum(
+        not any(suitability.suits(spec.task.placement, node) for node in state.nodes)
+        for spec in (service.spec for service in state.services.values())
+        if spec.is_global and not spec.is_job and (spec.ingress or spec.task.ports)
+    )
 
 
 def _running(state: State, agents: Mapping[NodeName, Agent]) -> int:
