@@ -7,21 +7,16 @@ ends and are removed with their task.
 import asyncio
 import os
 import shutil
-import stat
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Protocol
 
 from agent.contents import Contents
 from agent.runtime.base import RuntimeFailure, without_room
-from agent.runtime.task_files import Places
+from agent.runtime.task_files import Places, own_folder
 from orb.contents import FileKind, Grant, digest_of
 from orb.ids import TaskId
 from orb.work import Assignment
-
-TASK_FOLDER_MODE: Final = 0o700
-ROOT_MODE: Final = 0o711
-"""Other users cannot list the folders; the user of a process can enter its own."""
 
 
 class FileStore(Protocol):
@@ -123,7 +118,7 @@ class DiskFiles:
         try:
             for grant, path in self._places.files(assignment.task, grants):
                 if grant.digest in contents and not _is_whole(path, grant):
-                    _own_folder(path.parent)
+                    own_folder(path.parent)
                     _write(path, contents[grant.digest], grant)
         except OSError as error:
             why = f"cannot write its configs and secrets: {error}"
@@ -163,21 +158,6 @@ def _is_whole(path: Path, grant: Grant) -> bool:
         return digest_of(path.read_bytes()) == grant.digest
     except OSError:
         return path.is_file()  # its permissions may deny reading
-
-
-def _own_folder(path: Path) -> None:
-    """Create the folder of a task; no other user can change a part of its path. Raises OSError."""
-    root = Path(os.path.realpath(path.parent))
-    for above in reversed((root, *root.parents)):
-        if not above.is_dir():
-            above.mkdir(mode=ROOT_MODE, exist_ok=True)  # another task may create it right now
-            above.chmod(ROOT_MODE)
-        there = above.stat()
-        is_open = there.st_mode & 0o022 and not there.st_mode & stat.S_ISVTX
-        if is_open or there.st_uid not in {0, os.geteuid()}:
-            raise PermissionError(f"other users can change {above}")
-    if not path.is_dir():
-        path.mkdir(mode=TASK_FOLDER_MODE)
 
 
 def _write(path: Path, content: bytes, grant: Grant) -> None:

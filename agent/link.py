@@ -9,6 +9,7 @@ from typing import Final, Protocol, TypeVar, cast
 import grpc
 from google.protobuf.message import Message
 
+from agent.last_certificate import LastCertificate
 from orb.certificate_files import owner_of
 from orb.errors import InvalidInput
 from orb.logs import Logger
@@ -163,44 +164,60 @@ Dial = Callable[[str], Link]
 """Creates the link to a server's `host:port`; the link connects when it is first used."""
 
 
-def dial_with(certificates: Path, node: str = "") -> Dial:
+def dial_with(certificates: Path, node: str = "", memory: Path | None = None) -> Dial:
     """Connect with the certificates in this folder; new ones apply from the next link on. If the
-    name of the *node* is given, those of others are ignored.
+    name of the *node* is given, those of others are ignored. The folder *memory* keeps that of the
+    last session over a restart.
 
     The returned function raises NotFound or InvalidInput if a file is missing or damaged.
     """
-    own = _OwnCertificate(Credentials.in_directory(certificates), f"node:{node}" if node else "")
+    owner = f"node:{node}" if node else ""
+    own = _OwnCertificate(Credentials.in_directory(certificates), owner, LastCertificate(memory))
     return lambda address: GrpcLink(address, own)
+
+
+class _Certificate:
+    """*pair* has a key and its certificate; gRPC picks each of them."""
+
+    def __init__(self, ca: bytes, pair: bytes) -> None:
+        self.ca, self.pair, self.tls = ca, pair, grpc.ssl_channel_credentials(ca, pair, pair)
 
 
 class _OwnCertificate:
     """The certificate in use. It stays if the files are replaced by damaged ones or by those of
     another party, which would cost the node its session."""
 
-    def __init__(self, credentials: Credentials, owner: str) -> None:
-        self._credentials = credentials
-        self._owner = owner
+    def __init__(self, credentials: Credentials, owner: str, last: LastCertificate) -> None:
+        self._credentials, self._owner, self._last = credentials, owner, last
         self._renewal: Renewal | None = None
-        self._loaded: grpc.ChannelCredentials | None = None
-        self.accepted: grpc.ChannelCredentials | None = None
+        self._loaded: _Certificate | None = None
+        self.accepted: _Certificate | None = None
         """The certificate of the last session. Earlier ones must not return: the node may have been
         forgotten since, and servers would end its tasks."""
-        self.once: grpc.ChannelCredentials | None = None
+        self.once: _Certificate | None = None
         """The certificate for the next link only, in place of the newest."""
 
-    def current(self) -> grpc.ChannelCredentials:
+    def current(self) -> _Certificate:
         """The newest certificate. Raises NotFound or InvalidInput if there is none yet."""
         if self._loaded is None or self._renewal is None:
             peer_contexts(self._credentials)  # says which file is damaged, unlike gRPC
             self._check_kind()
             self._renewal = Renewal(self._credentials, self._owner)
             self._loaded = self._read()
+            if (pair := self._last.load()) not in {b"", self._loaded.pair}:
+                self.accepted = _Certificate(self._loaded.ca, pair)
         elif self._renewal.has_come():
             try:
                 self._loaded = self._read()
             except OSError:  # the files are being written
                 self._renewal.look_again()
         return self._loaded
+
+    def accept(self, used: _Certificate) -> None:
+        """Record the certificate of a session."""
+        if used is not self.accepted:
+            self.accepted = used
+            self._last.keep(used.pair)
 
     def _check_kind(self) -> None:
         path = self._credentials.certificate
@@ -212,12 +229,10 @@ class _OwnCertificate:
                 "name it in `certs` of the agent",
             )
 
-    def _read(self) -> grpc.ChannelCredentials:
-        return grpc.ssl_channel_credentials(
-            root_certificates=self._credentials.ca.read_bytes(),
-            private_key=self._credentials.key.read_bytes(),
-            certificate_chain=self._credentials.certificate.read_bytes(),
-        )
+    def _read(self) -> _Certificate:
+        files = self._credentials
+        pair = files.key.read_bytes() + b"\n" + files.certificate.read_bytes()
+        return _Certificate(files.ca.read_bytes(), pair)
 
 
 class GrpcLink:
@@ -226,7 +241,7 @@ class GrpcLink:
     def __init__(self, address: str, own: _OwnCertificate) -> None:
         self._address, self._own, self._used = address, own, own.once or own.current()
         own.once = None
-        self._channel = grpc.aio.secure_channel(address, self._used, options=_SESSION_OPTIONS)
+        self._channel = grpc.aio.secure_channel(address, self._used.tls, options=_SESSION_OPTIONS)
         self._second: grpc.aio.Channel | None = None
         self._is_separate, self._needed_at = False, 0.0
         self._calls: list[grpc.aio.Call] = []
@@ -270,11 +285,11 @@ class GrpcLink:
     async def is_outdated(self) -> bool:
         """Whether a connection with a newer certificate has succeeded. A server whose clock is
         behind refuses that certificate for a while, and the node would count as down."""
-        self._own.accepted = self._used
+        self._own.accept(self._used)
         newest = self._own.current()
         if newest is not self._tried:
             former, self._tried, self._has_warned = self._trial, newest, False
-            self._trial = grpc.aio.secure_channel(self._address, newest, options=_OPTIONS)
+            self._trial = grpc.aio.secure_channel(self._address, newest.tls, options=_OPTIONS)
             if former is not None:
                 await former.close(None)
         if self._trial is None:
@@ -311,7 +326,7 @@ class GrpcLink:
         channel = self._channel
         if stream is not None and self._is_separate:
             channel = self._second = self._second or grpc.aio.secure_channel(
-                self._address, self._used, options=_STREAMS_OPTIONS
+                self._address, self._used.tls, options=_STREAMS_OPTIONS
             )
         begin = channel.stream_stream(_SERVICE + method, _serialize, answer.FromString)
         metadata = None if stream is None else ((STREAM_KEY, str(stream)),)

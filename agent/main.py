@@ -203,9 +203,10 @@ def _parts(
         devices=config.devices,
     )
     facts = MachineFacts(offer, runtime, config.data)
+    memory = memory_folder(config.memory, mount_table())
     return AgentParts(
         addresses=[str(server) for server in config.servers],
-        dial=dial_with(config.certs, config.name),
+        dial=dial_with(config.certs, config.name, memory and memory / owner_of(config) / "session"),
         clock=clock,
         chance=chance(),
         runtime=runtime,

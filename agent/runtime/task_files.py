@@ -4,6 +4,7 @@ An engine creates a folder for each missing bound file, which can break the mach
 """
 
 import os
+import stat
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,6 +20,9 @@ from orb.trust import CLOCK_FILES
 
 IN_MEMORY: Final = frozenset({"tmpfs", "ramfs"})
 """File systems in memory, which reach a disk only through swap."""
+TASK_FOLDER_MODE: Final = 0o700
+ROOT_MODE: Final = 0o711
+"""Other users cannot list the folders; the user of a process can enter its own."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,3 +90,18 @@ def is_needless(mount: Mount) -> bool:
     if mount.kind is not MountKind.BIND or normpath(mount.source) not in CLOCK_FILES:
         return False
     return not Path(mount.source).exists()
+
+
+def own_folder(path: Path) -> None:
+    """Create a private folder; no other user can change a part of its path. Raises OSError."""
+    root = Path(os.path.realpath(path.parent))
+    for above in reversed((root, *root.parents)):
+        if not above.is_dir():
+            above.mkdir(mode=ROOT_MODE, exist_ok=True)  # another task may create it right now
+            above.chmod(ROOT_MODE)
+        there = above.stat()
+        is_open = there.st_mode & 0o022 and not there.st_mode & stat.S_ISVTX
+        if is_open or there.st_uid not in {0, os.geteuid()}:
+            raise PermissionError(f"other users can change {above}")
+    if not path.is_dir():
+        path.mkdir(mode=TASK_FOLDER_MODE)

@@ -257,6 +257,46 @@ def test_a_server_that_refuses_the_new_certificate_gets_the_former_one(
     with_server(tmp_path, session, story)
 
 
+def test_the_certificate_of_the_last_session_outlives_the_agent(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The clock of the server is behind, and the agent restarts after a renewal."""
+    shown: list[str] = []
+
+    async def session(_requests: AsyncIterator[pb.AgentMessage], context: Context) -> None:
+        shown.extend(pem.decode() for pem in context.auth_context()["x509_pem_cert"])
+        await context.write(pb.ServerMessage())
+
+    async def story(address: str, folder: Path, _servicer: Servicer) -> None:
+        async def failures_of_a_new_agent() -> int:
+            dial, failures = dial_with(folder, "n1", tmp_path / "memory"), 0
+            while True:
+                link = dial(address)
+                try:
+                    await link.session().receive()
+                    assert not await link.is_outdated()
+                except LinkBroken:
+                    assert link.fall_back()
+                    failures += 1
+                else:
+                    return failures
+                finally:
+                    await link.close()
+
+        authority = Authority.load(tmp_path / "ca")
+        assert await failures_of_a_new_agent() == 0
+        accepted = authority.issue(Identity("node", "n1"), folder).certificate.read_text()
+        assert await failures_of_a_new_agent() == 0
+        monkeypatch.setattr(tls, "CLOCK_SLACK_MINUTES", -50)
+        authority.issue(Identity("node", "n1"), folder)
+        assert [await failures_of_a_new_agent() for _ in range(2)] == [1, 1]
+        assert shown[1:] == [accepted] * 3
+        kept = (tmp_path / "memory", *(tmp_path / "memory").iterdir())
+        assert [path.stat().st_mode & 0o077 for path in kept] == [0, 0]
+
+    with_server(tmp_path, session, story)
+
+
 def test_a_missing_certificate_is_named(tmp_path: Path) -> None:
     with pytest.raises(NotFound, match=r"ca\.pem"):
         dial_with(tmp_path)("127.0.0.1:9")
