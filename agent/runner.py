@@ -259,7 +259,8 @@ class Runner:
 
     async def _watch(self) -> None:
         seen = self._container
-        if seen is None:
+        if seen is None or seen.fault:
+            self._condemned = seen.fault if seen else ""
             return
         self.is_watching = True
         try:
@@ -294,9 +295,10 @@ class Runner:
         """Report that the task runs, with its health and any remark for users; also what is new in
         *seen*."""
         health, last = self._prober.health, self._container
-        remark, is_gone = ("", False) if last is None else (last.remark, last.is_gone)
+        remark = last.remark if last else ""
+        is_away = last is not None and (last.is_gone or last.is_disconnected)
         parts = (health.answer if is_asked else "", self._prober.remark, remark)
-        ready = (health.ready or not is_asked) and not is_gone
+        ready = (health.ready or not is_asked) and not is_away
         report, message = with_facts(self._report, seen), "; ".join(filter(None, parts))
         report = replace(report, state=TaskState.RUNNING, ready=ready, message=message)
         self._record.publish(replace(report, unhealthy=is_asked and self._prober.is_given_up))

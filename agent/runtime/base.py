@@ -47,6 +47,10 @@ class Running:
     """The main process, as the runtime numbers it; 0: none."""
     is_gone: bool = False
     """The main process has ended, but the runtime cannot say how: it still counts as running."""
+    is_disconnected: bool = False
+    """Someone has taken all its networks away: it is not ready."""
+    fault: str = ""
+    """Why it cannot work any more and must be ended; empty: it can."""
     has_network: bool = False
     """Whether it has its own network namespace, so that its traffic can be measured."""
     sources: tuple[str, ...] = ()

@@ -10,6 +10,7 @@ import pytest
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import Owner
+from agent.runtime.containers.lost_networks import DISCONNECTED, LEFT_BEHIND
 from agent.runtime.containers.runtime import DockerRuntime
 from orb.container import Networking, Security
 from orb.ids import Millis, ReplicaKey, TaskId
@@ -181,5 +182,48 @@ def test_a_container_that_may_write_to_anonymous_volumes_of_another_keeps_data(
         await made.start(assignment(1, "files", mounts=mounts))
         db = await made.start(assignment(2, "db", beside={"files": 1}, volumes_from=(source,)))
         assert db.keeps == keeps
+
+    on(cluster, steps)
+
+
+@pytest.mark.parametrize(
+    "joins",
+    [
+        {"networking": Networking(mode="service:web")},
+        {"security": Security(ipc="service:web")},
+    ],
+    ids=["network", "ipc"],
+)
+def test_a_restart_by_hand_leaves_a_sidecar_behind(
+    engine: docker.DockerClient, cluster: str, joins: dict[str, Any]
+) -> None:
+    async def steps(made: DockerRuntime) -> None:
+        async def faults() -> dict[int, str]:
+            return {one.task: one.fault for one in await made.list()}
+
+        web = await made.start(assignment(1, "web", security=Security(ipc="shareable")))
+        side = assignment(2, "side", beside={"web": 1}, command=("sleep", "60"), **joins)
+        sidecar = await made.start(side)
+        assert await faults() == {1: "", 2: ""}
+        engine.api.restart(web.container_id, timeout=0)
+        assert await faults() == {1: "", 2: LEFT_BEHIND}
+        engine.api.restart(sidecar.container_id, timeout=0)
+        assert await faults() == {1: "", 2: ""}
+
+    on(cluster, steps)
+
+
+def test_a_container_is_disconnected_until_it_has_a_network_again(
+    engine: docker.DockerClient, cluster: str
+) -> None:
+    async def steps(made: DockerRuntime) -> None:
+        web = (await made.start(assignment(1, "web"))).container_id
+        (network,) = engine.api.inspect_container(web)["NetworkSettings"]["Networks"]
+        engine.api.disconnect_container_from_network(web, network)
+        assert [(one.is_disconnected, one.remark) for one in await made.list()] == [
+            (True, DISCONNECTED)
+        ]
+        engine.api.connect_container_to_network(web, network)
+        assert [(one.is_disconnected, one.remark) for one in await made.list()] == [(False, "")]
 
     on(cluster, steps)

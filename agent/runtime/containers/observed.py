@@ -110,8 +110,8 @@ def running_of(
         oom_killed=bool(state["OOMKilled"]) and code == 137,
         error=str(state["Error"]),
         remark=remark_on_kills(inspected) if state["Running"] else "",
-        started_at=_millis(state["StartedAt"]),
-        finished_at=_millis(state["FinishedAt"]) if ended else None,
+        started_at=millis_of(state["StartedAt"]),
+        finished_at=millis_of(state["FinishedAt"]) if ended else None,
         image_id=inspected["Image"],
         ports=bound_ports(inspected, address),
         image_healthcheck=healthcheck,
@@ -189,7 +189,7 @@ def _has_network(mode: str) -> bool:
     return mode not in {"host", "none"} and not mode.startswith("container:")
 
 
-def _millis(text: str) -> Millis | None:
+def millis_of(text: str) -> Millis | None:
     """Parse the engine's time with nanoseconds; its zero time means never."""
     if not text or text.startswith("0001-"):
         return None

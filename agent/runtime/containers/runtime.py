@@ -33,6 +33,7 @@ from agent.runtime.containers.host_config import (
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.joined import destinations, joined_containers, with_joined
 from agent.runtime.containers.logs import files_of, lines_of
+from agent.runtime.containers.lost_networks import with_losses
 from agent.runtime.containers.mounts import (
     check_paths,
     explain_missing_path,
@@ -383,6 +384,7 @@ class DockerRuntime:
         running = reached(inspected, openings.look(near, running)) if openings else running
         if not running.running:
             return running
+        running = await with_losses(self._engine, inspected, running)
         differing = remark_on_networks(inspected["Config"].get("Labels"))
         remarks = (running.remark or remark_on_ipv6(inspected), differing)
         return replace(running, remark="; ".join(filter(None, remarks)))
