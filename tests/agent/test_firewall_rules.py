@@ -5,7 +5,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from agent.runtime.containers.firewall_rules import APART, CHECK_SECONDS, REMEDY, Rules
+from agent.runtime.containers.firewall_rules import (
+    APART,
+    CHECK_SECONDS,
+    NOT_FORWARDED,
+    REMEDY,
+    Rules,
+)
 from agent.runtime.containers.network_names import LABEL_WALL, wall
 from agent.runtime.containers.networks import Networks
 from agent.runtime.firewall import Firewall
@@ -74,7 +80,7 @@ def troubles(folder: Path, *texts: str, engine: str = "") -> list[str]:
 
     async def main() -> list[str]:
         firewall, told = Saved(""), []
-        rules = Rules(firewall, Known(engine), None, cards=folder)
+        rules = Rules(firewall, Known(engine), None, cards=folder, ip_forward=folder / "forward")
         for firewall.text in texts:
             await rules.check()
             told.append(rules.trouble)
@@ -100,6 +106,23 @@ def test_a_flush_of_all_chains_and_a_reload_that_leaves_none_are_told(tmp_path: 
 
     assert all(troubles(tmp_path, flushed, flushed)[1:])
     assert all(troubles(tmp_path, ENGINE, "", "")[2:])
+
+
+def test_a_kernel_that_forwards_no_packets_is_told(tmp_path: Path) -> None:
+    (tmp_path / "forward").write_text("0\n")
+    assert troubles(tmp_path, ENGINE) == [NOT_FORWARDED]
+    (tmp_path / "forward").write_text("1\n")
+    assert troubles(tmp_path, ENGINE) == [""]
+
+
+def test_a_bridge_that_is_down_is_told(tmp_path: Path) -> None:
+    flags = tmp_path / "orb-1" / "flags"
+    flags.parent.mkdir()
+    flags.write_text("0x1002\n")
+    down = f"the bridge orb-1 is down: its containers reach nothing; {REMEDY}"
+    assert troubles(tmp_path, ENGINE, ENGINE) == ["", down]
+    flags.write_text("0x1003\n")
+    assert troubles(tmp_path, ENGINE, ENGINE) == ["", ""]
 
 
 def test_an_engine_that_leaves_the_firewall_alone_is_no_problem(tmp_path: Path) -> None:

@@ -2,10 +2,12 @@
 
 Other programs delete them: a reload of firewalld or ufw, or an `iptables-restore`. The agent
 restores its own rules, both those that close networks and those that open ports. The engine
-restores its rules only at its next start.
+restores its rules only at its next start. The same holds for the forwarding of packets, which
+`sysctl --system` turns off on hardened machines.
 """
 
 import asyncio
+import contextlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,6 +27,11 @@ APART: Final = (
     "the Docker Engine keeps its rules in nftables, which closes ports of containers that neither "
     "manifest nor image names to other nodes; set `firewall-backend` to `iptables` in daemon.json"
 )
+NOT_FORWARDED: Final = (
+    "the kernel forwards no packets, so containers and other machines do not reach each other; run "
+    "`sysctl net.ipv4.ip_forward=1`, and correct the file in /etc/sysctl.d that sets it to 0"
+)
+IP_FORWARD: Final = Path("/proc/sys/net/ipv4/ip_forward")
 CARDS: Final = Path("/sys/class/net")
 _NO_MASQUERADE: Final = ("com.docker.network.bridge.enable_ip_masquerade", "false")
 
@@ -80,11 +87,13 @@ class Rules:
         networks: InternalNetworks,
         openings: OpenPorts | None,
         cards: Path = CARDS,
+        ip_forward: Path = IP_FORWARD,
     ) -> None:
         self._firewall = firewall
         self._networks = networks
         self._openings = openings
         self._cards = cards
+        self._ip_forward = ip_forward
         self._checked_at = -CHECK_SECONDS
         self._misses = 0
         self._has_seen_engine = False
@@ -111,7 +120,11 @@ class Rules:
             self._set_trouble(APART)
             return
         bridges = [one for one in bridges_in(networks) if (self._cards / one.interface).exists()]
-        self._report_after_repetition(next(self._missing_rules(saved, bridges), ""))
+        lack = next(self._missing_rules(saved, bridges), "") or self._bridge_down(bridges)
+        if not lack and bridges and _is_off(self._ip_forward):
+            self._set_trouble(NOT_FORWARDED)
+        else:
+            self._report_after_repetition(lack)
 
     def _missing_rules(self, saved: str, bridges: Sequence[Bridge]) -> Iterator[str]:
         """Missing rules of the engine; none if it was configured to leave the firewall alone."""
@@ -123,6 +136,11 @@ class Rules:
         if self._has_seen_engine:
             yield from lacking(saved, bridges)
 
+    def _bridge_down(self, bridges: Sequence[Bridge]) -> str:
+        names = (one.interface for one in bridges)
+        down = next((name for name in names if _is_off(self._cards / name / "flags")), "")
+        return down and f"the bridge {down} is down: its containers reach nothing"
+
     def _report_after_repetition(self, lack: str) -> None:
         self._misses = self._misses + 1 if lack else 0
         self._set_trouble(f"{lack}; {REMEDY}" if self._misses > MISSES_MAX else "")
@@ -131,8 +149,15 @@ class Rules:
         if trouble and trouble != self.trouble:
             log.warning(trouble)
         elif self.trouble and not trouble:
-            log.info("the firewall has the Docker Engine's rules again")
+            log.info("the firewall and the kernel pass the packets of containers again")
         self.trouble = trouble
+
+
+def _is_off(setting: Path) -> bool:
+    """Whether the lowest bit of a number of the kernel is 0; of an interface's flags, it is UP."""
+    with contextlib.suppress(OSError, ValueError):
+        return not int(setting.read_text(), 0) & 1
+    return False
 
 
 def bridges_in(networks: Iterable[Mapping[str, Any]]) -> Iterator[Bridge]:
