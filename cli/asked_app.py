@@ -5,13 +5,26 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
+from cli.screen import note
 from orb.errors import InvalidInput, NotFound
 
 
-def asked_app(apps: Collection[str], environment: str, service: str = "") -> str:
+def asked_app(
+    apps: Collection[str], environment: str, service: str = "", *, strict: bool = True
+) -> str:
     """The app that the variable names; empty if it is not set. Raises NotFound unless it is one of
     *apps*, which are those with the *service* if there is one, and InvalidInput if an error in a
-    file may hide its value."""
+    file may hide its value. Unless *strict*, it warns instead and ignores the variable."""
+    try:
+        return _asked_app(apps, environment, service)
+    except (InvalidInput, NotFound) as error:
+        if strict:
+            raise
+        note(f"warning: {error.message}; the variable is ignored")
+        return ""
+
+
+def _asked_app(apps: Collection[str], environment: str, service: str) -> str:
     from orb.manifest.diagnostics import Problems, Severity
     from orb.manifest.load import asked_name
 

@@ -132,7 +132,7 @@ async def _meant(client: "Client", environment: str, name: str, *, everywhere: b
     app; with *everywhere* it stays empty. Raises NotFound, InvalidInput."""
     if name or everywhere:
         return await from_here(client, environment, name) if name else ""
-    app = (await find_app(client, environment, "")).app
+    app = (await find_app(client, environment, "", strict=False)).app
     views = await client.services(Query(kind="services", environment=environment, app=app))
     services = sorted(view.name for view in views)
     if app in services and len(services) > 1:  # servers take the name for that of the service

@@ -91,10 +91,11 @@ class Target(NamedTuple):
 
 
 async def find_app(
-    client: "Client", environment: str, name: str, *, changes: bool = False
+    client: "Client", environment: str, name: str, *, changes: bool = False, strict: bool = True
 ) -> Target:
     """The app with that name, or with a service of that name. Raises NotFound, InvalidInput. With
-    *changes* it raises Conflict for the app of another project, unless that app is named."""
+    *changes* it raises Conflict for the app of another project, unless that app is named. A command
+    that only shows the app, and whose exit code does not judge it, need not be *strict*."""
     name = dotted(name)
     views = await client.services(Query(kind="services", environment=environment))
     apps = sorted({view.app for view in views})
@@ -105,10 +106,10 @@ async def find_app(
         here = _of_this_folder(apps, environment)
         if here is not None and changes:
             await _refuse_unless_copy(client, environment, here)
-        return Target(_only_app(apps, environment) if here is None else here.app)
+        return Target(_only_app(apps, environment, strict=strict) if here is None else here.app)
     app, _, service = name.rpartition(".")
     found = sorted({v.app for v in views if v.name == service and app in {"", v.app}})
-    if found and (meant := found[0] if app else _choose_app(found, service, environment)):
+    if found and (meant := app or _choose_app(found, service, environment, changes=strict)):
         if changes and not app:
             await _refuse_service_of_other_project(client, environment, Target(meant, service))
         return Target(meant, service)
@@ -288,12 +289,12 @@ async def _replica_of_container(client: "Client", environment: str, name: str) -
     return name
 
 
-def _choose_app(apps: list[str], service: str, environment: str, *, changes: bool = True) -> str:
+def _choose_app(apps: list[str], service: str, environment: str, *, changes: bool) -> str:
     """The app of *apps* that is meant: that of the manifest here, else the only one; empty if
     ambiguous. Raises NotFound if the manifest declares the service in another app, so that a
     command does not affect the wrong one."""
     here = _if_readable(environment, service, f"{apps[0]}.{service}", changes=changes)
-    if here is None and (asked := asked_app(apps, environment, service)):
+    if here is None and (asked := asked_app(apps, environment, service, strict=changes)):
         return asked
     if here is not None and here.app in apps:
         return here.app
@@ -368,8 +369,8 @@ def _of_this_folder(apps: list[str], environment: str) -> "Declared | None":
     return declared
 
 
-def _only_app(apps: list[str], environment: str) -> str:
-    if asked := asked_app(apps, environment):
+def _only_app(apps: list[str], environment: str, *, strict: bool) -> str:
+    if asked := asked_app(apps, environment, strict=strict):
         return asked
     if len(apps) == 1:
         return apps[0]

@@ -237,7 +237,7 @@ def history(scope: Scope, *, name: str, limit: int, output: str) -> None:
     environment = scope.environment
 
     async def work(client: "Client") -> tuple[ReleaseView, ...]:
-        app = (await find_app(client, environment, name)).app
+        app = (await find_app(client, environment, name, strict=False)).app
         return await _releases(client, environment, app, limit=limit or KEPT_MAX)
 
     views = scope.run(work)
@@ -269,7 +269,7 @@ def describe_release(scope: Scope, word: str, output: str) -> None:
     environment = scope.environment
 
     async def work(client: "Client") -> ReleaseView:
-        app = (await find_app(client, environment, name)).app
+        app = (await find_app(client, environment, name, strict=False)).app
         asked = "" if number is None else str(number)
         found = await _releases(client, environment, app, number=asked, limit=1)
         if not found:

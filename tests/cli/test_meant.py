@@ -248,6 +248,19 @@ def test_without_a_manifest_the_name_in_the_variable_leads_to_no_other_app(
     assert [call for call in (*CHANGES, "Exec") if cluster.asked(call)] == []
 
 
+@pytest.mark.parametrize("words", ["logs web", "logs", "describe web", "history", "history web"])
+@pytest.mark.parametrize("value", ["preview", "${PREVIEW:?}"])
+def test_a_variable_that_names_no_app_does_not_hold_up_a_command_that_only_shows(
+    orbctl: Orbctl, cluster: FakeCluster, words: str, value: str
+) -> None:
+    cluster.services = [a_service_view()]
+    without = orbctl(*words.split())
+    Path(".env").write_text(f"COMPOSE_PROJECT_NAME={value}\n")
+    result = orbctl(*words.split())
+    assert (result.exit_code, result.stdout) == (0, without.stdout)
+    assert result.stderr.count("warning: COMPOSE_PROJECT_NAME") == 1
+
+
 @pytest.mark.parametrize(
     ("content", "code"),
     [
