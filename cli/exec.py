@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 import click
 
 from cli.completion import complete_name
-from cli.naming import from_here, is_number
-from cli.queries import ExecQuery
+from cli.naming import from_here, is_number, refuse_service_of_here
+from cli.queries import ExecQuery, Query
 from cli.scope import ENVIRONMENT, Scope, with_scope_of
 from cli.screen import note
 from orb.errors import InvalidInput
@@ -100,12 +100,28 @@ def exec_(
         from cli.execution import execute
 
         full = await from_here(client, query.environment, query.name, changes=True)
+        await _check_app(client, query.environment, full)
         return await execute(client, replace(query, name=full))
 
     code = scope.run(work)
     if not query.stdin and has_input(sys.stdin):
         note("warning: the command did not get the data on stdin\n  → pass -i to connect it")
     sys.exit(code)
+
+
+async def _check_app(client: "Client", environment: str, name: str) -> None:
+    """Servers take the name of an app for any of its services. Warns of that, and raises
+    InvalidInput if a service of the manifest here may be meant."""
+    views = await client.services(Query(kind="services", environment=environment, app=name))
+    services = sorted(view.name for view in views if view.app == name)
+    if not services or name in services:
+        return
+    await refuse_service_of_here(client, environment, name, "write {} for the service")
+    if len(services) > 1:
+        note(
+            f"warning: {name} is an app, and stands for any of its ready services\n"
+            f"  → name one of {', '.join(services)}"
+        )
 
 
 def _variables(words: "Iterable[str]") -> "Mapping[str, str]":

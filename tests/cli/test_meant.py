@@ -49,6 +49,33 @@ def test_a_name_that_variables_leave_empty_does_not_stand_for_the_folder(
     assert [call for call in CHANGES if cluster.asked(call)] == []
 
 
+def test_exec_does_not_take_a_service_that_is_declared_here_for_an_app_of_that_name(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path
+) -> None:
+    cluster.services = [a_service_view("postgres", app="db")]
+    (home / "project/compose.yaml").write_text("name: shop\nservices: {db: {image: i}}\n")
+    result = orbctl("exec", "db", "dropdb", "shop")
+    assert (result.exit_code, cluster.asked("Exec")) == (2, [])
+    assert "write shop.db for the service" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("services", "name", "warns"),
+    [
+        ("db web", "shop", True),
+        ("db web", "web", False),
+        ("web", "shop", False),
+        ("db shop", "shop", False),
+    ],
+)
+def test_exec_warns_if_the_name_of_an_app_leaves_the_service_open(
+    orbctl: Orbctl, cluster: FakeCluster, services: str, name: str, *, warns: bool
+) -> None:
+    cluster.services = [a_service_view(one) for one in services.split()]
+    result = orbctl("exec", name, "true")
+    assert (len(cluster.asked("Exec")), "shop is an app" in result.stderr) == (1, warns)
+
+
 def test_an_empty_name_narrows_no_list(orbctl: Orbctl, cluster: FakeCluster) -> None:
     cluster.services = [a_service_view(), a_service_view("db")]
     assert orbctl("get", "services", "").stdout == orbctl("get", "services").stdout
