@@ -46,8 +46,9 @@ def authority_in(directory: Path, cluster: str, *, renew: bool = False) -> tuple
 
 
 def _refuse_other(directory: Path, *, renew: bool) -> None:
-    """Raise NotFound if the folder has certificates but no CA."""
-    if renew or any(directory.glob("*s/*/cert.pem")):
+    """Raise NotFound if the folder has certificates but no CA, or one of its two files."""
+    is_half = any((directory / "ca" / name).exists() for name in ("ca.pem", "ca-key.pem"))
+    if renew or is_half or any(directory.glob("*s/*/cert.pem")):
         raise NotFound(
             f"{directory / 'ca'} lacks the CA that signed the cluster's certificates: nothing was "
             "changed",

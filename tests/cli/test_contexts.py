@@ -190,6 +190,15 @@ def test_without_the_ca_no_certificate_is_replaced(home: Path, more: list[str]) 
     assert runner.invoke(main, [*init, *more]).exit_code == 0
 
 
+@pytest.mark.parametrize("name", ["ca.pem", "ca-key.pem"])
+def test_one_file_of_a_ca_is_not_replaced_by_that_of_a_new_one(home: Path, name: str) -> None:
+    path = home / "project/certs/ca" / name
+    path.parent.mkdir(parents=True)
+    path.write_text("the only copy")
+    told = CliRunner().invoke(main, ["init", "certs", "--node", "n2"])
+    assert (told.exit_code, path.read_text()) == (1, "the only copy")
+
+
 def test_another_name_does_not_rename_the_cluster_of_a_folder(home: Path) -> None:
     del home
     CliRunner().invoke(main, ["init", "certs", "--cluster", "prod"], catch_exceptions=False)
