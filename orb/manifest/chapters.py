@@ -45,7 +45,7 @@ DIFFERENCES: Final = (
     "* A line end of Windows in a quoted value of an env file becomes a plain line end.",
     "* A volume with `:ro,rw` is read-only.",
     "* A range of `ports` is refused after an entry with other settings for one of its ports.",
-    "* A manifest from a pipe, or directly in `/dev/shm`, counts as one in the current folder.",
+    "* A manifest from a pipe, or anywhere below `/dev/shm`, counts as one in the current folder.",
     "* If you entered the folder by a symbolic link, `..` is the parent of the real folder.",
 )
 BINDS: Final = (

@@ -36,8 +36,8 @@ EXAMPLES: Final = ("example", "sample", "template", "dist")
 STANDARD_INPUT: Final = Path("-")
 NOTHING: Final = Path("/dev/null")
 """The only device that is read: it stands for an empty file."""
-_STREAMS: Final = frozenset(map(Path, ("/dev", "/dev/fd", "/dev/shm", "/proc/self/fd")))  # noqa: S108 - only compared
-"""The folders in which shells and scripts put the output of a command."""
+_STREAMS: Final = ("/dev", "/proc/self/fd")
+"""The folders below which shells and scripts put the output of a command."""
 _PIPED: ContextVar[dict[Path, bytes] | None] = ContextVar("piped", default=None)
 """The contents of pipes, inside `pipes_kept`."""
 
@@ -155,8 +155,7 @@ def _read(path: Path) -> bytes:
         return b""
     kind = path.stat().st_mode
     # `<(command)` in a shell is a pipe; other pipes may have no writer.
-    is_pipe = stat.S_ISFIFO(kind) and (is_stream(path) or path.is_relative_to("/dev"))
-    if not stat.S_ISREG(kind) and not is_pipe:
+    if not stat.S_ISREG(kind) and not (stat.S_ISFIFO(kind) and is_stream(path)):
         raise ValueError("it is not a file")
     with path.open("rb") as file:
         return file.read(FILE_BYTES_MAX + 1)
@@ -164,7 +163,7 @@ def _read(path: Path) -> bytes:
 
 def is_stream(path: Path) -> bool:
     """Whether the path stands for the output of a command, and so has no folder of its own."""
-    return path == STANDARD_INPUT or path.parent in _STREAMS
+    return path == STANDARD_INPUT or any(map(path.is_relative_to, _STREAMS))
 
 
 def is_file(path: Path) -> bool:

@@ -147,12 +147,13 @@ def test_without_a_path_the_environment_or_the_folder_says_which_files(
     assert load([], environment={}).files == (tmp_path / "compose.yaml",)
 
 
-def test_a_project_in_shared_memory_has_its_own_folder() -> None:
+def test_a_manifest_in_shared_memory_belongs_to_the_current_folder(tmp_path, monkeypatch):
+    (folder := tmp_path / "blog").mkdir()
+    (folder / ".env").write_text("TAG=2\n")
+    monkeypatch.chdir(folder)
     with TemporaryDirectory(dir="/dev/shm") as memory:
-        (folder := Path(memory, "blog")).mkdir()
-        (folder / "compose.yaml").write_text("services: {web: {image: 'i:$TAG'}}\n")
-        (folder / ".env").write_text("TAG=2\n")
-        app = load([folder / "compose.yaml"], environment={}).app
+        (path := Path(memory, "compose.yaml")).write_text("services: {web: {image: 'i:$TAG'}}\n")
+        app = load([path], environment={}).app
     assert (app.name, app.services[0].task.container.image) == ("blog", "i:2")
 
 
