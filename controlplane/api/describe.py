@@ -17,6 +17,7 @@ from controlplane.api.replicas import (
     replicas,
     task_views,
 )
+from controlplane.api.rollouts import why_service_stays
 from controlplane.api.services import service_view, services
 from controlplane.api.traffic import NO_PROXY, endpoint_views, without_proxy
 from controlplane.metrics.backlog import bounds_at
@@ -171,6 +172,9 @@ def _of_service(look: Look, service: Service) -> Iterator[str]:
     if service.opened != service.revision:
         what = awaited(look.survey, service)
         yield f"its newest version waits for {what}" if what else "its newest version begins"
+    release = state.releases[service.key.owner][state.apps[service.key.owner].release]
+    if why := why_service_stays(look.survey, service, release):
+        yield why
     yield from scaling.explained(service, scaling.followers_of(state, service))
     if (autoscale := service.spec.autoscale) is not None:
         least, most = bounds_at(autoscale, look.now)

@@ -59,7 +59,7 @@ def rollouts(look: Look, wanted: Filter) -> Iterator[RolloutView]:
             health, why = health_of(survey, service)
             held = _held_by_brake(survey, service, release)
             view = _view(look, survey, service, release, _ALL_UPDATED if held else AS_IT_SHOULD_BE)
-            stays = "" if view.message else held or _why_it_stays(survey, service, release)
+            stays = "" if view.message else held or why_service_stays(survey, service, release)
             if stays:
                 view = replace(view, message=stays, cause=stays)
             if not held and (way := _way_out(survey, service, release)):
@@ -103,7 +103,7 @@ def _way_out(survey: Survey, service: Service, release: Release) -> str:
     return way_out(survey, service) if release.status is ReleaseStatus.ROLLING else ""
 
 
-def _why_it_stays(survey: Survey, service: Service, release: Release) -> str:
+def why_service_stays(survey: Survey, service: Service, release: Release) -> str:
     """Why the first outdated task that must stop first still runs, or whose room the service has
     taken; empty if neither is so."""
     if release.status is not ReleaseStatus.ROLLING:
@@ -211,7 +211,7 @@ def _listed(look: Look, survey: Survey, release: Release) -> str:
         elif phase:
             is_problem = count.ready < count.desired  # `status` tells why below
             obstacle = "" if is_problem else _obstacle(look, service, release).message
-            obstacle = obstacle or _why_it_stays(survey, service, release)
+            obstacle = obstacle or why_service_stays(survey, service, release)
             said = "; ".join(filter(None, (obstacle, _way_out(survey, service, release))))
             phases.append(f"{name} {phase}{f' ({said})' if said else ''}")
     more = f"; and {len(phases) - PHASES_MAX} more" if len(phases) > PHASES_MAX else ""

@@ -44,8 +44,8 @@ def lost_room(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
                 continue
             spec = place.service.spec.task
             home = place.replica.home or bound_paths.own_node(state, place.replica.key, spec)
-            if home not in known or key.owner in state.ties:
-                known[home] = not _fits(survey, place) and _fits(survey, old)
+            if home not in known or key.owner in state.ties or _had_data(state, old):
+                known[home] = _fits(survey, old) and not _fits(survey, place)
             if known[home]:
                 waiting = tuple(task.id for task in place.wanted)
                 yield StopTasks(tasks=waiting, reason="no node takes it: the old version returns")
@@ -65,7 +65,8 @@ def _as_before(survey: Survey, place: Place) -> Place | None:
     last = max(placed, key=lambda task: task.id, default=None)
     if revision is None or last is None or last.revision != revision:
         return None
-    if needs_no_more(service.spec.task, state.specs[service.key, revision]):
+    new, former = service.spec.task, state.specs[service.key, revision]
+    if needs_no_more(new, former) and {*new.local_volumes} <= {*former.local_volumes}:
         return None
     old = replace(place, stays_at=revision)
     if place.has_left(revision) or has_finished_with(state, place, revision, now):
@@ -75,6 +76,11 @@ def _as_before(survey: Survey, place: Place) -> Place | None:
         return None
     may_start = survey.may_start(service, place.replica) and not starts_no_tasks(survey, service)
     return old if may_start else None
+
+
+def _had_data(state: State, old: Place) -> bool:
+    """Whether the older revision has volumes: each replica may have these on another node."""
+    return bool(state.specs[old.service.key, old.revision].local_volumes)
 
 
 def _has_only_looked(place: Place, task: Task) -> bool:

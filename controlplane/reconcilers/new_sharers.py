@@ -86,7 +86,8 @@ def _objection(survey: Survey, places: Sequence[Place], others: dict[ReplicaKey,
     names = listed(sorted({one.service for one in (key, *colocation.sharing(state, key))}))
     return (
         f"{names} must be on one node for their new volume, and find no place together, so the old"
-        f" {key.name} stays: {why}"
+        f" {key.name} stays: {why}; make a place for all of them on one node, or use a volume that"
+        " all nodes reach, such as NFS, or a volume for each"
     )
 
 

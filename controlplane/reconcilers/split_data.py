@@ -5,13 +5,14 @@ No node has both, so the new task would start with an empty volume.
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from itertools import chain
 
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import tasks_joining
 from controlplane.scheduler.data_nodes import data_nodes, kept_sidecars
 from controlplane.scheduler.split_volumes import another_key, remedy_for, why_it_waits
-from controlplane.state import colocation, last_uses, own_copies
+from controlplane.state import colocation, last_uses, own_copies, releases
 from controlplane.state.former_revisions import is_outgoing, own_name
 from controlplane.state.homes import data_home, has_local_data, home_of
 from controlplane.state.tables import Replica, State, Task
@@ -76,14 +77,27 @@ def why_old_task_stays(state: State, place: Place) -> str:
 def why_it_cannot_leave(state: State, place: Place, home: NodeName) -> str:
     """Which sidecar could not follow the replica from its node to *home*; empty if none."""
     left = {task.node for task in place.wanted} - {home}
-    for sidecar in kept_sidecars(state, place.replica.key) if left else ():
-        if (there := data_home(state, sidecar)) in left:
-            return (
-                f"{place.replica.key.name} must run on {home}, but {sidecar.name}, which joins it, "
-                f"has its data on {there}, so the old one stays: remove the shared volume or the "
-                "join that ties them"
-            )
+    kept = kept_sidecars(state, place.replica.key) if left else ()
+    behind = (sidecar for sidecar in kept if data_home(state, sidecar) in left)
+    for sidecar in chain(behind, _led_elsewhere(state, place, home)):
+        return (
+            f"{place.replica.key.name} must run on {home}, but {sidecar.name}, which joins it, has "
+            f"its data on {data_home(state, sidecar)}, so the old one stays: remove the shared "
+            "volume or the join that ties them"
+        )
     return ""
+
+
+def _led_elsewhere(state: State, place: Place, home: NodeName) -> Iterator[ReplicaKey]:
+    """Its running sidecars that an update gives data on another node than its own. They would end
+    with its old task, and their old data may be gone. A rollback or an undo is never held up."""
+    key, old = place.replica.key, (t for t in place.wanted if t.revision != place.service.revision)
+    for name in tasks_joining(state, (task.id for task in old)):
+        sidecar, release = state.tasks[name].replica, releases.current(state, key.owner.owner)
+        is_apart = data_home(state, key) == home and data_home(state, sidecar) not in {None, home}
+        is_tied = is_apart and key in colocation.all_leaders(state, sidecar)
+        if is_tied and release and not release.restores and not is_outgoing(state, sidecar.owner):
+            yield sidecar
 
 
 def why_it_cannot_join(state: State, place: Place, revision: int) -> str:

@@ -19,7 +19,7 @@ from controlplane.reconcilers.named_data import (
     why_leader_is_elsewhere,
 )
 from controlplane.reconcilers.recovery_wait import why_recovery_holds
-from controlplane.reconcilers.replica_tasks import Place
+from controlplane.reconcilers.replica_tasks import Place, place_of
 from controlplane.reconcilers.split_data import (
     why_data_is_apart,
     why_it_cannot_join,
@@ -32,7 +32,7 @@ from controlplane.scheduler.process_volumes import missing_on, remote_volumes
 from controlplane.state import bound_paths, colocation
 from controlplane.state.cordons import keeps_data_users, takes
 from controlplane.state.former_revisions import is_outgoing
-from controlplane.state.homes import data_home, home_of
+from controlplane.state.homes import data_home, has_local_data, home_of
 from controlplane.state.tables import Node, Task
 from orb.ids import NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired
@@ -55,7 +55,8 @@ def tasks_of(places: Iterable[Place]) -> dict[TaskId, None]:
 
 def _former_home(survey: Survey, place: Place, revision: int) -> NodeName | None:
     """The node with the data of an older revision; the newest one may have other data, or none."""
-    old = (task for task in place.wanted if task.revision == revision != place.service.revision)
+    tasks = (*place.wanted, *(place.ended if place.stays_at else ()))
+    old = (task for task in tasks if task.revision == revision != place.service.revision)
     return next((home_of(survey.state, task) for task in old), None)
 
 
@@ -175,11 +176,31 @@ class Successor:
         return why or why_it_cannot_leave(self.survey.state, self.place, home)
 
     @property
+    def why_leader_stays(self) -> str:
+        """Why the container that a sidecar joins cannot move to its new data; empty if it can, or
+        need not. The sidecar's new data is there too, so its task could not start before."""
+        state, service = self.survey.state, self.place.service
+        here = {task.node for task in self.place.wanted if task.revision != self.revision} - {None}
+        if not here or self.revision != service.revision or service.spec.is_global:
+            return ""
+        if not has_local_data(state, service) or data_home(state, self.key) in here:
+            return ""
+        for key in colocation.firsts(state, self.key):
+            leader = place_of(state, state.services[key.owner], key)
+            nodes = {task.node for task in leader.wanted if task.node} if leader else set()
+            if leader and nodes and self.survey.data_home(key) not in {None, *nodes}:
+                others = (one for one in self.going if state.tasks[one].replica != self.key)
+                going = {**dict.fromkeys(others), **tasks_of([leader])}
+                if why := Successor(self.survey, leader, leader.service.revision, going).objection:
+                    return f"{self.key.name} waits for {key.name}, which it joins: {why}"
+        return ""
+
+    @property
     def objection(self) -> str:
         """Why no allowed node takes the task, by the last one's reason; empty if one does."""
         key, home = self.key, self.only_node
         held = self.why_data_is_apart or why_recovery_holds(self.survey, self.place, self.revision)
-        if held:
+        if held or (held := self.why_leader_stays):
             return held
         why = "the cluster has no node"
         for node in self.nodes:
@@ -273,16 +294,19 @@ class Successor:
 
     def displaces(self, node: Node) -> bool:
         """Whether it grows or moves into room that others need for their next task."""
-        survey = self.survey
-        is_there = any(task.node == node.name for task in self.place.wanted)
-        moves = node.name == self.destination and not is_there
+        survey, here = self.survey, {task.node for task in self.place.wanted}
+        is_update = any(task.node and task.revision < self.revision for task in self.place.wanted)
+        goal = self.destination or (self.home if is_update else None)
+        moves = node.name == goal and goal not in here
         is_larger = grows(survey, self.place, self.revision)
         if self.is_repair or not (moves or is_larger):
             return False
         # One that leaves the node of this data may have stopped to hand it over.
-        others = (between_tasks if is_larger or self.next_home else bound_to)(survey, node.name)
-        room = self.room_on(node)
-        own = (task for task in self.place.wanted if task.node in {None, node.name})
+        there = (between_tasks if is_larger or self.next_home else bound_to)(survey, node.name)
+        promised = {task.replica for task, _ in self.followers if task.node != node.name}
+        others = (one for one in there if one.replica.key not in promised)
+        room, counted = self.room_on(node), {node.name} if is_update else {None, node.name}
+        own = (task for task in self.place.wanted if task.node in counted)
         now = room - sum((survey.state.spec_of(task).reservations for task in own), Resources())
         return not self.spec.reservations.fits(room - claims(survey, node, self.key, now, others))
 

@@ -20,6 +20,7 @@ from controlplane.scheduler.data_nodes import (
     node_of_old_sidecars,
     node_of_sharers,
     node_of_successor,
+    shares_nothing_yet,
 )
 from controlplane.scheduler.named_homes import NamedHomes
 from controlplane.scheduler.placement_request import Demands, HostPort, PlacementRequest
@@ -39,7 +40,7 @@ def is_tied(state: State, task: Task) -> bool:
     """Whether the task must be on the same node as others."""
     key = task.replica
     ties = state.ties.get(key.owner.owner)
-    if ties is None or key.service not in ties:
+    if ties is None or key.service not in ties or shares_nothing_yet(state, task):
         return colocation.joins_as_before(state, task)
     return not state.services[key.owner].spec.is_global
 

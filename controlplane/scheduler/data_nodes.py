@@ -102,6 +102,14 @@ def has_its_data(state: State, task: Task) -> bool:
     return homes.ties_to_node(state, task) and not homes.has_other_data(state, service, task)
 
 
+def shares_nothing_yet(state: State, task: Task) -> bool:
+    """Whether only a volume ties its service to others, and the task is older and has no data."""
+    key, ties = task.replica, state.ties[task.replica.owner.owner]
+    if task.revision == state.services[key.owner].revision or homes.ties_to_node(state, task):
+        return False
+    return key.service not in ties.follows and key.service not in ties.followers
+
+
 def counterparts(state: State, key: ReplicaKey) -> list[ReplicaKey]:
     """The replicas with the same number that share its data. Further sidecars stay with their
     service, and have the volume of their own node."""

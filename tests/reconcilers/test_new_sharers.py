@@ -38,7 +38,8 @@ def test_both_stay_if_no_node_takes_them_together(limit: str) -> None:
     assert (toy.living(), release.status) == (APART, ReleaseStatus.FAILED)
     assert release.message == (
         "job and web must be on one node for their new volume, and find no place together, so the "
-        f"old job/1 stays: {why}: no progress within the deadline"
+        f"old job/1 stays: {why}; make a place for all of them on one node, or use a volume that "
+        "all nodes reach, such as NFS, or a volume for each: no progress within the deadline"
     )
 
 
