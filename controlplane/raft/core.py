@@ -145,6 +145,8 @@ class Core(ABC):
         self.election_at = 0.0
         self.progress: dict[str, Progress] = {}
         self.disk_full = False
+        self.writing_since = math.inf
+        """When the write to the log began that is in progress."""
         self.agreed_alone = 0
         """The last entry that this server found at its start and had agreed on alone."""
         self.terms_skipped = 0
@@ -274,6 +276,14 @@ class Core(ABC):
         """Whether *names* hold more than half of the voters."""
         voters = self.voters
         return 2 * sum(name in names for name in voters) > len(voters)
+
+    def is_stuck(self, name: str) -> bool:
+        """Whether a server has needed longer for a write than any request waits. Only the leader
+        knows this of others."""
+        since = self.writing_since if name == self.name else math.inf
+        if name in self.progress:
+            since = self.progress[name].owes_since
+        return self.around.clock() - since > self.settings.answer_within_s
 
     def log_is_current(self, last_index: int, last_term: int) -> bool:
         """Whether a log with this last entry is at least as new as ours (paper 5.4.1)."""

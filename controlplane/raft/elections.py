@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from controlplane.raft.core import Core, RaftState
+from controlplane.raft.core import Core, Phase, Progress, RaftState
 from controlplane.raft.messages import PreVote, PreVoteReply, RequestVote, TimeoutNow, Vote
 from controlplane.raft.storage import FIRST_INDEX
 from orb.errors import Conflict, NotLeader
@@ -251,32 +251,43 @@ class Elections(Core):
         self._heir_told_at = float("-inf")
         self.around.wake()
 
-    def transfer_if_disk_full(self) -> None:
-        """With a full disk, transfer leadership to a server that can write, if it would win.
+    def transfer_if_unable_to_write(self) -> None:
+        """If the disk is full or hangs, transfer leadership to a server that can write, if it
+        would win. This server cannot shorten its log, and maybe not read its snapshot.
 
         This server cannot make its vote durable, so the others must be a majority without it.
         """
-        if not self.disk_full or self.heir is not None:
+        if not (self.disk_full or self.is_stuck(self.name)) or self.heir is not None:
             return
         heard = self.heard_recently(self.settings.election_min_s)
         able = [
             name
             for name, one in self.progress.items()
-            if name in self.voters and name in heard and one.match and not one.disk_full
+            if name in self.voters and name in heard and self._can_write(one)
         ]
         if self.majority(set(able)):
             self.transfer_to(max(able, key=lambda name: self.progress[name].match))
 
+    def _can_write(self, follower: Progress) -> bool:
+        """Disks may hang together: a follower must have stored more than this leader, unless it
+        waits for a snapshot."""
+        if follower.disk_full:
+            return False
+        if self.disk_full:
+            return follower.match > 0
+        return follower.match > self.journal.durable_index or follower.phase is Phase.SNAPSHOT
+
     def handover_tick(self, now: float) -> None:
         """Request the election once the successor has all entries and all requests here are
-        answered; continue to lead if it does not take over."""
+        answered, unless the disk hangs; continue to lead if it does not take over."""
         if self.heir is None:
             return
         progress = self.progress.get(self.heir)
         if progress is None or now >= self._heir_until:
             self.heir = None
         elif (
-            progress.match == self.last_applied == self.journal.last_index
+            progress.match == self.journal.last_index
+            and (self.last_applied == progress.match or self.is_stuck(self.name))
             and now - self._heir_told_at >= self.settings.heartbeat_s
         ):
             self._heir_told_at = now

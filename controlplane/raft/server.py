@@ -43,6 +43,9 @@ from orb.errors import (
     Unavailable,
     Unknown,
 )
+from orb.logs import Logger
+
+log = Logger("storage")
 
 FULL: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 """The errors of a full disk."""
@@ -86,8 +89,8 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
         self.cut: Cut | None = None
         """The broken end of the log that was cut off at the start."""
         self._waiting: deque[Proposal] = deque()
-        self._writing_since = math.inf
         self._retry_at = 0.0
+        self._has_warned = False
 
     def begin(self, found: Recovered, bootstrap: Configuration, around: Surroundings) -> None:
         """Start with the recovered data; *bootstrap* has the members for a first start."""
@@ -175,14 +178,6 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
         self.take_queue()
         return self.journal.last_index
 
-    def is_stuck(self, name: str) -> bool:
-        """Whether a server has needed longer for a write than any request waits. Only the leader
-        knows this of others."""
-        since = self._writing_since if name == self.name else math.inf
-        if name in self.progress:
-            since = self.progress[name].owes_since
-        return self.around.clock() - since > self.settings.answer_within_s
-
     def _accepting(self) -> None:
         """Raise the reason if a proposal would certainly fail now."""
         if self.state != RaftState.LEADER:
@@ -259,7 +254,7 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
         if self.state == RaftState.LEADER:
             self.advance_commit()
             self._adopt()
-            self.transfer_if_disk_full()
+            self.transfer_if_unable_to_write()
             self.handover_tick(now)
         if self.apply_committed(APPLY_AT_ONCE_MAX):
             self.around.wake()
@@ -273,9 +268,12 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
 
     def _write(self, now: float) -> None:
         """Pass all unsaved data to the storage thread, as one write with one sync."""
-        if self._writing_since < math.inf or not self.journal.dirty or now < self._retry_at:
+        if self.is_stuck(self.name) and not self._has_warned:
+            self._has_warned = True
+            log.warning("a write to the log does not end: check whether the disk hangs")
+        if self.writing_since < math.inf or not self.journal.dirty or now < self._retry_at:
             return
-        self._writing_since = now
+        self.writing_since = now
         sequence, records = self.journal.take()
 
         def done(result: Exception | None) -> None:
@@ -284,7 +282,7 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
         self.around.disk.submit(lambda: self.storage.append(records), done)
 
     def _written(self, sequence: int, result: Exception | None) -> None:
-        self._writing_since = math.inf
+        self.writing_since, self._has_warned = math.inf, False
         if result is None:
             self.disk_full = False
             self.journal.synced(sequence)

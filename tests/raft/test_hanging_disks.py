@@ -55,8 +55,49 @@ def test_a_change_may_not_need_a_disk_that_hangs(*, leads: bool) -> None:
     with pytest.raises(Conflict, match=f"a majority would need {hanging.name}, which has not"):
         try_without(world, other)
     world.run(2.0)
-    assert stuck(world) == [hanging.name]
+    assert hanging.server is not None
+    assert hanging.server.is_stuck(hanging.name)
+    assert stuck(world) == ([] if leads else [hanging.name])  # another server leads by now
     try_without(world, hanging)
+
+
+def acknowledged(world: World, writes: int) -> int:
+    """How many of these writes succeed; ten are made in a second."""
+    before = world.counts["acknowledged"]
+    for _ in range(writes):
+        world.propose(leader_of(world))
+        world.run(0.1)
+    return world.counts["acknowledged"] - before
+
+
+def test_a_leader_whose_disk_hangs_hands_over_before_its_log_is_full(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("controlplane.raft.server.LOG_BYTES_MAX", 100_000)
+    world, leader, _, _ = idle()
+    leader.slow = HANGS
+    acknowledged(world, 400)
+    assert acknowledged(world, 10) == 10
+
+
+def test_a_follower_gets_its_snapshot_although_the_disk_of_the_leader_hangs() -> None:
+    world, leader, away, _ = idle()
+    away.crash()
+    acknowledged(world, 300)
+    leader.slow = HANGS
+    away.start()
+    acknowledged(world, 100)
+    assert acknowledged(world, 10) == 10
+
+
+@pytest.mark.parametrize("is_dead", [False, True])
+def test_a_leader_whose_disk_hangs_stays_if_no_other_could_be_elected(*, is_dead: bool) -> None:
+    world, leader, follower, _ = idle()
+    leader.slow = follower.slow = HANGS
+    if is_dead:
+        follower.crash()
+    acknowledged(world, 200)
+    assert world.leader() is leader
 
 
 def test_slow_disks_and_a_dead_server_do_not_hang() -> None:
