@@ -8,7 +8,7 @@ import pytest
 from controlplane.raft import owner
 from controlplane.raft.snapshots import Configuration
 from controlplane.raft.trial_write import try_disks
-from orb.errors import Conflict
+from orb.errors import Conflict, Unavailable
 from tests.raft.test_owner import S2, Contexts, one_server, running
 from tests.raft.test_trouble import leader_of, others
 from tests.raft.world import Host, World
@@ -34,7 +34,7 @@ def try_without(world: World, gone: Host) -> None:
     async def story() -> None:
         trial = asyncio.ensure_future(try_disks(server, server.without(gone.name)))
         while not trial.done():
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(0.01)
             world.run(0.02)
         await trial
 
@@ -59,6 +59,19 @@ def test_a_change_may_not_need_a_disk_that_hangs(*, leads: bool) -> None:
     assert hanging.server.is_stuck(hanging.name)
     assert stuck(world) == ([] if leads else [hanging.name])  # another server leads by now
     try_without(world, hanging)
+
+
+def test_a_trial_does_not_count_if_the_members_change_meanwhile() -> None:
+    """The server that was removed first stores nothing any more, but its disk is not to blame."""
+    world = World(5, 4)
+    world.run(5.0)
+    server = leader_of(world).server
+    assert server is not None
+    hanging, first, second = others(world, leader_of(world))
+    hanging.slow = HANGS
+    world.at(0.0, lambda: server.propose_config(server.without(first.name), lambda *_: None))
+    with pytest.raises(Unavailable, match="another change of the servers"):
+        try_without(world, second)
 
 
 def acknowledged(world: World, writes: int) -> int:
