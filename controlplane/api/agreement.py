@@ -27,8 +27,10 @@ def problems(agreement: LogStatus) -> Iterator[str]:
     if agreement.disk_full and agreement.role is Role.LEADER:
         yield "the disk under the leader is full: nothing can be written until there is room"
     if agreement.snapshot_trouble:
+        # Clients ask the leader, whichever server they name, unless they accept a stale answer.
+        who = f"server {agreement.leader}" if agreement.role is Role.LEADER else "this server"
         yield (
-            f"this server cannot write a snapshot ({agreement.snapshot_trouble}): its log "
+            f"{who} cannot write a snapshot ({agreement.snapshot_trouble}): its log "
             "grows, and once that is full nothing can be changed"
         )
     for member in agreement.members:

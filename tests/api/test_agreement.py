@@ -33,7 +33,7 @@ def test_a_log_that_was_cut_is_a_problem_that_says_what_may_be_lost() -> None:
 
 def test_a_log_that_cannot_be_shortened_is_a_problem() -> None:
     (problem,) = told(replace(an_agreement(), snapshot_trouble="no space left on device"))
-    assert "cannot write a snapshot (no space left on device): its log grows" in problem
+    assert problem.startswith("server s1 cannot write a snapshot (no space left on device): its")
 
 
 def test_a_server_whose_disk_hangs_is_a_problem() -> None:
