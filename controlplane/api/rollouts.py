@@ -14,7 +14,7 @@ from controlplane.api.replicas import NO_REASON, StateReason, state_reason
 from controlplane.api.services import Count, count_of, has_done_its_work
 from controlplane.api.shares import remarks, routed_share
 from controlplane.reconcilers.cluster_members import WAITS_MS_MAX, awaited_members
-from controlplane.reconcilers.deadlines import way_out, why_it_stays
+from controlplane.reconcilers.deadlines import result_awaited_until, way_out, why_it_stays
 from controlplane.reconcilers.dependencies import awaited, unmet, why_it_cannot_complete
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.health import health_of
@@ -244,7 +244,7 @@ def _view(
         message="; ".join(filter(None, (why.message, down))),
         cause=why.cause,
         judged=rollout.judged,
-        watched=_watched_ms(look, service, release, count) > 0,
+        watched=_watched_ms(look, survey, service, release, count) > 0,
     )
 
 
@@ -303,11 +303,19 @@ def _phase(look: Look, survey: Survey, service: Service, release: Release, count
         return f"{count.updated} of {count.desired} updated"
     if not is_watched(look.state, release, service):
         return ""
-    left = _watched_ms(look, service, release, count)
+    return _while_watched(survey, service, _watched_ms(look, survey, service, release, count))
+
+
+def _while_watched(survey: Survey, service: Service, left: int) -> str:
+    """The phase of an updated service that is observed for *left* more milliseconds."""
+    if survey.now < result_awaited_until(survey, service):
+        return "all updated, watched until it completes"
     return f"all updated, watched for another {-(-left // 1000)} s" if left > 0 else _ALL_UPDATED
 
 
-def _watched_ms(look: Look, service: Service, release: Release, count: Count) -> int:
+def _watched_ms(
+    look: Look, survey: Survey, service: Service, release: Release, count: Count
+) -> int:
     """For how long the updated tasks must still be observed, in milliseconds; 0 if not at all."""
     is_rolling = release.status is ReleaseStatus.ROLLING and service.opened == service.revision
     is_updated = not service.spec.is_job and count.updated >= count.desired
@@ -315,7 +323,8 @@ def _watched_ms(look: Look, service: Service, release: Release, count: Count) ->
         return 0
     if not is_watched(look.state, release, service):
         return 0
-    return max(0, watched_until(look.state, service) - look.now)
+    until = max(watched_until(look.state, service), result_awaited_until(survey, service))
+    return max(0, until - look.now)
 
 
 def _how_far(look: Look, service: Service, count: Count) -> str:

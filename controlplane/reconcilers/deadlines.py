@@ -35,7 +35,7 @@ from controlplane.state.sidecars import arrivals, missing_sidecar
 from controlplane.state.tables import Release, Service, Task
 from orb.ids import Millis, ReplicaKey, ServiceKey
 from orb.lifecycle import Desired, NodeStatus, TaskState
-from orb.spec import Healthcheck
+from orb.spec import Healthcheck, RestartCondition
 
 DEADLINE_MS: Final = Millis(10 * 60_000)
 """How long a release may make no progress, unless its services specify another deadline."""
@@ -159,6 +159,15 @@ def is_at_work(survey: Survey, service: Service) -> bool:
 def _is_awaited_at_work(survey: Survey, service: Service) -> bool:
     """Whether others wait for it to complete. It counts as ready meanwhile, and so is not late."""
     return is_awaited(survey.state, service) and _runs(survey, service)
+
+
+def result_awaited_until(survey: Survey, service: Service) -> Millis:
+    """How long a release watches a running migration although no changed service is held up by it.
+    That ends at the deadline without a failure, because a rollback would stop it halfway."""
+    can_complete = service.spec.restart.condition is not RestartCondition.ANY
+    if not can_complete or not _is_awaited_at_work(survey, service):
+        return Millis(0)
+    return Millis(_last_progress(survey, service) + allowed_ms(service))
 
 
 def _runs(survey: Survey, service: Service) -> bool:

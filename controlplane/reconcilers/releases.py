@@ -2,7 +2,13 @@
 
 from collections.abc import Iterator, Sequence
 
-from controlplane.reconcilers.deadlines import is_at_work, may_end, overdue, why_late
+from controlplane.reconcilers.deadlines import (
+    is_at_work,
+    may_end,
+    overdue,
+    result_awaited_until,
+    why_late,
+)
 from controlplane.reconcilers.dependencies import unmet
 from controlplane.reconcilers.failing import (
     NO_FAILURE,
@@ -363,9 +369,11 @@ def _is_settled_except_failed(survey: Survey, release: Release, service: Service
 
 
 def _is_being_watched(survey: Survey, release: Release, services: Sequence[Service]) -> bool:
-    """Whether a new task is still in its monitoring period."""
+    """Whether a new task is still in its monitoring period, or is a migration that runs."""
     return any(
-        survey.now < watched_until(survey.state, service) or _leaves_a_doubt(survey, service)
+        survey.now < watched_until(survey.state, service)
+        or survey.now < result_awaited_until(survey, service)
+        or _leaves_a_doubt(survey, service)
         for service in services
         if is_watched(survey.state, release, service)
     )
