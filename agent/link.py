@@ -9,7 +9,7 @@ from typing import Final, Protocol, TypeVar, cast
 import grpc
 from google.protobuf.message import Message
 
-from agent.last_certificate import LastCertificate
+from agent.last_certificate import LastCertificate, Pair
 from orb.certificate_files import owner_of
 from orb.errors import InvalidInput
 from orb.logs import Logger
@@ -177,10 +177,10 @@ def dial_with(certificates: Path, node: str = "", memory: Path | None = None) ->
 
 
 class _Certificate:
-    """*pair* has a key and its certificate; gRPC picks each of them."""
+    """The content of the three files, and gRPC's form of them."""
 
-    def __init__(self, ca: bytes, pair: bytes) -> None:
-        self.ca, self.pair, self.tls = ca, pair, grpc.ssl_channel_credentials(ca, pair, pair)
+    def __init__(self, ca: bytes, pair: Pair) -> None:
+        self.ca, self.pair, self.tls = ca, pair, grpc.ssl_channel_credentials(ca, *pair)
 
 
 class _OwnCertificate:
@@ -204,7 +204,7 @@ class _OwnCertificate:
             self._check_kind()
             self._renewal = Renewal(self._credentials, self._owner)
             self._loaded = self._read()
-            if (pair := self._last.load()) not in {b"", self._loaded.pair}:
+            if (pair := self._last.load()) and pair != self._loaded.pair:
                 self.accepted = _Certificate(self._loaded.ca, pair)
         elif self._renewal.has_come():
             try:
@@ -231,7 +231,7 @@ class _OwnCertificate:
 
     def _read(self) -> _Certificate:
         files = self._credentials
-        pair = files.key.read_bytes() + b"\n" + files.certificate.read_bytes()
+        pair = Pair(files.key.read_bytes(), files.certificate.read_bytes())
         return _Certificate(files.ca.read_bytes(), pair)
 
 
