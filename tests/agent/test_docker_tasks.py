@@ -13,6 +13,7 @@ from agent.runtime.containers.body import (
     LABEL_DNS,
     LABEL_OWNER,
     LABEL_PRE_STOP,
+    LABEL_REPLICA,
     LABEL_TASK,
     Owner,
     container_body,
@@ -227,6 +228,30 @@ def test_a_paused_container_is_not_ill() -> None:
     with pytest.raises(RuntimeFailure, match="paused") as caught:
         run(runtime.probe(TaskId(1), ("CMD", "true"), Millis(1_000)))
     assert caught.value.temporary
+
+
+def test_paused_containers_are_a_trouble_of_the_node_until_they_continue() -> None:
+    def paused(task: int, service: str) -> Any:
+        replica = f"default/shop/{service}/1"
+        labels = {**LABELS, LABEL_TASK: str(task), LABEL_REPLICA: replica}
+        return {**listed(str(task) * 64, 10, state="paused"), "Labels": labels}
+
+    async def main() -> None:
+        web, db = paused(1, "web"), paused(2, "db")
+        runtime, troubles = Listed(Listing(web, db)), []
+        for one in (db, web, web):
+            await runtime.list()
+            troubles.append(runtime.trouble)
+            one["State"] = "running"
+
+        said = "the container of shop.{} is paused and answers nothing{}: `docker unpause {}`"
+        assert troubles == [
+            said.format("db/1", ", like 1 more", "2" * 12) + " continues it",
+            said.format("web/1", "", "1" * 12) + " continues it",
+            "",
+        ]
+
+    asyncio.run(main())  # the search for frozen starts uses a thread
 
 
 def a_spec(**said: Any) -> TaskSpec:

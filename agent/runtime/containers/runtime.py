@@ -49,6 +49,7 @@ from agent.runtime.containers.observed import (
 from agent.runtime.containers.open_ports import Openings
 from agent.runtime.containers.other_writers import OtherWriters
 from agent.runtime.containers.past_the_node import DefaultRoutes
+from agent.runtime.containers.pauses import pauses_of
 from agent.runtime.containers.split_networks import split_of
 from agent.runtime.containers.streams import Relayed
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
@@ -101,13 +102,14 @@ class DockerRuntime:
         self._unconnected = UnconnectedNetworks(ClusterNetworks(self._engine, owner.cluster))
         self._shown: dict[str, Running] = {}
         """The last inspection of each container; ended ones are not inspected again."""
-        self._differing = ""
+        self._differing = self._pauses = ""
 
     @property
     def trouble(self) -> str:
         """A problem of this machine although the engine answers; empty if there is none."""
         rules = self._rules.trouble if self._rules else ""
-        return self._volumes.trouble or rules or self._former.trouble or self._differing
+        worst = self._volumes.trouble or rules or self._former.trouble or self._differing
+        return "; also, ".join(filter(None, (self._pauses, worst)))
 
     async def facts(self) -> tuple[str, Sequence[str]]:
         """The Engine's version, and the tracked volumes on it."""
@@ -200,6 +202,7 @@ class DockerRuntime:
     async def list(self) -> Sequence[Running]:
         """All containers of this agent on the engine."""
         found = await self._containers.all()
+        self._pauses = pauses_of(found.values())
         known = {container["Id"] for container in found.values()}
         self._shown = {key: value for key, value in self._shown.items() if key in known}
         self._images.keep(container["ImageID"] for container in found.values())
