@@ -50,6 +50,9 @@ def rules(entrance: Entrance, balancers: tuple[str, ...]) -> Iterator[str]:
             "if { path -m reg ^/[.]well-known/acme-challenge/[A-Za-z0-9_-]+$ } "
             f"{{ {thumbprint} -m found }}"
         )
+    # A task that accepted an upgrade to HTTP/2 would get all later requests of the connection,
+    # whatever their host and path. Newer versions of HAProxy remove this offer themselves.
+    yield "    http-request del-header Upgrade if { req.hdr(Upgrade) -i -m beg h2 }"
     yield "    http-request set-var(txn.path) path"
     yield from _chosen(entrance, choices(entrance).name, "to")
     if not entrance.is_tls:

@@ -78,6 +78,26 @@ def test_hosts_and_paths_lead_where_their_rules_say_and_others_nowhere(tmp_path:
     with_bench(tmp_path, story)
 
 
+def test_no_task_takes_over_a_connection_by_an_upgrade_to_http2(tmp_path: Path) -> None:
+    async def name_the_offer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        head = await reader.read(10_000)
+        offer = head.partition(b"\r\nupgrade: ")[2].partition(b"\r\n")[0]
+        writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(offer) + offer)
+
+    async def story(bench: Bench) -> None:
+        async with await start_server(name_the_offer, HERE, 0) as server:
+            target = a_target(1, server.sockets[0].getsockname()[1], address=HERE)
+            route = a_route("web", target, rules=[Rule(host="example.com", target=80)])
+            await bench.proxy.put(layout_of(a_table(route), Machine(addresses=(ADDRESS,))))
+            answers = [
+                await ask("example.com", "/", "Connection: Upgrade", f"Upgrade: {offer}")
+                for offer in ("h2c", "other, H2C", "other")
+            ]
+        assert answers == [("200", ""), ("200", ""), ("200", "other")]
+
+    with_bench(tmp_path, story)
+
+
 def a_certificate(folder: Path) -> str:
     """The digest that a rule names it by; its host is nobody's."""
     made = Authority.create("test").issue(Identity("server", "shop"), folder / "made")
