@@ -163,6 +163,9 @@ def _global(setting: Setting, pool: str) -> Iterator[str]:
         yield f"# {pool} keeps connections apart."
     yield "global"
     yield f"    maxconn {setting.connections_max}"
+    # HAProxy counts a file for each port and for the check of each server. It would refuse to run
+    # if it may not raise its limit that far, although checks need theirs only for a moment.
+    yield "    no strict-limits"
     yield f"    mworker-max-reloads {KEPT_RELOADS_MAX}"
     yield f"    stats socket unix@{EXPOSED} mode 600 level user expose-fd listeners"
     yield "    noreuseport"

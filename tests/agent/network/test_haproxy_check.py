@@ -1,4 +1,4 @@
-"""The process that checks a configuration."""
+"""The process that checks a configuration, and what it accepts."""
 
 import asyncio
 import os
@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from agent.network.proxy.process import HaproxyProcess, state_of
+from tests.agent.network.proxy_bench import Bench, needs_haproxy, with_bench
 from tests.cluster.harness import patiently
 
 
@@ -27,3 +28,23 @@ async def test_a_check_that_is_cancelled_leaves_no_process(
     checking.cancel()
     await asyncio.wait([checking])
     assert (checking.cancelled(), state_of(process)) == (True, "")
+
+
+@pytest.mark.slow
+@needs_haproxy
+def test_a_proxy_runs_with_more_servers_than_its_limit_of_files_could_check_at_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program = tmp_path / "haproxy"
+    unprivileged = "setpriv --bounding-set -sys_resource" if os.geteuid() == 0 else ""
+    real = HaproxyProcess(tmp_path).program
+    program.write_text(f'#!/bin/sh\nexec {unprivileged} prlimit --nofile=600 {real} "$@"\n')
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.setattr("agent.network.proxy.haproxy.connections_max", lambda: 100)
+
+    async def story(bench: Bench) -> None:
+        await bench.proxy.put(bench.layout(*range(1, 201)))
+        assert await patiently(bench.answers)
+
+    with_bench(tmp_path / "proxy", story)
