@@ -9,6 +9,7 @@ network with; the default networks of all apps count as one.
 import ipaddress
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import product
 from typing import Final
 
 from agent.network.dns_packet import Answer, Code, Kind, Question, Service
@@ -27,6 +28,7 @@ _REPLICA_END: Final = re.compile(r"([^.]+)-(\d{1,9})([.].+)?")
 """Another form of a replica's name, common in member lists: `db-1`."""
 _CONTAINER: Final = re.compile(r"[-_](.+)[-_]\d{1,9}")
 """What Docker Compose puts after the name of a project to name a container: `-db-1`, `_db_1`."""
+_CONTAINER_END: Final = re.compile(r"(.+[-_])\d{1,9}")
 _TASKS: Final = "tasks."
 """The prefix that selects all containers of a service, ready or not."""
 _NUMBER: Final = re.compile(r"[0-9]{1,9}")
@@ -81,7 +83,12 @@ class Names:
         """The networks of names that a service does not have on all of its networks."""
         self._shared: dict[tuple[str, str, str], list[ServiceKey]] = {}
         """The services by environment, network shared by several apps, and name."""
+        self._containers: dict[tuple[str, str, str], list[ServiceKey]] = {}
+        """The same by the start of Compose's names for their containers: `blog-web-`."""
         for key, route in table.routes.items():
+            for network, mark in product(filter(_is_shared, route.networks), "-_"):
+                start = f"{key.app}{mark}{key.service}{mark}".lower()
+                self._containers.setdefault((key.environment, network, start), []).append(key)
             for name in dict.fromkeys((key.service, *route.names)):
                 if SLOT_IN_NAMES in name:
                     name = SLOT_IN_NAMES  # noqa: PLW2901 - each such name is found by that
@@ -132,6 +139,10 @@ class Names:
             for network in filter(_is_shared, self._networks(asker)):
                 found += self._find(self._shared, asker.environment, network, name, asker)
             found += self._find(self._services, asker.environment, app, rest, asker) if rest else ()
+        if not found and (container := _CONTAINER_END.fullmatch(name)):
+            for network in self._networks(asker):
+                keys = self._containers.get((asker.environment, network, container[1]), ())
+                found += (("", self._table.routes[key]) for key in keys)
         return (each for each in found if self._share(asker, each[1]))
 
     def _networks(self, service: ServiceKey) -> tuple[str, ...]:
