@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 
 from cli import engine
 from cli.docker_contexts import program_options
+from cli.image_choice import normal_name
 from cli.image_exclusions import exclude_clusters
 from cli.queries import Failed
 from cli.screen import note
@@ -97,8 +98,8 @@ def build_all(
     given_up: Event | None = None,
     made: Callable[[Job, str], None] = lambda _job, _identity: None,
 ) -> Mapping[str, str]:
-    """Build the images one after the other on the engine *at*; returns the identity of each by its
-    name, and tells *made* at once, because a later build may fail. Stops when *given_up* is set.
+    """Build the images one after the other on the engine *at*; returns their identities by all
+    full names, and tells *made* at once, because a later build may fail. Stops at *given_up*.
 
     Raises NotFound, InvalidInput, Unavailable, Failed.
     """
@@ -117,7 +118,8 @@ def build_all(
         made(job, identities[-1])
     for warning in overwritten(work, identities):
         note(warning)
-    return dict(zip((job.image for job in work), identities, strict=True))
+    built = zip(work, identities, strict=True)
+    return {normal_name(name): one for job, one in built for name in (job.image, *job.build.tags)}
 
 
 def overwritten(work: Sequence[Job], identities: Sequence[str]) -> Iterator[str]:

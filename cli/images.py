@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from threading import Event
 from typing import TYPE_CHECKING
@@ -65,8 +65,8 @@ class ImageOptions:
 class _Built:
     """The images that a command has built."""
 
-    identities: frozenset[str] = frozenset()
-    names: frozenset[str] = frozenset()
+    names: Mapping[str, str] = field(default_factory=dict)
+    """The ID of each, by its full names."""
     pushed: frozenset[str] = frozenset()
     """The part of the names that was pushed."""
 
@@ -143,7 +143,7 @@ def _build_and_push(
     if options.push and not work:
         note("warning: nothing is pushed: --push pushes only what --build builds")
     build.push_all(pushed, at, given_up)
-    return _Built(frozenset(built.values()), _names_of(work), _names_of(pushed))
+    return _Built(built, _names_of(pushed))
 
 
 def _names_of(work: Iterable[build.Job]) -> frozenset[str]:
@@ -306,7 +306,7 @@ class _Here:
 
     def is_final(self, question: ImageQuestion, pin: Pin) -> bool:
         """Whether the command asks for this very image, so that no registry may replace it."""
-        return self._is_required(question.image) or pin.digest in self._built.identities
+        return self._is_required(question.image) or pin.digest in self._built.names.values()
 
     def _is_required(self, image: str) -> bool:
         return self._from_here or normal_name(image) in self._built.names
@@ -333,8 +333,11 @@ class _Here:
     def _pin_local_image(self, question: ImageQuestion) -> Pin | None:
         image, platform, _ = question
         name = normal_name(image)
-        local = engine.image(self._at, with_tag(image))
-        if local is None:
+        # A command for another environment may have taken the name since the build.
+        built = self._built.names.get(name)
+        if (local := engine.image(self._at, built or with_tag(image))) is None:
+            if built:
+                raise NotFound(f"{image} was removed after its build", remedy="apply again")
             return None
         if platform and local.platform not in {"", platform}:
             if (place := self._build_places.get(question)) and name not in self._built.pushed:

@@ -48,7 +48,8 @@ class FakeEngine:
             self.looks_left -= 1
             if self.looks_left < 0:
                 return 500, b"it is stopping"
-        found = self.images.get(path.removeprefix("/images/").removesuffix("/json"))
+        name = path.removeprefix("/images/").removesuffix("/json")
+        found = ({one["Id"]: one for one in self.images.values()} | self.images).get(name)
         return (404, b"{}") if found is None else (200, json.dumps(found).encode())
 
 

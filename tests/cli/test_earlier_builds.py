@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+import cli.build
 from cli.build_records import BuildRecord, Purpose, read_records, remember
 from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
@@ -129,6 +130,30 @@ def test_a_saved_plan_takes_the_other_build_on_request(laptop: Laptop) -> None:
     built = laptop.build("staging")
     assert laptop.orbctl("plan", "-e", "prod", "--from-here", "-o", "saved.plan").exit_code == 0
     assert laptop.to_prod("saved.plan") == ([built], [])
+
+
+def test_a_parallel_build_that_takes_the_name_is_not_deployed(
+    laptop: Laptop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def build_elsewhere(*_: object) -> None:
+        laptop.engine.images["dangling"] = laptop.engine.images[IMAGE]
+        laptop.engine.add(IMAGE, b"the build for staging")
+
+    laptop.manifest(".")
+    built = laptop.engine.add(IMAGE, b"the build for prod")
+    monkeypatch.setattr(cli.build, "push_all", build_elsewhere)
+    assert laptop.to_prod("--build") == ([built], [])
+
+
+def test_no_other_image_stands_in_for_a_build_that_was_pruned(
+    laptop: Laptop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    laptop.manifest(".")
+    laptop.engine.add(IMAGE, b"the build for prod")
+    monkeypatch.setattr(cli.build, "push_all", lambda *_: laptop.engine.add(IMAGE, b"another"))
+    result = laptop.orbctl("apply", "-d", "--build", "-e", "prod")
+    error = [f"error: {IMAGE} was removed after its build", "  → apply again"]
+    assert (result.exit_code, result.stderr.splitlines()[-2:]) == (1, error)
 
 
 def test_the_command_for_a_saved_plan_can_be_pasted(laptop: Laptop) -> None:
