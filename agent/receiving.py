@@ -10,7 +10,7 @@ from agent.runtime.base import ImageStore, RuntimeFailure
 from orb.clock import Clock
 from orb.concurrency import run_until_first_ends
 from orb.image_archive import digests_in
-from orb.images import is_identity, received_name, short, with_tag
+from orb.images import is_identity, received_name, repository_of, short, with_tag
 from orb.logs import Logger
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
@@ -208,9 +208,10 @@ class Receiving:
 
     @property
     def name(self) -> str:
-        """The name of the image in this engine."""
+        """The name of the image in this engine. An ID in the manifest cannot become a tag."""
         wanted = self.wanted_as
-        return with_tag(self._image) if is_identity(wanted) else received_name(wanted)
+        has_tag = is_identity(wanted) and repository_of(self._image) != "sha256"
+        return with_tag(self._image) if has_tag else received_name(wanted)
 
     @property
     def received(self) -> int:

@@ -23,7 +23,7 @@ from agent.streams import Streams
 from orb.clock import SystemClock
 from orb.ids import Millis
 from orb.image_archive import sha256
-from orb.images import Login
+from orb.images import Login, received_name
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 from orb.work import Assignment
@@ -62,8 +62,8 @@ class Bench:
     def stream(self) -> FakeExchange[types_pb2.ImageWord, types_pb2.ImagePart]:
         return FakeExchange()
 
-    async def receive(self, exchange: FakeExchange, pin: str = PIN) -> None:  # type: ignore[type-arg]
-        start = pb.StartReceiveImage(stream=1, pin=pin, image="app:v1")
+    async def receive(self, exchange: FakeExchange, pin: str = PIN, image: str = "app:v1") -> None:  # type: ignore[type-arg]
+        start = pb.StartReceiveImage(stream=1, pin=pin, image=image)
         setattr(start, "from", "n1")
         await receive_image(self.images, exchange, start, SystemClock())
 
@@ -137,6 +137,20 @@ def test_a_task_waits_for_an_image_from_another_node_and_says_so(tmp_path: Path)
         assert bench.store.names == {"app:v1": PIN}
         assert bench.said == ["waiting for the image app:v1 from another node"]
         assert bench.partials.size(PIN) == 0
+
+    with_bench(tmp_path, story)
+
+
+@pytest.mark.parametrize("image", [PIN, PIN[:19]])
+def test_an_image_that_the_manifest_names_by_its_id_gets_a_tag_that_engines_accept(
+    tmp_path: Path, image: str
+) -> None:
+    async def story(bench: Bench) -> None:
+        exchange = bench.stream()
+        for part in (ABOUT, head(), chunk(ARCHIVE), end(), None):
+            exchange.said.put_nowait(part)
+        await bench.receive(exchange, image=image)
+        assert bench.store.names == {received_name(PIN): PIN}
 
     with_bench(tmp_path, story)
 
