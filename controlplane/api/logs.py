@@ -174,7 +174,9 @@ class LogReader:
         except (Unavailable, _Refused) as error:
             is_first, reader.error = reader.error is None, error
             runs_on = self._request.follow and await self._runs(reader.task)
-            if runs_on and isinstance(error, _Refused) and not reader.last:
+            # One task without output, as with the log driver `none`, does not end the others.
+            all_refuse = all(isinstance(one.error, _Refused) for one in self._readers.values())
+            if runs_on and all_refuse and not reader.last:
                 raise
             if is_first and runs_on:
                 await reader.source.put(self._word(reader.task, error.message))
@@ -210,7 +212,8 @@ class LogReader:
             task.node, self._wish(reader, from_start=from_start)
         ) as relay:
             async for chunk in relay.incoming.read():
-                reader.error = None
+                if not chunk.error:
+                    reader.error = None
                 for line in _lines(task, chunk):
                     is_older = broke_off_at is not None and line.time < broke_off_at
                     if not is_older and reader.received.is_new((line.stream, line.text), line.time):

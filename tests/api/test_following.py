@@ -68,7 +68,7 @@ class Agents:
         pipe.end(lost(node))
 
 
-async def followed(agents: Agents, seconds: float) -> list[LogLine]:
+async def followed(agents: "Agents | Written", seconds: float) -> list[LogLine]:
     lines: list[LogLine] = []
 
     async def write(line: LogLine) -> None:
@@ -233,6 +233,19 @@ def test_what_others_wrote_is_shown_before_the_error() -> None:
         ["4", "4"],
         "the output of web/1: too many streams",
     )
+
+
+def test_a_task_whose_output_cannot_be_read_does_not_end_the_following_of_others() -> None:
+    tasks = a_task(3, node="n1"), a_task(4, "web/2", node="n1")
+
+    lines = run(followed(Written(*tasks, refused={3}), 30))
+
+    assert sorted((line.stream, line.text) for line in lines) == [
+        ("orb", "the output of web/1: too many streams"),
+        ("stdout", "4"),
+        ("stdout", "4"),
+    ]
+    assert read(Written(*tasks, refused={3, 4}), follow=True)[1].endswith("too many streams")
 
 
 def test_nobody_misses_the_output_of_earlier_tasks_that_is_gone() -> None:
