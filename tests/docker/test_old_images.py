@@ -11,6 +11,7 @@ import pytest
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import NEWEST, Images
+from orb.images import received_name
 from orb.spec import ContainerSpec, TaskSpec
 from tests.docker.conftest import IMAGE
 from tests.docker.test_docker_runtime import HOST
@@ -49,6 +50,19 @@ async def test_an_image_goes_unless_it_is_used_or_has_another_name(
 
     assert await images.remove(found.id, f"{image.partition(':')[0]}:mine")
     assert not await images.remove(found.id, image)
+
+
+async def test_an_image_that_releases_name_by_its_id_outlives_its_digest_in_a_registry(
+    engine: docker.DockerClient, image: str
+) -> None:
+    images, found = Images(Engine(HOST)), engine.images.get(image)
+    pin = f"{image.partition(':')[0]}@sha256:{'d' * 64}"
+    await images.tag(found.id, received_name(pin))
+    engine.images.remove(image)  # a later build has taken the name
+
+    assert not await images.remove(pin, received_name(pin))
+    found.reload()
+    assert found.tags == [f"{image}{NEWEST}"]
 
 
 @pytest.mark.parametrize("failures", [1, 3])

@@ -250,7 +250,7 @@ class Images:
         made = {"ancestor": identity}
         if await self._engine.read(api.containers, all=True, limit=1, filters=made):
             raise RuntimeFailure("a container is made of it")
-        ours = [tag for tag in tags if _is_ours(tag) or tag == name]
+        ours = [tag for tag in tags if _is_ours(tag, pin) or tag == name]
         if len(ours) == len(tags):
             ours += found.get("RepoDigests") or ()
             ours = ours or [identity]
@@ -370,8 +370,11 @@ def error_in(step: Mapping[str, Any]) -> str:
     return str(said or step.get("error") or ("" if detail is None else "unknown error"))
 
 
-def _is_ours(tag: str) -> bool:
-    return tag.endswith((NEWEST, BEFORE, EARLIER)) or tag.rpartition(":")[2].startswith(RECEIVED)
+def _is_ours(tag: str, pin: str) -> bool:
+    """Whether Orb has given the tag for that pin. One image may be an old digest of a registry and
+    also the ID that `undo` needs."""
+    protects = is_identity(pin) and tag.endswith((NEWEST, BEFORE, EARLIER))
+    return protects or tag.rpartition(":")[2].startswith(RECEIVED)
 
 
 def _layers(found: Mapping[str, Any]) -> Sequence[str]:
