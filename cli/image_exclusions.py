@@ -38,7 +38,7 @@ def _exclude(cluster: PurePath, keys: Iterable[PurePath], file: Path) -> None:
     path = cluster.as_posix()
     try:
         text = file.read_bytes().decode(errors="replace") if file.exists() else ""
-        if _is_excluded(cluster, keys, text.splitlines()):
+        if not (path := _missing_line(cluster, keys, text.splitlines())):
             return
         with file.open("a", encoding="utf-8") as output:
             output.write("\n" * (text[-1:] not in {"", "\n"}) + f"{path}\n")
@@ -50,20 +50,28 @@ def _exclude(cluster: PurePath, keys: Iterable[PurePath], file: Path) -> None:
     note(f"{file}: added {path}, so that images do not contain the keys of the local cluster")
 
 
-def _is_excluded(cluster: PurePath, keys: Iterable[PurePath], lines: Iterable[str]) -> bool:
-    """Whether a line surely excludes the cluster or a folder above it, and no later one may bring
-    back a key. For Docker, `*` matches no slash."""
+def _missing_line(cluster: PurePath, keys: Iterable[PurePath], lines: Iterable[str]) -> str:
+    """The line to add; none if one surely excludes the cluster or a folder above it, and no later
+    one may bring back a key. For Docker, `*` matches no slash.
+
+    Within a folder that was excluded before, newer builders ignore another line for that
+    folder: only one for its content takes back an exception.
+    """
     folders = [each.as_posix() for each in (cluster, *cluster.parents) if each.name]
     to_keys = {each.as_posix() for key in keys for each in (key, *key.parents) if each.name}
-    is_excluded = False
+    content = f"{cluster.as_posix()}/**"
+    is_excluded = has_exception = False
     for line in map(str.strip, lines):
         pattern = line.removeprefix("!").lstrip().removeprefix("./").strip("/").removesuffix("/**")
         if line.startswith("!"):
-            is_excluded &= not any(
-                fnmatchcase(path, pattern.replace("**/", "*")) for path in to_keys
-            )
+            if any(fnmatchcase(path, pattern.replace("**/", "*")) for path in to_keys):
+                is_excluded, has_exception = False, has_exception or is_excluded
+        elif has_exception:
+            is_excluded |= line == content
         else:
             pattern = pattern.removeprefix("**/")
             alike = (folder for folder in folders if folder.count("/") == pattern.count("/"))
             is_excluded |= any(fnmatchcase(folder, pattern) for folder in alike)
-    return is_excluded
+    if is_excluded:
+        return ""
+    return content if has_exception else cluster.as_posix()
