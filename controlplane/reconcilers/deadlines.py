@@ -57,7 +57,7 @@ def overdue(
     leads_ms = survey.now - survey.view.leading_since
     if survey.now - last <= least or leads_ms < min(least, NEW_LEADER_WAITS_MS):
         return None
-    excused = _excused(survey, late)
+    excused = _excused(survey, services, late)
     stuck = [service for service in late if service.key not in excused]
     if not stuck:
         return None
@@ -70,10 +70,34 @@ def overdue(
     return next((service for service in stuck if service.key not in waiting), None)
 
 
-def _excused(survey: Survey, late: Sequence[Service]) -> dict[ServiceKey, None]:
+def _excused(
+    survey: Survey, services: Sequence[Service], late: Sequence[Service]
+) -> dict[ServiceKey, None]:
     """The late services that are slow for a good reason, and those that depend on them."""
-    slow = [service for service in late if _may_be_slow(survey, service)]
+    until = max(_keeps_open_until(survey, service) for service in services)
+    slow = [one for one in late if _may_be_slow(survey, one) or _recovers(survey, one, until)]
     return _with_dependents(survey, late, slow)
+
+
+def _keeps_open_until(survey: Survey, service: Service) -> Millis:
+    """Until when the release waits for its work, or for the end of a step; 0 if it does not."""
+    is_at_step = is_in_steps(service) and service.rollout.reached_at is not None
+    is_busy = is_at_step or is_at_work(survey, service)
+    return survey.now if is_busy else result_awaited_until(survey, service)
+
+
+def _recovers(survey: Survey, service: Service, until: Millis) -> bool:
+    """Whether it was updated, and a replica has only had trouble since. Others have kept the
+    release open *until* then, which must not use up the deadline of this one."""
+    began = survey.now - allowed_ms(service)
+    if not until or until < began or not survey.unsettled.get(service.key):
+        return False
+    new = [task for task in _tasks(survey, service) if task.revision == service.revision]
+    return any(task.served_since for task in new) and all(
+        task.revision == service.revision and (task.served_since or task.created_at >= began)
+        for task in _tasks(survey, service)
+        if task.wanted
+    )
 
 
 def _with_dependents(

@@ -8,10 +8,10 @@ from controlplane.state.commands import Report
 from controlplane.state.tables import Task
 from orb.ids import Millis
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import Condition, Dependency, RestartCondition, RestartPolicy
+from orb.spec import Condition, Dependency, Mode, RestartCondition, RestartPolicy, ServiceSpec
 from orb.traffic import RolloutSpec
 from tests.factories import a_service_spec, a_task_spec
-from tests.reconcilers.settling import Toy
+from tests.reconcilers.settling import Toy, failed
 
 ONCE = RestartPolicy(condition=RestartCondition.NONE)
 MIGRATE = a_service_spec("migrate", replicas=1, restart=ONCE, task=a_task_spec(ports=()))
@@ -67,3 +67,57 @@ def test_such_a_release_is_done_at_the_deadline_and_lets_the_migration_run() -> 
     running = cluster.living()
     cluster.run(9 * 60, 20_000)
     assert (cluster.release(), cluster.living()) == ((2, ReleaseStatus.DONE, ""), running)
+
+
+HOUR = RolloutSpec(deadline_ms=Millis(3_600_000))
+SLOW = {
+    "migration": replace(MIGRATE, rollout=HOUR),
+    "job": replace(MIGRATE, mode=Mode.REPLICATED_JOB),
+    "approval": replace(
+        a_service_spec("canary", replicas=2, task=a_task_spec(ports=())),
+        rollout=RolloutSpec(steps=(50, 100), approve=True),
+    ),
+}
+
+
+def a_late_crash(slow: ServiceSpec, start_ms: int) -> Toy:
+    """A cluster whose release has waited for *slow* for 15 minutes, when a replica of another
+    updated service crashes. Its next task needs *start_ms* to become ready."""
+    crashed: list[Task] = []
+
+    def behaves(task: Task) -> Report | None:
+        if task.replica.service == "migrate" and task.revision != 2:
+            return Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+        if task in crashed:
+            return failed(task)
+        if not crashed or task.replica.service != "api":
+            return None
+        is_ready = task.ready or cluster.now - task.created_at >= start_ms
+        return Report(task=task.id, state=TaskState.RUNNING, ready=is_ready)
+
+    cluster = Toy(nodes=2, behaviour=behaves)
+    web = a_service_spec(depends_on=AFTER if slow.name == "migrate" else ())
+    changing = (slow, a_service_spec("api", replicas=2, task=a_task_spec(ports=())))
+    cluster.apply_app(web, *changing)
+    cluster.run(10)
+    new = a_task_spec(image="app:v2", ports=())
+    cluster.apply_app(web, *(replace(one, task=new) for one in changing))
+    cluster.run(30)
+    cluster.run(15 * 60, 30_000)
+    crashed += [t for t in cluster.state.tasks.values() if t.wanted and t.replica.name == "api/1"]
+    cluster.run(20)
+    return cluster
+
+
+@pytest.mark.parametrize("slow", SLOW)
+def test_the_wait_for_one_service_does_not_use_up_the_deadline_of_another(slow: str) -> None:
+    cluster = a_late_crash(SLOW[slow], start_ms=3_000)
+    assert cluster.release() == (2, ReleaseStatus.ROLLING, "")
+
+
+def test_a_replica_that_does_not_return_meanwhile_fails_the_release_at_its_deadline() -> None:
+    cluster = a_late_crash(SLOW["job"], start_ms=3_600_000)
+    cluster.run(9 * 60, 30_000)
+    assert cluster.release()[0] == 2
+    cluster.run(2 * 60, 30_000)
+    assert cluster.release()[0] == 3
