@@ -29,7 +29,6 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import watch_ms
 from controlplane.scheduler.affinity import tasks_joining
 from controlplane.state.former_revisions import earlier_spec
-from controlplane.state.lost_work import is_awaited
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import arrivals, missing_sidecar
 from controlplane.state.tables import Release, Service, Task
@@ -182,7 +181,7 @@ def is_at_work(survey: Survey, service: Service) -> bool:
 
 def _is_awaited_at_work(survey: Survey, service: Service) -> bool:
     """Whether others wait for it to complete. It counts as ready meanwhile, and so is not late."""
-    return is_awaited(survey.state, service) and _runs(survey, service)
+    return service.key in survey.awaited and _runs(survey, service)
 
 
 def result_awaited_until(survey: Survey, service: Service) -> Millis:

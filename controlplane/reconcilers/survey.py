@@ -31,7 +31,7 @@ from controlplane.state.view import View
 from orb.colocation import joined_by
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
-from orb.spec import TaskSpec
+from orb.spec import Condition, TaskSpec
 
 NO_NODE_MS: Final = Millis(10_000)
 """How long a task may wait for a node before releases no longer wait for its replica."""
@@ -113,6 +113,16 @@ class Survey(TaskSurvey):
                 ]
         places = chain.from_iterable(found.values())
         return [task for each in places for task in leaving(state, each, self.keeps, self.now)]
+
+    @cached_property
+    def awaited(self) -> Collection[ServiceKey]:
+        """The services that others wait for to complete."""
+        return {
+            ServiceKey(*service.key.owner, each.service): None
+            for service in self.state.services.values()
+            for each in service.spec.depends_on
+            if each.condition is Condition.COMPLETED
+        }
 
     @cached_property
     def drains(self) -> bool:
