@@ -95,7 +95,7 @@ class Setting:
 def config_text(layout: Layout, setting: Setting) -> str:
     """The complete configuration file."""
     held = list(layout.backends.values()) if setting.can_hold else []
-    lines = [*_global(setting, layout.pool), *(hold.loaded(setting.limits) if held else ())]
+    lines = [*_global(setting, layout), *(hold.loaded(setting.limits) if held else ())]
     lines += [*_defaults(setting, layout.network), *hold.NAMED, *_IDLE]
     for frontend in layout.frontends:
         lines += _frontend(frontend, layout, setting)
@@ -157,15 +157,19 @@ def binds_of(text: str) -> frozenset[Place]:
 _SERVER_LINES: Final = ("    server ", "    default-server ")
 
 
-def _global(setting: Setting, pool: str) -> Iterator[str]:
+def _global(setting: Setting, layout: Layout) -> Iterator[str]:
     yield "# Made by the Orb agent from the routes of the cluster; changes are overwritten."
-    if pool:  # set here because a change of the keyword needs a reload: see `shape_of`
-        yield f"# {pool} keeps connections apart."
+    if layout.pool:  # set here because a change of the keyword needs a reload: see `shape_of`
+        yield f"# {layout.pool} keeps connections apart."
     yield "global"
     yield f"    maxconn {setting.connections_max}"
     # HAProxy counts a file for each port and for the check of each server. It would refuse to run
     # if it may not raise its limit that far, although checks need theirs only for a moment.
-    yield "    no strict-limits"
+    # Ports keep theirs: those beyond the spare third of the files would starve connections.
+    ports = sum(len(frontend.binds) for frontend in layout.frontends)
+    ports += sum(len(entrance.binds) for entrance in layout.entrances)
+    if ports <= setting.connections_max:
+        yield "    no strict-limits"
     yield f"    mworker-max-reloads {KEPT_RELOADS_MAX}"
     yield f"    stats socket unix@{EXPOSED} mode 600 level user expose-fd listeners"
     yield "    noreuseport"

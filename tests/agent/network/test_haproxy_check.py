@@ -2,12 +2,17 @@
 
 import asyncio
 import os
+from ipaddress import IPv4Address
 from pathlib import Path
 
 import pytest
 
+from agent.network.base import ProxyFailure
+from agent.network.layout import Machine, layout_of
 from agent.network.proxy.process import HaproxyProcess, state_of
-from tests.agent.network.proxy_bench import Bench, needs_haproxy, with_bench
+from orb.routes import Listen
+from tests.agent.network.builders import a_route, a_table, a_target
+from tests.agent.network.proxy_bench import HERE, Bench, needs_haproxy, with_bench
 from tests.cluster.harness import patiently
 
 
@@ -30,11 +35,9 @@ async def test_a_check_that_is_cancelled_leaves_no_process(
     assert (checking.cancelled(), state_of(process)) == (True, "")
 
 
-@pytest.mark.slow
-@needs_haproxy
-def test_a_proxy_runs_with_more_servers_than_its_limit_of_files_could_check_at_once(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+def few_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """HAProxy has 600 open files, and cannot raise that limit."""
     program = tmp_path / "haproxy"
     unprivileged = "setpriv --bounding-set -sys_resource" if os.geteuid() == 0 else ""
     real = HaproxyProcess(tmp_path).program
@@ -43,8 +46,32 @@ def test_a_proxy_runs_with_more_servers_than_its_limit_of_files_could_check_at_o
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setattr("agent.network.proxy.haproxy.connections_max", lambda: 100)
 
+
+@pytest.mark.slow
+@needs_haproxy
+@pytest.mark.usefixtures("few_files")
+def test_a_proxy_runs_with_more_servers_than_its_limit_of_files_could_check_at_once(
+    tmp_path: Path,
+) -> None:
     async def story(bench: Bench) -> None:
         await bench.proxy.put(bench.layout(*range(1, 201)))
         assert await patiently(bench.answers)
+
+    with_bench(tmp_path / "proxy", story)
+
+
+@pytest.mark.slow
+@needs_haproxy
+@pytest.mark.usefixtures("few_files")
+def test_a_proxy_refuses_ports_that_would_leave_no_files_for_connections(tmp_path: Path) -> None:
+    async def story(bench: Bench) -> None:
+        await bench.proxy.put(bench.layout(1))
+        before = bench.proxy.listens()
+        listens = [Listen(target=80, published=bench.port)]
+        route = a_route("web", a_target(1, bench.target, address=HERE), listens=listens)
+        addresses = tuple(str(IPv4Address(HERE) + number) for number in range(550))
+        with pytest.raises(ProxyFailure, match="FD limit"):
+            await bench.proxy.put(layout_of(a_table(route), Machine(addresses=addresses)))
+        assert (bench.proxy.listens(), await patiently(bench.answers)) == (before, True)
 
     with_bench(tmp_path / "proxy", story)
