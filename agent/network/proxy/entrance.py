@@ -52,7 +52,8 @@ def rules(entrance: Entrance, balancers: tuple[str, ...]) -> Iterator[str]:
         )
     # A task that accepted an upgrade to HTTP/2 would get all later requests of the connection,
     # whatever their host and path. Newer versions of HAProxy remove this offer themselves.
-    yield "    http-request del-header Upgrade if { req.hdr(Upgrade) -i -m beg h2 }"
+    # The whole line is searched: after a quotation mark HAProxy sees no commas, but tasks do.
+    yield "    http-request del-header Upgrade if { req.fhdr(Upgrade) -i -m reg (^|[^a-z0-9])h2 }"
     yield "    http-request set-var(txn.path) path"
     yield from _chosen(entrance, choices(entrance).name, "to")
     if not entrance.is_tls:

@@ -91,9 +91,9 @@ def test_no_task_takes_over_a_connection_by_an_upgrade_to_http2(tmp_path: Path) 
             await bench.proxy.put(layout_of(a_table(route), Machine(addresses=(ADDRESS,))))
             answers = [
                 await ask("example.com", "/", "Connection: Upgrade", f"Upgrade: {offer}")
-                for offer in ("h2c", "H2C", "other")
+                for offer in ("h2c", "H2C", '"x, h2c', "ssh2")
             ]
-        assert answers == [("200", ""), ("200", ""), ("200", "other")]
+        assert answers == [("200", ""), ("200", ""), ("200", ""), ("200", "ssh2")]
 
     with_bench(tmp_path, story)
 
