@@ -10,7 +10,7 @@ import grpc
 from google.protobuf.message import Message
 
 from agent.last_certificate import LastCertificate, Pair
-from orb.certificate_files import owner_of
+from orb.certificate_files import owner_of, read_pem
 from orb.errors import InvalidInput
 from orb.logs import Logger
 from orb.tls import TO_SERVERS, Credentials, peer_contexts
@@ -231,8 +231,8 @@ class _OwnCertificate:
 
     def _read(self) -> _Certificate:
         files = self._credentials
-        pair = Pair(files.key.read_bytes(), files.certificate.read_bytes())
-        return _Certificate(files.ca.read_bytes(), pair)
+        pair = Pair(read_pem(files.key), read_pem(files.certificate))
+        return _Certificate(read_pem(files.ca), pair)
 
 
 class GrpcLink:

@@ -20,6 +20,7 @@ from cli.processes import age_s
 from cli.queries import Unreachable, Unsupported
 from cli.screen import note
 from orb import errors
+from orb.certificate_files import read_pem
 from orb.clock import Clock, SystemClock
 from orb.errors import NoQuorum, NotFound, OrbError, Unavailable, Unknown
 from orb.tls import TO_SERVERS, Credentials
@@ -377,7 +378,7 @@ def _channel_credentials(context: Context) -> grpc.ChannelCredentials:
     except NotFound as error:
         raise NotFound(error.message, remedy=_remedy_without_certificates(context)) from None
     return grpc.ssl_channel_credentials(
-        root_certificates=credentials.ca.read_bytes(),
-        private_key=credentials.key.read_bytes(),
-        certificate_chain=credentials.certificate.read_bytes(),
+        root_certificates=read_pem(credentials.ca),
+        private_key=read_pem(credentials.key),
+        certificate_chain=read_pem(credentials.certificate),
     )

@@ -4,7 +4,7 @@ import ssl
 from collections.abc import Callable
 from typing import NamedTuple
 
-from orb.certificate_files import owner_of
+from orb.certificate_files import owner_of, read_pem
 from orb.clock import Clock
 from orb.errors import InvalidInput, OrbError
 from orb.logs import Logger
@@ -81,4 +81,4 @@ class OwnCertificate:
 
     def _read(self) -> Shown:
         files = self._credentials
-        return Shown(files.key.read_bytes(), files.certificate.read_bytes(), files.ca.read_bytes())
+        return Shown(read_pem(files.key), read_pem(files.certificate), read_pem(files.ca))

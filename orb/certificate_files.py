@@ -4,6 +4,7 @@ Like `orb.tls`, it wraps the cryptography library.
 """
 
 import os
+from codecs import BOM_UTF8
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -12,6 +13,12 @@ from orb.errors import InvalidInput
 if TYPE_CHECKING:
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric import ec
+
+
+def read_pem(path: Path) -> bytes:
+    """A file for gRPC, which unlike OpenSSL refuses the byte order mark that some editors write.
+    Raises OSError."""
+    return path.read_bytes().removeprefix(BOM_UTF8)
 
 
 def read_certificate(path: Path) -> "x509.Certificate":

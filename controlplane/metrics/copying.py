@@ -8,6 +8,7 @@ import grpc
 
 from controlplane.metrics.database import KEPT_S, Moment, Table
 from controlplane.metrics.store import Store
+from orb.certificate_files import read_pem
 from orb.clock import Clock
 from orb.errors import Unavailable
 from orb.tls import TO_SERVERS, Credentials
@@ -54,9 +55,9 @@ def ask_with(credentials: Credentials) -> Ask:
 def channel_to(address: str, credentials: Credentials) -> grpc.aio.Channel:
     """A connection to another server, with the newest certificate. Raises OSError."""
     tls = grpc.ssl_channel_credentials(
-        root_certificates=credentials.ca.read_bytes(),
-        private_key=credentials.key.read_bytes(),
-        certificate_chain=credentials.certificate.read_bytes(),
+        root_certificates=read_pem(credentials.ca),
+        private_key=read_pem(credentials.key),
+        certificate_chain=read_pem(credentials.certificate),
     )
     return grpc.aio.secure_channel(address, tls, options=_OPTIONS)
 

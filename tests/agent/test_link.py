@@ -313,6 +313,20 @@ def test_each_file_may_also_have_the_other_half_of_a_former_pair(tmp_path: Path,
     with_server(tmp_path, session, story)
 
 
+@pytest.mark.parametrize("name", ["key.pem", "cert.pem"])
+def test_a_file_may_begin_with_a_byte_order_mark(tmp_path: Path, name: str) -> None:
+    async def session(_requests: AsyncIterator[pb.AgentMessage], context: Context) -> None:
+        await context.write(WHOLE)
+
+    async def story(address: str, folder: Path, _servicer: Servicer) -> None:
+        (folder / name).write_text((folder / name).read_text(), encoding="utf-8-sig")
+        link = dial_with(folder, "n1")(address)
+        assert await link.session().receive() == WHOLE
+        await link.close()
+
+    with_server(tmp_path, session, story)
+
+
 def test_a_missing_certificate_is_named(tmp_path: Path) -> None:
     with pytest.raises(NotFound, match=r"ca\.pem"):
         dial_with(tmp_path)("127.0.0.1:9")
