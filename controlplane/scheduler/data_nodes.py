@@ -8,6 +8,7 @@ from controlplane.state.former_folders import covered
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.left_data import node_with_external, unnamed_left
 from controlplane.state.tables import State, Task
+from orb.colocation import joined_by
 from orb.ids import NodeName, ReplicaKey
 from orb.lifecycle import Availability, NodeStatus
 
@@ -103,11 +104,15 @@ def has_its_data(state: State, task: Task) -> bool:
 
 
 def shares_nothing_yet(state: State, task: Task) -> bool:
-    """Whether only a volume ties its service to others, and the task is older and has no data."""
+    """Whether only a volume ties its service to others, and the task is older and has no data.
+    Older tasks of those others may still be its sidecars."""
     key, ties = task.replica, state.ties[task.replica.owner.owner]
     if task.revision == state.services[key.owner].revision or homes.ties_to_node(state, task):
         return False
-    return key.service not in ties.follows and key.service not in ties.followers
+    if key.service in ties.follows or key.service in ties.followers:
+        return False
+    others = (one for other in colocation.group(state, key) for one in state.tasks_in(other))
+    return all(key.service not in joined_by(state.spec_of(one).container) for one in others)
 
 
 def counterparts(state: State, key: ReplicaKey) -> list[ReplicaKey]:
