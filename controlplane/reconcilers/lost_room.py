@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.reconcilers.dependencies import starts_no_tasks
-from controlplane.reconcilers.fitting import allowed_nodes, would_fit
+from controlplane.reconcilers.fitting import would_fit
 from controlplane.reconcilers.replica_tasks import (
     Place,
     came_since,
@@ -18,10 +18,10 @@ from controlplane.reconcilers.replica_tasks import (
     next_try_at,
 )
 from controlplane.reconcilers.returning import cannot_start, has_finished_with, was_scaled_away
-from controlplane.reconcilers.successor import Planned
+from controlplane.reconcilers.successor import Planned, Successor
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
-from controlplane.state import bound_paths, colocation
+from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.records import Cause
@@ -31,22 +31,20 @@ from orb.spec import TaskSpec
 
 WAITS_MS: Final = Millis(3_000)
 """How long the new task may look for a node first."""
+_Known = dict[tuple[int, NodeName | None], bool]
+"""Whether the tasks of a service fit, by revision and only allowed node."""
 
 
 def lost_room(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     """Replace each such waiting task with one of the old version, if only that fits."""
     state = survey.state
     for key, places in survey.kept.items():
-        known: dict[NodeName | None, bool] = {}
+        known: _Known = {}
         for place in places if state.services[key].stops_first else ():
             old = _as_before(survey, place)
             if old is None or _waits_for_leader(state, place.replica.key):
                 continue
-            spec = place.service.spec.task
-            home = place.replica.home or bound_paths.own_node(state, place.replica.key, spec)
-            if home not in known or key.owner in state.ties or _had_data(state, old):
-                known[home] = _fits(survey, old) and not _fits(survey, place)
-            if known[home]:
+            if _fits(survey, old, known) and not _fits(survey, place, known):
                 waiting = tuple(task.id for task in place.wanted)
                 yield StopTasks(tasks=waiting, reason="no node takes it: the old version returns")
                 yield creation(old, Cause.UPDATE, f"stays at release {old.revision}")
@@ -78,11 +76,6 @@ def _as_before(survey: Survey, place: Place) -> Place | None:
     return old if may_start else None
 
 
-def _had_data(state: State, old: Place) -> bool:
-    """Whether the older revision has volumes: each replica may have these on another node."""
-    return bool(state.specs[old.service.key, old.revision].local_volumes)
-
-
 def _has_only_looked(place: Place, task: Task) -> bool:
     """Whether the task has never run, on a node that lacks a bound path."""
     facts = (task.started_at, task.exit_code, task.served_since)
@@ -95,13 +88,17 @@ def _waits_for_leader(state: State, key: ReplicaKey) -> bool:
     return not all(any(task.wanted and task.node for task in tasks) for tasks in leaders)
 
 
-def _fits(survey: Survey, place: Place) -> bool:
+def _fits(survey: Survey, place: Place, known: _Known) -> bool:
     """Whether a node would take its next task, with those that must return beside it."""
-    unit = list(_returning_with(survey.state, place.replica.key))
-    return any(
-        would_fit(survey, place, place.revision, node, (), *(Planned(node.name, *u) for u in unit))
-        for node in allowed_nodes(survey, place)
-    )
+    key, revision = place.replica.key, place.revision
+    new = Successor(survey, place, revision, {})
+    if (revision, new.only_node) not in known or key.owner.owner in survey.state.ties:
+        unit = list(_returning_with(survey.state, key))
+        known[revision, new.only_node] = any(
+            would_fit(survey, place, revision, node, (), *(Planned(node.name, *u) for u in unit))
+            for node in new.nodes
+        )
+    return known[revision, new.only_node]
 
 
 def _returning_with(state: State, key: ReplicaKey) -> Iterator[tuple[ReplicaKey, TaskSpec]]:

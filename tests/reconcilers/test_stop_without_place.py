@@ -4,9 +4,12 @@ from dataclasses import replace
 
 from controlplane.api.describe import describe
 from controlplane.api.names import Asked
-from orb.spec import ServiceSpec, UpdateConfig, UpdateOrder
+from controlplane.reconcilers.lost_room import WAITS_MS
+from orb.ids import Millis
+from orb.spec import Dependency, ServiceSpec, UpdateConfig, UpdateOrder
 from tests.api.looks import a_look
 from tests.factories import a_volume
+from tests.reconcilers.test_cost_of_releases import calls_of_a_pass
 from tests.reconcilers.test_joiners import Real, breaks, newest
 from tests.reconcilers.test_move_to_named_volume import side
 from tests.reconcilers.test_new_sharers import running
@@ -75,3 +78,34 @@ def test_describe_tells_why_the_old_task_stays() -> None:
         "old job/1 stays: n3 has too little room left; make a place for all of them on one node, "
         "or use a volume that all nodes reach, such as NFS, or a volume for each"
     )
+
+
+def test_a_crashed_replica_returns_to_the_data_of_its_old_sidecar() -> None:
+    api = service("api", cpus=1)
+    toy = running(api, service("web", cpus=1), side(a_volume("y")))
+    sharers = (service(name, "y", cpus=1) for name in ("web", "side"))
+    waiting = (replace(one, depends_on=(Dependency(service="api"),)) for one in sharers)
+    toy.apply_app(on("n9", api), *waiting)
+    toy.behaviour = breaks(newest(toy, "web/1").id)
+    toy.run(30)
+    assert toy.living()[2:] == ["side/1@n1 r1 RUNNING", "web/1@n1 r1 RUNNING"]
+
+
+def test_replicas_that_return_to_their_data_do_not_each_search_all_nodes() -> None:
+    def calls(nodes: int) -> int:
+        def web(volume: str) -> ServiceSpec:
+            at_once = UpdateConfig(parallelism=0)
+            return replace(service("web", volume), replicas=20, update=at_once)
+
+        toy = Real(nodes=nodes)
+        toy.apply_app(web("x"))
+        toy.run(10, step_ms=2_000)
+        toy.deaf = [f"n{nodes}"]
+        toy.apply_app(on(f"n{nodes}", web("y")))
+        toy.run(2, step_ms=2_000)
+        assert len(toy.state.unplaced) == 19
+        toy.now = Millis(toy.now + WAITS_MS)
+        toy.beat()
+        return calls_of_a_pass(toy)
+
+    assert calls(200) < 3 * calls(25)
