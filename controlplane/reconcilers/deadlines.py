@@ -93,7 +93,8 @@ def _recovers(survey: Survey, service: Service, until: Millis) -> bool:
         return False
     new = [task for task in _tasks(survey, service) if task.revision == service.revision]
     return any(task.served_since for task in new) and all(
-        task.revision == service.revision and (task.served_since or task.created_at >= began)
+        task.revision == service.revision
+        and (task.ready or (task.unready_since or task.created_at) >= began)
         for task in _tasks(survey, service)
         if task.wanted
     )

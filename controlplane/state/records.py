@@ -61,6 +61,8 @@ class Task:
     ready_since: Millis | None = None
     served_since: Millis | None = None
     """When it was ready for the first time."""
+    unready_since: Millis | None = None
+    """When it last stopped being ready without ending."""
     message: str = ""
     exit_code: int | None = None
     oom_killed: bool = False

@@ -26,6 +26,8 @@ from orb.lifecycle import TERMINAL, Actor, Desired, TaskState, may_move
 from orb.work import MESSAGE_CHARACTERS_MAX, Report
 
 STOPPED_SINCE_COPY: Final = "it was stopped before the servers were restored"
+UNREADY_RULES: Final = 3
+"""Since these rules, a task has the time at which it stopped being ready."""
 
 
 def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
@@ -66,6 +68,8 @@ def _store(state: State, stamp: Stamp, before: Task, after: Task, seen: Report) 
     """Store the changed task, and what it means for its replica."""
     if has_looked := replicas.has_only_looked(state, after, seen):
         after = changed(after, desired=Desired.STOP)  # so that no restart policy applies to it
+    if before.ready and not after.ready and not after.ended and state.rules >= UNREADY_RULES:
+        after = changed(after, unready_since=stamp.now)
     indexes.put_task(state, after)
     is_to_blame = not seen.unseen
     replicas.note(state, stamp, before, after, is_to_blame=is_to_blame, is_attempt=not has_looked)

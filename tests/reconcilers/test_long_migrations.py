@@ -121,3 +121,24 @@ def test_a_replica_that_does_not_return_meanwhile_fails_the_release_at_its_deadl
     assert cluster.release()[0] == 2
     cluster.run(2 * 60, 30_000)
     assert cluster.release()[0] == 3
+
+
+@pytest.mark.parametrize("slow", SLOW)
+def test_a_replica_that_stays_unready_meanwhile_fails_the_release_at_its_deadline(
+    slow: str,
+) -> None:
+    """A task whose port has closed is not replaced unless it has a health check."""
+    cluster = a_late_crash(SLOW[slow], start_ms=3_000)
+    cluster.run(15 * 60, 30_000)
+    before = cluster.behaviour
+
+    def closes_its_port(task: Task) -> Report | None:
+        if task.replica.service != "api" or task.revision != 2:
+            return before(task)
+        return Report(task=task.id, state=TaskState.RUNNING, ready=False)
+
+    cluster.behaviour = closes_its_port
+    cluster.run(9 * 60, 30_000)
+    assert cluster.release() == (2, ReleaseStatus.ROLLING, "")
+    cluster.run(2 * 60, 30_000)
+    assert cluster.release()[0] == 3
