@@ -89,7 +89,7 @@ def _recovers(survey: Survey, service: Service, until: Millis) -> bool:
     """Whether it was updated, and a replica has only had trouble since. Others have kept the
     release open *until* then, which must not use up the deadline of this one."""
     began = survey.now - allowed_ms(service)
-    if not until or until < began or not survey.unsettled.get(service.key):
+    if not until or until < began or is_in_steps(service) or not survey.unsettled.get(service.key):
         return False
     new = [task for task in _tasks(survey, service) if task.revision == service.revision]
     return any(task.served_since for task in new) and all(

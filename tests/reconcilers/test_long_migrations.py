@@ -12,6 +12,8 @@ from orb.spec import Condition, Dependency, Mode, RestartCondition, RestartPolic
 from orb.traffic import RolloutSpec
 from tests.factories import a_service_spec, a_task_spec
 from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.test_sidecars import WITH_DATA, vpn
+from tests.reconcilers.test_sidecars_in_steps import SHOP, Canary
 
 ONCE = RestartPolicy(condition=RestartCondition.NONE)
 MIGRATE = a_service_spec("migrate", replicas=1, restart=ONCE, task=a_task_spec(ports=()))
@@ -142,3 +144,15 @@ def test_a_replica_that_stays_unready_meanwhile_fails_the_release_at_its_deadlin
     assert cluster.release() == (2, ReleaseStatus.ROLLING, "")
     cluster.run(2 * 60, 30_000)
     assert cluster.release()[0] == 3
+
+
+def test_a_step_whose_sidecar_is_never_ready_fails_although_a_job_runs() -> None:
+    cluster = Canary().begin(WITH_DATA, replicas=1)
+    cluster.side_is_stuck = True
+    cluster.behaviour = lambda t: None if t.replica.service == "migrate" else cluster.behave(t)
+    new = replace(vpn("vpn:v2"), replicas=1, rollout=RolloutSpec(steps=(100,)))
+    cluster.apply_app(new, cluster.side, SLOW["job"])
+    cluster.run(20, 1_000)
+    cluster.run(11 * 60, 30_000)
+    why = "side/1 is not ready beside the new vpn/1: no progress within the deadline"
+    assert cluster.state.releases[SHOP][2].message == why
