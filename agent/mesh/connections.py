@@ -11,7 +11,7 @@ answer tries again at the same address.
 
 import contextlib
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
@@ -89,17 +89,22 @@ class Stale:
 
 def stale(old: Plan, new: Plan) -> Iterator[Stale]:
     """The connections to forget when *new* replaces *old*."""
-    balanced = {service.address: _open(service) for service in new.services if service.by_kernel}
+    was_joined, joined = old.joined_here(), new.joined_here()
+    balanced = {one.address: _open(one, joined) for one in new.services if one.by_kernel}
     for service in old.services:
         if service.by_kernel:
-            now = balanced.get(service.address, frozenset())
-            yield from (Stale(service.address, task) for task in sorted(_open(service) - now))
+            gone = _open(service, was_joined) - balanced.get(service.address, frozenset())
+            yield from (Stale(service.address, task) for task in sorted(gone))
         elif service.address in balanced:
             yield Stale(service.address, service.address)  # connections to the proxy
 
 
-def _open(service: Service) -> frozenset[IPv4Address]:
-    return frozenset(backend.address for backend in service.backends if backend.weight)
+def _open(
+    service: Service, joined: Mapping[IPv4Address, Sequence[IPv4Address]]
+) -> frozenset[IPv4Address]:
+    """Where new connections go. UDP may go to any address of a task that is in *joined*."""
+    tasks = (backend.address for backend in service.backends if backend.weight)
+    return frozenset(at for task in tasks for at in joined.get(task, (task,)))
 
 
 async def forget(connections: Iterable[Stale], commands: Commands) -> None:

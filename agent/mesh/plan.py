@@ -154,6 +154,12 @@ class Plan:
         """Whether packets leave this machine through a network interface of the cluster."""
         return self.way is not Way.ROUTES and bool(self.peers)
 
+    def joined_here(self) -> dict[IPv4Address, tuple[IPv4Address, ...]]:
+        """The addresses of each container on this machine that is on several networks, by each of
+        them."""
+        here = (each for each in self.joined if any(each[0] in block for block in self.blocks))
+        return {at: each for each in here for at in each}
+
     def differs_only_in_rules(self, other: "Plan | None") -> bool:
         """Whether everything to set up besides the firewall table is the same in both plans."""
         return other is not None and _without_rules(self) == _without_rules(other)

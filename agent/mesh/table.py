@@ -13,7 +13,7 @@ import hashlib
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv4Network
 from math import gcd
 from typing import Final
 
@@ -35,6 +35,9 @@ OVERLAY_CARD: Final = "docker_gwbridge"
 
 SLOTS_MAX: Final = 1_000
 """Slots of one service, unless it has more tasks: weights are rounded to fit."""
+
+Slots = Mapping[IPv4Address, Sequence[IPv4Address]]
+"""The task of each slot, by the address of the service."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +86,7 @@ def table_of(plan: Plan, before: Mapping[IPv4Address, int] | None = None) -> Tab
     counts = {address: len(found) for address, found in tasks.items() if found}
     filled = {at: max(count, (before or {}).get(at, 0)) for at, count in counts.items()}
     zones = _Zones(plan.zones)
+    near = _near(plan, tasks, zones)
     # A container on several networks sends everything through its default route.
     several = {at: zones.of(each) for each in plan.joined for at in each} | dict(plan.mixed)
     holders = {
@@ -97,15 +101,9 @@ def table_of(plan: Plan, before: Mapping[IPv4Address, int] | None = None) -> Tab
                 for at in one.proxied
             ),
         ),
-        "self": _set(PAIRS, (f"{one} . {one}" for one in _own(plan, tasks.values()))),
-        "task": Holder(
-            TASKS,
-            {
-                f"{at} . {slot}": str(tasks[at][slot % counts[at]])
-                for at, count in filled.items()
-                for slot in range(count)
-            },
-        ),
+        "self": _set(PAIRS, (f"{one} . {one}" for one in _own(plan, tasks, *near.values()))),
+        "task": _task_map(tasks, filled),
+        **{_near_map(subnet): _task_map(found, filled) for subnet, found in near.items()},
         "count": Holder(VERDICTS, {str(at): f"goto n{count}" for at, count in counts.items()}),
         **{_reach(name): _set(NETWORKS, found) for name, found in _reached(plan, zones).items()},
         "zone": Holder(
@@ -117,7 +115,7 @@ def table_of(plan: Plan, before: Mapping[IPv4Address, int] | None = None) -> Tab
         ),
     }
     chains = {
-        **{f"n{count}": (_balance(count),) for count in sorted(set(counts.values()))},
+        **{f"n{count}": _balance(count, near) for count in sorted(set(counts.values()))},
         **{_rules(each.name): (_accept(each.name),) for each in plan.zones},
         **{_rules(*names): tuple(map(_accept, names)) for names in several.values() if names},
         **_fixed_chains(plan),
@@ -257,8 +255,46 @@ def _outer(resolver: IPv4Address) -> tuple[str, ...]:
     )
 
 
-def _balance(count: int) -> str:
-    return f"dnat to ip daddr . numgen random mod {count} map @task"
+def _near(plan: Plan, tasks: Slots, zones: "_Zones") -> dict[IPv4Network, Slots]:
+    """The slots for UDP callers in each subnet of this machine, of the services where they differ.
+
+    A UDP server answers from its address in the caller's subnet, if it has one. The kernel restores
+    the address of the service only if the question went to that address too.
+    """
+    joined = plan.joined_here()
+    found: dict[IPv4Network, dict[IPv4Address, Sequence[IPv4Address]]] = {}
+    for service, each in tasks.items():
+        others = ((task, at) for task in each for at in joined.get(task, ()) if at != task)
+        for task, at in dict.fromkeys(others):
+            if subnet := zones.subnet_at(at):
+                there = found.setdefault(subnet, {})
+                there[service] = [at if one == task else one for one in there.get(service, each)]
+    return dict(sorted(found.items()))
+
+
+def _near_map(subnet: IPv4Network) -> str:
+    return f"udp_{_digest(str(subnet))}"
+
+
+def _task_map(tasks: Slots, filled: Mapping[IPv4Address, int]) -> Holder:
+    return Holder(
+        TASKS,
+        {
+            f"{at} . {slot}": str(each[slot % len(each)])
+            for at, each in tasks.items()
+            for slot in range(filled.get(at, 0))
+        },
+    )
+
+
+def _balance(count: int, near: Mapping[IPv4Network, Slots]) -> tuple[str, ...]:
+    """The rules for services with so many slots. One that is not in a map goes on to the next."""
+    pick = f"dnat to ip daddr . numgen random mod {count} map"
+    subnets = (subnet for subnet, tasks in near.items() if count in map(len, tasks.values()))
+    return (
+        *(f"meta l4proto udp ip saddr {one} {pick} @{_near_map(one)}" for one in subnets),
+        f"{pick} @task",
+    )
 
 
 def _accept(zone: str) -> str:
@@ -285,9 +321,9 @@ def _set(declaration: str, elements: Iterable[object]) -> Holder:
     return Holder(declaration, dict.fromkeys(map(str, elements), ""))
 
 
-def _own(plan: Plan, tasks: Iterable[Sequence[IPv4Address]]) -> Iterator[IPv4Address]:
+def _own(plan: Plan, *tasks: Slots) -> Iterator[IPv4Address]:
     """Those of *tasks* that run on this machine."""
-    found = dict.fromkeys(address for each in tasks for address in each)
+    found = dict.fromkeys(address for one in tasks for each in one.values() for address in each)
     return (address for address in found if any(address in block for block in plan.blocks))
 
 
@@ -316,10 +352,17 @@ class _Zones:
 
     def at(self, address: IPv4Address) -> str | None:
         """The name of the network with this address; None: there is none."""
+        return self._find(address)[1]
+
+    def subnet_at(self, address: IPv4Address) -> IPv4Network | None:
+        """The subnet with this address; None: there is none."""
+        return self._find(address)[0]
+
+    def _find(self, address: IPv4Address) -> tuple[IPv4Network, str] | tuple[None, None]:
         place = bisect_right(self._starts, address) - 1
         if place < 0 or address not in self._subnets[place][0]:
-            return None
-        return self._subnets[place][1]
+            return None, None
+        return self._subnets[place]
 
     def of(self, addresses: Iterable[IPv4Address]) -> tuple[str, ...]:
         """The names of a container's networks, each once, in order."""

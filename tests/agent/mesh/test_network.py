@@ -111,6 +111,35 @@ def test_a_container_on_several_networks_reaches_all_of_them(tmp_path: Path) -> 
     assert reaching == ["both1"] * 8
 
 
+def test_a_udp_server_on_several_networks_answers_on_each_of_them(tmp_path: Path) -> None:
+    """All replicas get their share, and a caller with one socket follows to the next one."""
+    both = (IPv4Address("10.234.1.40"), IPv4Address("10.234.1.72"))
+
+    def led_to(*tasks: IPv4Address, zones: tuple[str, ...] = ("shop", "news")) -> dict[str, object]:
+        return {"joined": (both,), "services": (a_service(SHOP, "shop", *tasks, zones=zones),)}
+
+    with a_cluster(2, tmp_path, **led_to(both[0])) as cluster:
+        machine = cluster.machines[1]
+        machine.add_container("both1", ("br-shop", f"{both[0]}/27"), ("br-news", f"{both[1]}/27"))
+        callers = ("shop1", "news1", "news2", "both1", "1")
+        tcp, udp = ([cluster.ask(one, SHOP, by=by)[0] for one in callers] for by in ("tcp", "udp"))
+        seen = ("1.34", "1.66", "2.66", "1.33", "1.1")
+        assert tcp == udp == [f"both1 10.234.{at}" for at in seen]
+
+        words = python("answering", "follow", "udp", str(SHOP), "80")
+        answers = machine.start(*words, container="news1").stdout
+        assert answers is not None
+        assert answers.readline() == "both1 10.234.1.66\n"
+        cluster.put(**led_to(shop_task(2)))
+        assert answers.readline() == "shop2 10.234.1.66\n"
+
+        cluster.put(**led_to(both[0], shop_task(2)))
+        shared = set(cluster.ask("news1", SHOP, by="udp", times=40))
+        assert shared == {"both1 10.234.1.66", "shop2 10.234.1.66"}
+        cluster.put(**led_to(both[0], zones=("shop",)))
+        assert cluster.ask("news1", SHOP, by="udp") == [REFUSED]
+
+
 def test_a_new_container_is_not_refused_before_its_networks_are_known(tmp_path: Path) -> None:
     """Its kernel repeats the packet, which passes if it is on that network too."""
     with a_cluster(1, tmp_path, listed=frozenset([shop_task(1)])) as cluster:
