@@ -1,9 +1,11 @@
 """Keeps local clusters out of images: their folders contain private keys, and change all the time,
 so `COPY . .` would never use the builder's cache."""
 
+import re
 from collections.abc import Iterable, Iterator
 from fnmatch import fnmatchcase
 from pathlib import Path, PurePath
+from posixpath import normpath
 from typing import Final
 
 from cli.contexts import all_contexts
@@ -12,6 +14,8 @@ from cli.queries import Failed
 from cli.screen import note
 
 IGNORE_FILE: Final = ".dockerignore"
+_SPECIAL: Final = re.compile(r"[][\\^(){}|+#!]")
+"""Characters to which some builders give a meaning in a pattern, besides `*` and `?`."""
 
 
 def exclude_clusters(context: Path, dockerfile: str = "") -> None:
@@ -38,7 +42,7 @@ def _exclude(cluster: PurePath, keys: Iterable[PurePath], file: Path) -> None:
     path = cluster.as_posix()
     try:
         text = file.read_bytes().decode(errors="replace") if file.exists() else ""
-        if not (path := _missing_line(cluster, keys, text.splitlines())):
+        if not (path := _missing_line(cluster, keys, text.split("\n"))):
             return
         with file.open("a", encoding="utf-8") as output:
             output.write("\n" * (text[-1:] not in {"", "\n"}) + f"{path}\n")
@@ -55,23 +59,27 @@ def _missing_line(cluster: PurePath, keys: Iterable[PurePath], lines: Iterable[s
     one may bring back a key. For Docker, `*` matches no slash.
 
     Within a folder that was excluded before, newer builders ignore another line for that
-    folder: only one for its content takes back an exception.
+    folder: only one for its content takes back an exception. A pattern with special characters
+    counts as the worst case.
     """
     folders = [each.as_posix() for each in (cluster, *cluster.parents) if each.name]
     to_keys = {each.as_posix() for key in keys for each in (key, *key.parents) if each.name}
-    content = f"{cluster.as_posix()}/**"
+    whole = _SPECIAL.sub("?", cluster.as_posix())
+    content = f"{whole}/**"
     is_excluded = has_exception = False
     for line in map(str.strip, lines):
-        pattern = line.removeprefix("!").lstrip().removeprefix("./").strip("/").removesuffix("/**")
+        pattern = normpath(line.removeprefix("!").lstrip()).strip("/").removesuffix("/**")
+        is_plain = not _SPECIAL.search(pattern)
         if line.startswith("!"):
-            if any(fnmatchcase(path, pattern.replace("**/", "*")) for path in to_keys):
-                is_excluded, has_exception = False, has_exception or is_excluded
+            loose = pattern.replace("**/", "*") if is_plain else "*"
+            if any(fnmatchcase(path, loose) for path in to_keys):
+                is_excluded, has_exception = False, True
         elif has_exception:
             is_excluded |= line == content
-        else:
+        elif is_plain and not line.startswith("#"):
             pattern = pattern.removeprefix("**/")
             alike = (folder for folder in folders if folder.count("/") == pattern.count("/"))
             is_excluded |= any(fnmatchcase(folder, pattern) for folder in alike)
     if is_excluded:
         return ""
-    return content if has_exception else cluster.as_posix()
+    return content if has_exception else whole
