@@ -8,6 +8,7 @@ from threading import Event
 from typing import TYPE_CHECKING
 
 from cli import build, engine
+from cli.build_lock import reserved
 from cli.build_records import BuildRecord, Purpose, remember, settings_of
 from cli.earlier_builds import EarlierBuilds
 from cli.image_choice import (
@@ -24,12 +25,12 @@ from cli.image_choice import (
 )
 from cli.image_push import send_image
 from cli.image_questions import ask, ask_registries, in_private_registries
+from cli.missing_images import refuse_missing
 from cli.queries import ImageAnswer, ImageQuestion
 from cli.screen import note
 from orb.errors import InvalidInput, NotFound, Unavailable
 from orb.images import (
     digest_in,
-    host_of,
     names_host,
     registry_pins,
     repository_of,
@@ -80,6 +81,14 @@ async def resolve_images(
     position of each missing image.
     """
     options = options or ImageOptions()
+    work = [] if options.only_look else build.jobs(loaded, everything=options.build)
+    async with reserved(engine.host(), _names_of(work)):
+        return await _resolved(client, environment, loaded, options)
+
+
+async def _resolved(
+    client: "Client", environment: str, loaded: "Loaded", options: ImageOptions
+) -> AppSpec:
     nodes = await client.nodes()
     at = engine.host()
     if options.only_look and (names := [name for name, one in loaded.builds.items() if one.always]):
@@ -192,7 +201,7 @@ async def _find(
     asked = [question for question in services if question not in found]
     answers = dict(zip(asked, await ask(client, environment, asked) if asked else (), strict=True))
     missing = {each: f"{here.why}; {one.why}" for each, one in answers.items() if not one.pin}
-    _refuse(missing, services, loaded)
+    refuse_missing(missing, services, loaded)
     return found | await _checked_copies(client, environment, answers, running, here)
 
 
@@ -365,33 +374,3 @@ class _Here:
             return True
         is_doubtful = name in self._own or pin.partition("@")[2] == local.identity
         return not is_doubtful or engine.is_in_registry(self._at, pin)
-
-
-def _refuse(
-    missing: Mapping[ImageQuestion, str],
-    services: Mapping[ImageQuestion, Iterable[str]],
-    loaded: "Loaded",
-) -> None:
-    """Raises NotFound for all missing images."""
-    if not missing:
-        return
-    found = [(loaded.image_places[name], name, each) for each in missing for name in services[each]]
-    found.sort(key=lambda one: (one[0].file, one[0].line, one[0].column))
-    lines = [
-        (f"{place}: the image {question.image} of {name} is not available: {missing[question]}")
-        for place, name, question in found
-    ]
-    remedies = dict.fromkeys(_remedy(question, name, loaded) for _, name, question in found)
-    raise NotFound("\n".join(lines), remedy="; ".join(remedies))
-
-
-def _remedy(question: ImageQuestion, service: str, loaded: "Loaded") -> str:
-    if service in loaded.builds:
-        return "`orbctl apply --build` builds it"
-    if question.pull_policy == "never":  # nodes pull by digest, which gives an image no name
-        return "check its name; `docker load` it on this machine, or remove `pull_policy: never`"
-    host = host_of(question.image)
-    return (
-        f"check its name; `docker load` it on this machine, or `orbctl registry login {host}`"
-        " if it is private"
-    )

@@ -4,6 +4,8 @@ import errno
 import fcntl
 import json
 import shutil
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,7 +13,9 @@ from pathlib import Path
 import pytest
 
 import cli.build
+import cli.images
 from cli.build_records import BuildRecord, Purpose, read_records, remember
+from cli.image_choice import normal_name
 from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import FakeCluster
@@ -143,6 +147,42 @@ def test_a_parallel_build_that_takes_the_name_is_not_deployed(
     built = laptop.engine.add(IMAGE, b"the build for prod")
     monkeypatch.setattr(cli.build, "push_all", build_elsewhere)
     assert laptop.to_prod("--build") == ([built], [])
+
+
+OTHER_COMMAND = """
+import asyncio, sys
+from cli.build_lock import reserved
+async def main():
+    async with reserved(sys.argv[1], sys.argv[2:]):
+        print("reserved", file=sys.stderr, flush=True)
+        sys.stdin.read()
+asyncio.run(main())
+"""
+
+
+def other_command(laptop: Laptop, image: str) -> tuple["subprocess.Popen[str]", str]:
+    """A process that reserves the name until its input ends, and the first thing that it says."""
+    words = [sys.executable, "-c", OTHER_COMMAND, laptop.engine.host, normal_name(image)]
+    other = subprocess.Popen(words, stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    assert other.stderr is not None
+    return other, other.stderr.readline().strip()
+
+
+def test_others_wait_with_a_build_of_the_same_name_until_the_image_is_sent(
+    laptop: Laptop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    others = []
+
+    async def send(*_: object) -> None:
+        others.extend(other_command(laptop, name) for name in (IMAGE, "another"))
+
+    laptop.manifest(".")
+    monkeypatch.setattr(cli.images, "send_image", send)
+    laptop.build("prod")
+    assert [(first, other.communicate()[1]) for other, first in others] == [
+        (f"waiting for another orbctl command that builds {normal_name(IMAGE)}", "reserved\n"),
+        ("reserved", ""),
+    ]
 
 
 def test_no_other_image_stands_in_for_a_build_that_was_pruned(
