@@ -65,6 +65,17 @@ async def test_an_image_that_releases_name_by_its_id_outlives_its_digest_in_a_re
     assert found.tags == [f"{image}{NEWEST}"]
 
 
+async def test_an_image_that_is_named_by_the_id_of_another_engine_runs_under_the_id_of_this_one(
+    engine: docker.DockerClient, image: str
+) -> None:
+    images, found, pin = Images(Engine(HOST)), engine.images.get(image), f"sha256:{'e' * 64}"
+    await images.tag(found.id, received_name(pin))
+    try:
+        assert await images.name_of(ContainerSpec(image=pin, image_digest=pin)) == found.id
+    finally:
+        engine.images.remove(received_name(pin))
+
+
 @pytest.mark.parametrize("failures", [1, 3])
 async def test_the_last_good_image_keeps_a_tag_after_failed_releases(
     engine: docker.DockerClient, image: str, failures: int

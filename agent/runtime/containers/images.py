@@ -140,7 +140,7 @@ class Images:
         """The image reference of a container: the readable name if it refers to this digest."""
         name, pin = with_tag(container.image), container.image_digest
         if is_identity(pin):
-            found, identity = await self._inspect(name), await self.identity(pin)
+            found, identity = await self._inspect_named(name), await self.identity(pin)
             return name if found is not None and found["Id"] == identity else identity or pin
         exact = pinned_name(name, pin)
         if digest_in(exact) and await self._inspect_named(exact) is None:
