@@ -233,7 +233,8 @@ def _build_image(
     with _dockerfile(job.build) as dockerfile:
         command = [*program, *arguments(job, dockerfile, images, builder)]
         secrets = {one.variable: one.value for one in job.build.secrets if one.value is not None}
-        environment = {**REPEATABLE, **os.environ, **secrets}
+        platform = {"DOCKER_DEFAULT_PLATFORM": job.build.default_platform}  # also from `.env`
+        environment = {**REPEATABLE, **platform, **os.environ, **secrets}
         environment.pop(SWITCH, None)
         if builder is not Builder.OLD:  # the old builder warns about the variable
             environment[SWITCH] = "1"

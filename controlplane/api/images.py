@@ -216,6 +216,8 @@ class _Push:
         remedy = "`orbctl get nodes` shows them; repeat the command when one is ready"
         if closed:
             remedy = f"`orbctl uncordon {min(closed)}` lets it receive images"
+        elif self._state.nodes and not any(map(self._suits, self._state.nodes)):
+            remedy = "give the service the `platform` of your nodes, and build the image again"
         platform = self._start.platform or "images"
         return Conflict(f"no node for {platform} is connected and has room", remedy=remedy)
 

@@ -26,9 +26,11 @@ def read_build(entries: Entries, context: Context) -> BuildSpec | None:
     if "build" not in entries:
         return None
     entry, values = entries["build"], context.values
+    default_platform = context.variables.get("DOCKER_DEFAULT_PLATFORM", "")
     if isinstance(entry.node, Scalar):
         return BuildSpec(
             place=entry.key_place,
+            default_platform=default_platform,
             context=_context(values.text(entry.node, "`build`") or DEFAULT_CONTEXT, context),
         )
     keys = values.section(entry.node, BUILD, "`build`")
@@ -57,6 +59,7 @@ def read_build(entries: Entries, context: Context) -> BuildSpec | None:
         network=text("network"),
         shm_size_bytes=values.optional(keys, "shm_size", values.size_bytes) or 0,
         platforms=_platforms(keys, words("platforms"), context),
+        default_platform=default_platform,
         secrets=_secrets(keys, context),
         ssh=tuple(_ssh_key(word, context) for word in _named(keys, "ssh", context)),
         extra_hosts=_hosts(keys, context),

@@ -54,6 +54,8 @@ class BuildSpec:
     network: str = ""
     shm_size_bytes: int = 0
     platforms: tuple[str, ...] = ()
+    default_platform: str = field(default="", compare=False)
+    """DOCKER_DEFAULT_PLATFORM, for a service that names no platform."""
     secrets: tuple[BuildSecret, ...] = ()
     ssh: tuple[str, ...] = ()
     extra_hosts: tuple[str, ...] = ()

@@ -28,6 +28,7 @@ _FILES: Final = {
     "Name of the app": "`-p`; else COMPOSE_PROJECT_NAME; else `name`; else the name of the folder. "
     "A `name` that its variables leave empty is an error",
     "Profiles": "`--profile`; else COMPOSE_PROFILES",
+    "Platform of a build": "`platforms` of `build`; else `platform`; else DOCKER_DEFAULT_PLATFORM",
     "`~` in a path": "HOME; else the home folder in the user database",
 }
 _MEANINGS: Final = {

@@ -105,6 +105,20 @@ def test_an_image_for_the_few_nodes_of_another_platform_is_offered_to_those(
     assert agents.asked == ["z1"]
 
 
+def test_nobody_is_told_to_wait_for_a_platform_that_no_node_has() -> None:
+    agents = Agents(a_state_with(a_node("n1")))
+
+    async def said() -> AsyncIterator[pb.PushImageInput]:
+        start = pb.PushImageStart(image="app", pin=PIN, platform="linux/arm64")
+        yield pb.PushImageInput(start=start)
+
+    with pytest.raises(Conflict) as refusal:
+        run(push_image(agents.parts, cast("Any", agents), said(), cast("Any", SlowStream())))
+    assert refusal.value.remedy == (
+        "give the service the `platform` of your nodes, and build the image again"
+    )
+
+
 @pytest.mark.parametrize("loaded_on", ["", "n1", "n2"])
 def test_an_image_counts_as_received_unless_a_person_put_it_on_some_node(loaded_on: str) -> None:
     class Holders(Agents):

@@ -317,6 +317,18 @@ def test_a_build_does_not_record_its_time_in_the_image(
     assert "BUILDX_NO_DEFAULT_ATTESTATIONS=1" in (home / "docker-variables").read_text().split()
 
 
+@pytest.mark.parametrize("build", [".", "{context: .}"])
+def test_the_default_platform_of_builds_may_come_from_the_file_of_variables(
+    orbctl: Orbctl, engine: FakeEngine, home: Path, monkeypatch: pytest.MonkeyPatch, build: str
+) -> None:
+    program(home, monkeypatch)
+    engine.add("shop-web:latest", ARCHIVE)
+    write(home, f"build: {build}")
+    Path(".env").write_text(variable := "DOCKER_DEFAULT_PLATFORM=linux/amd64")
+    assert orbctl("apply", "--build").exit_code == 0
+    assert variable in (home / "docker-variables").read_text().split()
+
+
 def test_what_can_be_built_is_built_and_brought(
     orbctl: Orbctl,
     cluster: FakeCluster,
