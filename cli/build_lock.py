@@ -38,7 +38,10 @@ async def reserved(at: str, names: Iterable[str]) -> AsyncIterator[None]:
 
 async def _lock(file: IO[str], place: int, name: str) -> None:
     if not _try_lock(file, place):
-        note(f"waiting for another orbctl command that builds {name}")
+        note(
+            f"waiting for another orbctl command that builds {name}: if it hangs or is suspended "
+            "on this machine, end it or resume it"
+        )
     while not _try_lock(file, place):  # noqa: ASYNC110 - a blocking lock cannot be cancelled
         await asyncio.sleep(RETRY_S)
 

@@ -179,8 +179,12 @@ def test_others_wait_with_a_build_of_the_same_name_until_the_image_is_sent(
     laptop.manifest(".")
     monkeypatch.setattr(cli.images, "send_image", send)
     laptop.build("prod")
+    waiting = (
+        f"waiting for another orbctl command that builds {normal_name(IMAGE)}: if it hangs or is "
+        "suspended on this machine, end it or resume it"
+    )
     assert [(first, other.communicate()[1]) for other, first in others] == [
-        (f"waiting for another orbctl command that builds {normal_name(IMAGE)}", "reserved\n"),
+        (waiting, "reserved\n"),
         ("reserved", ""),
     ]
 
