@@ -14,8 +14,8 @@ from cli.queries import Failed
 from cli.screen import note
 
 IGNORE_FILE: Final = ".dockerignore"
-_SPECIAL: Final = re.compile(r"[][\\^(){}|+#!]")
-"""Characters to which some builders give a meaning in a pattern, besides `*` and `?`."""
+_SPECIAL: Final = re.compile(r"[][\\^(){}|+#!]|^\s|\s$")
+"""Characters that some builders strip or give a meaning in a pattern, besides `*` and `?`."""
 
 
 def exclude_clusters(context: Path, dockerfile: str = "") -> None:

@@ -41,6 +41,7 @@ def start_in(directory: Path) -> None:
         (".orb/dev", ".*\n!**/*.pem\n.orb/dev\n", ".*\n!**/*.pem\n.orb/dev\n.orb/dev/**\n"),
         (".orb/dev", "!**/*.pem\n.orb\n", "!**/*.pem\n.orb\n.orb/dev/**\n"),
         (".orb/dev", "**/dev\n!**/*.pem\n", "**/dev\n!**/*.pem\n.orb/dev/**\n"),
+        (" dev ", "", "?dev?\n"),
         (".orb/dev", ".[!a]rb\n", ".[!a]rb\n.orb/dev\n"),
         (".orb/dev", "*\n![^a]*\n", "*\n![^a]*\n.orb/dev/**\n"),
         (".orb/dev", "*\n!\\.orb\n", "*\n!\\.orb\n.orb/dev/**\n"),
