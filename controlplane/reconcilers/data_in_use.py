@@ -228,7 +228,7 @@ def _unshared(survey: Survey, service: Service, task: Task, data: frozenset[str]
     """The part of the data that the task has, and does not share with the service."""
     moves = survey.data_moves
     held = data & moves.data(task.replica.owner, task.revision)
-    return held - moves.shared_since(service, task, held)
+    return held - moves.shared_since(service, (task.replica.owner, task.revision), held)
 
 
 def _of_other_apps(survey: Survey, service: Service) -> Iterator[Task]:
@@ -245,6 +245,34 @@ def _replaced_in_other_apps(survey: Survey, service: Service) -> Iterator[Task]:
             is_of_other = task.replica.owner.owner != service.key.owner
             if is_of_other and survey.takes(service, [*_own_names(survey.state.spec_of(task))]):
                 yield task
+
+
+def takes_back(survey: Survey, other: Service, service: Service, revision: int) -> bool:
+    """Whether *other* has data of an older revision of a service whose newest one waits, and does
+    not share it. After an undo, `Survey.takes` misses that: the last good release had it so too."""
+    if service.opened == service.revision or other.key.owner != service.key.owner:
+        return False
+    return _has_left_data(survey, other, other.revision, service, revision)
+
+
+def is_old_data_in_use(survey: Survey, service: Service, revision: int) -> bool:
+    """Whether an old version of another service runs, or may return, with data that only an older
+    revision of this one has. No newest revision has it, so nothing else makes them take turns."""
+    left = survey.left_data(service, revision)
+    if not left or revision == survey.retained_revision(service):
+        return False
+    for other in survey.data_users(service.key.owner, left):
+        old = other.key != service.key and survey.retained_revision(other)
+        if old and _has_left_data(survey, other, old, service, revision):
+            return True
+    return any(_is_in_use(survey, service, *each) for each in _given(survey, service, left))
+
+
+def _has_left_data(survey: Survey, other: Service, its: int, service: Service, old: int) -> bool:
+    """Whether *its* revision of *other* has unshared data that an *old* one has left."""
+    moves = survey.data_moves
+    held = survey.left_data(service, old) & moves.data(other.key, its)
+    return not is_off(other.spec) and held != moves.shared_since(other, (service.key, old), held)
 
 
 def has_released_data(survey: Survey, service: Service) -> bool:

@@ -101,16 +101,16 @@ class DataMoves:
         mine = None if then is None else then.get(service.key.service, frozenset())
         return None if mine is None else not mine.isdisjoint(held)
 
-    def shared_since(self, service: Service, task: Task, held: frozenset[str]) -> frozenset[str]:
-        """The part of the data that a task of another service *held* that both services had in one
-        release, that of the task or a later one, as far as these are kept. A release in which one
-        of them had no replicas does not count: they may take turns."""
-        mine, other = service.key, task.replica.service
+    def shared_since(self, service: Service, old: SpecKey, held: frozenset[str]) -> frozenset[str]:
+        """The part of the data that an *old* revision of another service *held* that both had in
+        one release, that of the revision or a later one, as far as these are kept. A release in
+        which one of them had no replicas does not count: they may take turns."""
+        mine, other, revision = service.key, old[0].service, old[1]
         found: frozenset[str] = frozenset()
         for number in self._state.releases.get(mine.owner, ()):
             if found == held:
                 break
-            then = self._in_use_at(mine.owner, number) if number >= task.revision else {}
+            then = self._in_use_at(mine.owner, number) if number >= revision else {}
             found |= held & then.get(mine.service, found) & then.get(other, found)
         return found
 

@@ -14,6 +14,7 @@ from controlplane.reconcilers.data_in_use import (
     has_lost_data,
     has_released_data,
     is_kept_outside,
+    takes_back,
     waits_for_givers,
     waits_for_other_apps,
 )
@@ -89,7 +90,8 @@ def _loses_data(survey: Survey, service: Service, revision: int) -> bool:
     left = survey.left_data(service, revision)
     others = survey.data_moves.rivals(service, revision, left)
     return any(
-        survey.takes(other, left) and (other.opened == other.revision or is_opening(survey, other))
+        (survey.takes(other, left) or takes_back(survey, other, service, revision))
+        and (other.opened == other.revision or is_opening(survey, other))
         for other in others
         if other.key != service.key
     )

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from controlplane.reconcilers.data_in_use import is_old_data_in_use
 from controlplane.reconcilers.dependencies import is_opening, starts_no_tasks
 from controlplane.reconcilers.failing import gets_another_try
 from controlplane.reconcilers.lost_room import lost_room
@@ -56,7 +57,8 @@ def _restarts(survey: Survey) -> Iterator[CreateTasks]:
             continue
         if is_opening(survey, place.service) or starts_no_tasks(survey, place.service):
             continue
-        if is_forbidden_copy(survey.state, place.service, place.revision, place.number):
+        is_forbidden = is_forbidden_copy(survey.state, place.service, place.revision, place.number)
+        if is_forbidden or is_old_data_in_use(survey, place.service, place.revision):
             continue
         if place.stopping and stops_first(survey.state, place):
             continue

@@ -1,0 +1,72 @@
+"""An undo comes while a service that has just got the volume of another is between two tasks."""
+
+from dataclasses import replace
+
+from controlplane.state.commands import UndoRelease
+from controlplane.state.tables import Task
+from orb.ids import AppKey
+from orb.spec import Dependency, ServiceSpec
+from tests.factories import some_resources
+from tests.reconcilers.test_joiners import Real, breaks, newest
+from tests.reconcilers.test_new_sharers import running
+from tests.reconcilers.test_removed_data_user import on
+from tests.reconcilers.test_return_to_own_volume import service
+
+
+def api(*volumes: str) -> ServiceSpec:
+    return service("api", *volumes, cpus=1)
+
+
+def web(*volumes: str) -> ServiceSpec:
+    return replace(service("web", *volumes, cpus=1), depends_on=(Dependency(service="api"),))
+
+
+def users(toy: Real, volume: str) -> set[str]:
+    tasks = (task for task in toy.state.tasks.values() if task.node and not task.ended)
+    return {task.replica.service for task in tasks if volume in mounted(toy, task)}
+
+
+def mounted(toy: Real, task: Task) -> list[str]:
+    return [mount.source for mount in toy.state.spec_of(task).container.mounts]
+
+
+def test_the_undone_version_does_not_start_with_the_volume_that_goes_back() -> None:
+    toy = running(api("x"), web("y"))
+    toy.stops_slowly = True
+    toy.apply_app(api("z"), web("x"))
+    toy.run(5)
+    assert toy.living() == ["api/1@n1 r2 RUNNING", "web/1@n1 r1 STOP RUNNING"]
+    toy.do(UndoRelease(app=AppKey("default", "shop")))
+    for _ in range(40):
+        toy.run(0.5)
+        assert users(toy, "x") <= {"api"}
+    assert toy.living() == ["api/1@n1 r3 RUNNING", "web/1@n1 r3 RUNNING"]
+
+
+def test_a_crashed_service_returns_to_the_volume_that_it_has_shared() -> None:
+    toy = running(api("x"), web("x"))
+    waiting = replace(web(), depends_on=(Dependency(service="job"),))
+    toy.apply_app(api("x"), waiting, on("n9", service("job")))
+    toy.behaviour = breaks(newest(toy, "web/1").id)
+    toy.run(30)
+    assert toy.living() == ["api/1@n1 r1 RUNNING", "job/1@None r2 NEW", "web/1@n1 r1 RUNNING"]
+
+
+def test_two_old_versions_take_turns_with_a_volume_that_no_newest_one_has() -> None:
+    def large(spec: ServiceSpec, cpus: int) -> ServiceSpec:
+        return replace(spec, task=replace(spec.task, reservations=some_resources(cpus=cpus)))
+
+    toy = running(large(api("x"), 24), large(web(), 40))
+    toy.stops_slowly = True
+    toy.apply_app(large(api(), 40), web("x"))
+    toy.run(8, step_ms=2_000)
+    toy.do(UndoRelease(app=AppKey("default", "shop")))
+    toy.run(2, step_ms=2_000)
+    toy.apply_app(large(api("x"), 23), large(web(), 39))
+    toy.run(4, step_ms=2_000)
+    assert toy.living() == ["api/1@n1 r1 STOP RUNNING"]
+    toy.apply_app(api("y"), web("z"))
+    for _ in range(40):
+        toy.run(0.5)
+        assert len(users(toy, "x")) <= 1
+    assert [task.revision for task in toy.state.tasks.values() if not task.ended] == [5, 5]
