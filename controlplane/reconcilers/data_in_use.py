@@ -256,13 +256,15 @@ def takes_back(survey: Survey, other: Service, service: Service, revision: int) 
 
 
 def is_old_data_in_use(survey: Survey, service: Service, revision: int) -> bool:
-    """Whether an old version of another service runs, or may return, with data that only an older
-    revision of this one has. No newest revision has it, so nothing else makes them take turns."""
+    """Whether an old version of another service runs or is about to return with data that only an
+    older revision of this one has. If no newest one has it, nothing else makes them take turns."""
     left = survey.left_data(service, revision)
     if not left or revision == survey.retained_revision(service):
         return False
     for other in survey.data_users(service.key.owner, left):
-        old = other.key != service.key and survey.retained_revision(other)
+        places = survey.kept.get(other.key, ()) if other.key != service.key else ()
+        parts = (part for place in places for part in survey.parts(place))
+        old = max((part.stays_at for part in parts if not part.wanted), default=0)
         if old and _has_left_data(survey, other, old, service, revision):
             return True
     return any(_is_in_use(survey, service, *each) for each in _given(survey, service, left))
