@@ -133,15 +133,17 @@ class DataMoves:
             self._former_users[service.key] = {
                 other.key: other
                 for other in self._data_users(service.key.owner, data)
-                if other.key != service.key and self._gives(other, data)
+                if other.key != service.key and self._gives(other, service, data)
             }
         return self._former_users[service.key]
 
-    def _gives(self, other: Service, data: frozenset[str]) -> bool:
-        """Whether *other* has any of this data, and no longer in its newest revision."""
+    def _gives(self, other: Service, service: Service, data: frozenset[str]) -> bool:
+        """Whether *other* has any of this data of the service, and no longer in its newest
+        revision. Data that they have shared does not move."""
         if other.opened in {0, other.revision}:
             return False
-        return bool(data & self._had(other) - self.data(other.key, other.revision))
+        left = data & self._had(other) - self.data(other.key, other.revision)
+        return left != self.shared_since(service, (other.key, other.opened), left)
 
     def _had(self, service: Service) -> frozenset[str]:
         """The data of the open revision, and of older ones that it has not replaced everywhere."""

@@ -70,3 +70,10 @@ def test_two_old_versions_take_turns_with_a_volume_that_no_newest_one_has() -> N
         toy.run(0.5)
         assert len(users(toy, "x")) <= 1
     assert [task.revision for task in toy.state.tasks.values() if not task.ended] == [5, 5]
+
+
+def test_a_service_that_leaves_a_shared_volume_serves_until_its_update() -> None:
+    toy = running(api("x"), web("x"))
+    toy.apply_app(on("n9", api("x")), web())
+    toy.run(30)
+    assert toy.living() == ["api/1@n1 r1 RUNNING", "web/1@n1 r1 RUNNING"]
