@@ -36,7 +36,7 @@ class DataMoves:
         self._data_at: dict[tuple[AppKey, int], Mapping[str, frozenset[str]]] = {}
         self._data_in_use_at: dict[tuple[AppKey, int], Mapping[str, frozenset[str]]] = {}
         self._former_users: dict[ServiceKey, Services] = {}
-        self._data_had: dict[ServiceKey, frozenset[str]] = {}
+        self._data_had: dict[ServiceKey, list[frozenset[str]]] = {}
         self._givers_of: dict[AppKey, frozenset[ServiceKey]] = {}
         self._exchanging: dict[ServiceKey, Services] = {}
 
@@ -139,22 +139,29 @@ class DataMoves:
 
     def _gives(self, other: Service, service: Service, data: frozenset[str]) -> bool:
         """Whether *other* has any of this data of the service, and no longer in its newest
-        revision. Data that they have shared does not move."""
+        revision. Data that they share does not move, if the service has it already."""
         if other.opened in {0, other.revision}:
             return False
         left = data & self._had(other) - self.data(other.key, other.revision)
-        return left != self.shared_since(service, (other.key, other.opened), left)
+        shared = self.shared_since(service, (other.key, other.opened), left)
+        return left != shared or any(left - had for had in self._each_had(service))
 
     def _had(self, service: Service) -> frozenset[str]:
         """The data of the open revision, and of older ones that it has not replaced everywhere."""
+        return frozenset().union(*self._each_had(service))
+
+    def _each_had(self, service: Service) -> list[frozenset[str]]:
+        """The same for each of these revisions; a service that was never open had no data."""
         if service.key not in self._data_had:
             state = self._state
             tasks = (
                 task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key)
             )
             revisions = {service.opened, *(task.revision for task in tasks if not task.ended)}
-            data = (self.data(service.key, each) for each in revisions - {service.revision})
-            self._data_had[service.key] = frozenset().union(*data)
+            self._data_had[service.key] = [
+                self.data(service.key, each) if each else frozenset()
+                for each in revisions - {service.revision}
+            ]
         return self._data_had[service.key]
 
     def exchanging(self, service: Service) -> Services:

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from controlplane.state.commands import UndoRelease
 from controlplane.state.tables import Task
 from orb.ids import AppKey
@@ -77,3 +79,19 @@ def test_a_service_that_leaves_a_shared_volume_serves_until_its_update() -> None
     toy.apply_app(on("n9", api("x")), web())
     toy.run(30)
     assert toy.living() == ["api/1@n1 r1 RUNNING", "web/1@n1 r1 RUNNING"]
+
+
+@pytest.mark.parametrize("has_run", [True, False])
+def test_an_exchange_takes_turns_with_a_volume_that_an_earlier_release_shared(
+    *, has_run: bool
+) -> None:
+    other = service("web", "y", cpus=1)
+    toy = running(api("y" if has_run else "x"), other)
+    toy.apply_app(api("x") if has_run else on("n9", api("x", "y")), other)
+    toy.run(60, step_ms=2_000)
+    toy.stops_slowly = True
+    toy.apply_app(api("y"), service("web", "x", cpus=1))
+    for _ in range(40):
+        toy.run(0.5)
+        assert len(users(toy, "y")) <= 1
+    assert toy.living() == ["api/1@n1 r3 RUNNING", "web/1@n1 r3 RUNNING"]
