@@ -31,6 +31,8 @@ SILENT_SECONDS: Final = 60.0
 """A node that has not answered for this long is reported."""
 KEEP_SECONDS: Final = 10.0
 """The shortest interval between writes of the known state to disk."""
+FOLLOWS_SECONDS: Final = 1.0
+"""The servers describe the container network right after the first block, unless it is off."""
 GUARD_SECONDS: Final = 30.0
 """A container waits this long for the firewall to know its network; then its start is retried."""
 OTHERS_SECONDS: Final = 5.0
@@ -102,7 +104,7 @@ class NodeMeshing:
         self._begun = asyncio.Event()
         """Whether there is a network for `Mesh` to maintain."""
         parts.blocks.zones.changed = self.change
-        parts.blocks.zones.guard = self._guard
+        parts.blocks.zones.guard, parts.blocks.zones.decided = self._guard, self._decided
         parts.mesh.peers_changed = self._peers_changed
         parts.kernel.in_force = self._in_force
 
@@ -324,6 +326,14 @@ class NodeMeshing:
         """Wait until the first attempt to apply a plan, up to a time limit."""
         if self._table.way and self._parts.blocks.known and not self._tried.is_set():
             await run_until_set(self._tried, self._parts.clock.sleep(GUARD_SECONDS))
+
+    async def _decided(self) -> None:
+        """A new node can get tasks before its first block. Their networks must wait for it."""
+        blocks = self._parts.blocks
+        if blocks.wanted and not blocks.known and await blocks.more():
+            await run_until_set(self._heard, self._parts.clock.sleep(FOLLOWS_SECONDS))
+            self.change()
+        await self.ready()
 
     async def _guard(self) -> str:
         """Wait until the networks of this node are applied, here and on the other nodes that have

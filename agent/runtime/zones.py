@@ -93,6 +93,8 @@ class Zones:
         self.guard: Callable[[], Awaitable[str]] = _nothing
         """Waits until the firewall knows all networks on this engine. Returns an error if it does
         not."""
+        self.decided: Callable[[], Awaitable[None]] = _no_look
+        """Waits until `is_on` is known, up to a time limit."""
         self.look: Callable[[], Awaitable[None]] = _no_look
         """Reads all networks of this engine. Raises RuntimeFailure."""
         self.list_tasks: Callable[[], Awaitable[None]] = _no_look

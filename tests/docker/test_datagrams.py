@@ -11,7 +11,7 @@ from tests.agent.mesh.lab import python
 from tests.cluster.harness import patiently
 from tests.docker.conftest import saved
 from tests.docker.machines import Machine, fleet
-from tests.docker.test_ways import done
+from tests.docker.test_ways import connected, done
 
 pytestmark = [pytest.mark.docker, pytest.mark.long, pytest.mark.slow]
 
@@ -59,6 +59,8 @@ async def test_each_caller_gets_its_answer_and_keeps_its_address(tmp_path: Path)
     ):
         home = found["n1"]
         callers = {"front": home, "back": home, "closed": home, "far": found["n2"]}
+        async with cluster.client() as client:
+            await patiently(lambda: connected(client, "routes", nodes=2))
         await patiently(lambda: done(cluster, "apply", "-f", str(path)))
         address = sh(home, "front", "nslookup stats | sed -n 's/^Address: //p'")
         own = {name: sh(machine, name, "hostname -i") for name, machine in callers.items()}

@@ -126,12 +126,12 @@ async def change(cluster: Cluster, way: str) -> None:
         cluster.start("s1")
 
 
-async def connected(client: Client, way: str) -> bool:
-    """Whether all three reach each other that way."""
+async def connected(client: Client, way: str, nodes: int = 3) -> bool:
+    """Whether all nodes reach each other that way."""
     found = [node.mesh for node in await client.nodes()]
     return [mesh and (mesh.way, [peer.answers for peer in mesh.peers]) for mesh in found] == [
-        (way, [True, True])
-    ] * 3
+        (way, [True] * (nodes - 1))
+    ] * nodes
 
 
 @contextmanager

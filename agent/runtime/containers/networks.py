@@ -161,6 +161,7 @@ class Networks:
     async def _in_zone(self, environment: str, app: str, spec: NetworkSpec) -> NetworkSpec:
         """An internal network with a `name` stays outside of the container network while the engine
         has it from before: its containers reach only each other."""
+        await self.zones.decided()
         zoned = in_zone(self.zones, environment, app, spec)
         may_stay = spec.internal and spec.outside and LABEL_ZONE in zoned.labels
         older = await self._known.find(spec.outside, ours=True) if may_stay else None

@@ -122,6 +122,23 @@ def said(way: str = "wireguard") -> pb.Mesh:
     return pb.Mesh(version=7, full=True, way=way, ranges=["198.18.0.0/15"], set=[node])
 
 
+@pytest.mark.parametrize(
+    ("told_at", "block_at", "expected"),
+    [(0, 1, (True, 1)), (1.5, 1, (True, 1.5)), (99, 1, (False, 2)), (0, 99, (False, 5))],
+)
+def test_the_networks_of_a_new_node_wait_for_its_first_block(told_at, block_at, expected) -> None:
+    async def story(meshing: NodeMeshing, blocks: Blocks, _: OnPaper) -> None:
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        blocks.take([])
+        loop.call_later(told_at, meshing.take, said())
+        loop.call_later(block_at, blocks.take, ["198.18.0.0/26"])
+        await blocks.zones.decided()
+        assert (blocks.zones.is_on, round(loop.time() - began, 1)) == expected
+
+    play(story, known=())
+
+
 def test_a_node_takes_part_and_says_so() -> None:
     async def story(meshing: NodeMeshing, blocks: Blocks, _: OnPaper) -> None:
         assert meshing.news() is None
