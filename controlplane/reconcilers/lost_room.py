@@ -25,7 +25,7 @@ from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.records import Cause
-from controlplane.state.tables import State, Task
+from controlplane.state.tables import Service, State, Task
 from orb.ids import Millis, NodeName, ReplicaKey
 from orb.spec import TaskSpec
 
@@ -64,7 +64,8 @@ def _as_before(survey: Survey, place: Place) -> Place | None:
     if revision is None or last is None or last.revision != revision:
         return None
     new, former = service.spec.task, state.specs[service.key, revision]
-    if needs_no_more(new, former) and {*new.local_volumes} <= {*former.local_volumes}:
+    gains = not {*new.local_volumes} <= {*former.local_volumes}
+    if needs_no_more(new, former) and (not gains or _is_data_taken(survey, service, revision)):
         return None
     old = replace(place, stays_at=revision)
     if place.has_left(revision) or has_finished_with(state, place, revision, now):
@@ -74,6 +75,14 @@ def _as_before(survey: Survey, place: Place) -> Place | None:
         return None
     may_start = survey.may_start(service, place.replica) and not starts_no_tasks(survey, service)
     return old if may_start else None
+
+
+def _is_data_taken(survey: Survey, service: Service, revision: int) -> bool:
+    """Whether another service now declares data that only the older revision of this one has."""
+    left = survey.left_data(service, revision)
+    others = survey.data_users(service.key.owner, left) if left else ()
+    newest = (survey.data_moves.data(other.key, other.revision) for other in others)
+    return any(not data.isdisjoint(left) for data in newest)
 
 
 def _has_only_looked(place: Place, task: Task) -> bool:
