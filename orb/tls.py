@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
+from orb.certificate_fields import creation_name, key_usage, named_creation
 from orb.certificate_files import (
     certificate_pem,
     key_pem,
@@ -43,6 +44,10 @@ LEAF_DAYS: Final = 825
 CLOCK_SLACK_MINUTES: Final = 10
 """Certificates are valid from this long before their creation, because clocks of machines
 differ."""
+VALID_WITH_CA: Final = frozenset({"server", "node"})
+"""Certificates of these kinds are valid from the start of their CA, so that a machine whose clock
+is behind accepts renewed ones. Not those of people: a refusal stops no service there, and one from
+a clock that is ahead would work in spite of `orbctl forget`."""
 
 COMMON_NAME_MAX: Final = 64
 """The most characters of a name in a certificate (RFC 5280), with `node:` before it."""
@@ -162,8 +167,9 @@ def created_at(pem: bytes) -> Millis:
     """When a certificate of the cluster was created, in whole seconds. Raises ValueError."""
     from cryptography import x509
 
-    start = x509.load_pem_x509_certificate(pem).not_valid_before_utc
-    return Millis(round(start.timestamp() + CLOCK_SLACK_MINUTES * 60) * 1000)
+    read = x509.load_pem_x509_certificate(pem)
+    after_slack = round(read.not_valid_before_utc.timestamp() + CLOCK_SLACK_MINUTES * 60)
+    return Millis((named_creation(read) or after_slack) * 1000)
 
 
 def out_of_date(error: ssl.SSLCertVerificationError) -> tuple[str, str] | None:
@@ -219,8 +225,7 @@ class Authority:
 
     @property
     def _days_left(self) -> float:
-        now = dt.datetime.now(dt.UTC)  # noqa: TID251 - certificates are dated by the wall clock
-        return (self._certificate.not_valid_after_utc - now) / dt.timedelta(days=1)
+        return (self._certificate.not_valid_after_utc - _now()) / dt.timedelta(days=1)
 
     def renewed(self) -> "Authority":
         """The same CA with a new certificate. Name, key and mark stay, so machines with the old and
@@ -231,7 +236,8 @@ class Authority:
 
         mark = _mark(self._certificate.public_bytes(Encoding.DER))
         names = x509.SubjectAlternativeName([x509.DNSName(f"mark-{mark}.ca.orb")])
-        unsigned = _ca_builder(self._certificate.subject, self._key.public_key(), CA_DAYS)
+        since = self._certificate.not_valid_before_utc
+        unsigned = _ca_builder(self._certificate.subject, self._key.public_key(), CA_DAYS, since)
         certificate = unsigned.add_extension(names, critical=False).sign(self._key, hashes.SHA256())
         return Authority(certificate, self._key)
 
@@ -271,12 +277,14 @@ class Authority:
             usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
         # It ends with its `ca.pem`: servers see only this certificate, and warn of its end.
         days = min(LEAF_DAYS, self._days_left) if self._days_left > 0 else LEAF_DAYS
+        since = self._certificate.not_valid_before_utc if identity.kind in VALID_WITH_CA else None
+        names = [*_names(identity, addresses), *([creation_name(_now())] if since else [])]
         certificate = (
-            _builder(_name(str(identity)), self._certificate.subject, key.public_key(), days)
+            _builder(_name(str(identity)), self._certificate.subject, key.public_key(), days, since)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-            .add_extension(_key_usage(sign_certificates=False), critical=True)
+            .add_extension(key_usage(sign_certificates=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
-            .add_extension(x509.SubjectAlternativeName(_names(identity, addresses)), critical=False)
+            .add_extension(x509.SubjectAlternativeName(names), critical=False)
             .add_extension(
                 x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()),
                 critical=False,
@@ -352,47 +360,40 @@ def _names(identity: Identity, addresses: Sequence[str]) -> "list[x509.GeneralNa
     return [*(x509.DNSName(name) for name in dict.fromkeys(dns)), *names]
 
 
-def _key_usage(*, sign_certificates: bool) -> "x509.KeyUsage":
-    from cryptography import x509
-
-    return x509.KeyUsage(
-        digital_signature=True,
-        key_cert_sign=sign_certificates,
-        crl_sign=sign_certificates,
-        content_commitment=False,
-        key_encipherment=False,
-        data_encipherment=False,
-        key_agreement=False,
-        encipher_only=False,
-        decipher_only=False,
-    )
+def _now() -> dt.datetime:
+    return dt.datetime.now(dt.UTC)  # noqa: TID251 - certificates are dated by the wall clock
 
 
 def _builder(
-    subject: "x509.Name", issuer: "x509.Name", key: "ec.EllipticCurvePublicKey", days: float
+    subject: "x509.Name",
+    issuer: "x509.Name",
+    key: "ec.EllipticCurvePublicKey",
+    days: float,
+    since: dt.datetime | None = None,
 ) -> "x509.CertificateBuilder":
     from cryptography import x509
 
-    start = dt.datetime.now(dt.UTC)  # noqa: TID251 - certificates are dated by the wall clock
+    now = _now()
+    start = now - dt.timedelta(minutes=CLOCK_SLACK_MINUTES)
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(start - dt.timedelta(minutes=CLOCK_SLACK_MINUTES))
-        .not_valid_after(start + dt.timedelta(days=days))
+        .not_valid_before(min(start, since or start))
+        .not_valid_after(now + dt.timedelta(days=days))
     )
 
 
 def _ca_builder(
-    name: "x509.Name", key: "ec.EllipticCurvePublicKey", days: int
+    name: "x509.Name", key: "ec.EllipticCurvePublicKey", days: int, since: dt.datetime | None = None
 ) -> "x509.CertificateBuilder":
     from cryptography import x509
 
     return (
-        _builder(name, name, key, days)
+        _builder(name, name, key, days, since)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_key_usage(sign_certificates=True), critical=True)
+        .add_extension(key_usage(sign_certificates=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
     )

@@ -9,11 +9,16 @@ from orb.clock import Clock
 from orb.errors import Conflict, Denied, OrbError, Unavailable
 from orb.ids import Millis, NodeName
 from orb.recoveries import LeftOver, is_left_over
+from orb.tls import CLOCK_SLACK_MINUTES
 
 REMEMBERED_S: Final = 60.0
 """How long a refused node is listed, in seconds; its agent retries much sooner."""
 NODES_MAX: Final = 10_000
 """Nodes that are remembered; the oldest is dropped at the limit."""
+_AHEAD: Final = (
+    ". Its certificate is dated in the future: first correct the clocks of the servers and of the "
+    "machine with the CA"
+)
 
 
 class Forgotten(Denied):
@@ -86,15 +91,22 @@ class Belonging:
                 "not changed. If this cluster replaces the other one, run `orb-agent "
                 f"change-cluster` on {node}"
             )
-        if is_forgotten(self._state, node, certified_at):
+        is_early = self._returns_early(node, certified_at)
+        if is_early or is_forgotten(self._state, node, certified_at):
             self._remember(node, Forgotten)
             refusal = Forgotten(
                 f"{node} was removed with `orbctl forget`: its tasks end, and its volumes stay. To "
                 f"add it again, run {how_to_return(self._state, node, self._clock.now())} and copy "
-                "the new certificate to it"
+                f"the new certificate to it{_AHEAD if is_early else ''}"
             )
             refusal.is_new = before is not Forgotten
             raise refusal
+
+    def _returns_early(self, node: NodeName, certified_at: Millis | None) -> bool:
+        """Whether a removed node has a certificate from a clock that is ahead. It may have been
+        created before the removal."""
+        is_removed = node in self._state.forgotten and node not in self._state.nodes
+        return is_removed and (certified_at or 0) > self._clock.now() + CLOCK_SLACK_MINUTES * 60_000
 
     def check_recoveries(self, node: NodeName, recoveries: Sequence[str]) -> None:
         """Raises LeftOver if the *recoveries* that *node* knows have superseded this cluster, or

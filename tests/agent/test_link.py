@@ -44,6 +44,12 @@ class Servicer(AgentsServicer):
         return pb.SendLogsReply()
 
 
+def date_ahead(patch: pytest.MonkeyPatch) -> None:
+    """Let new certificates begin in the future, as `orbctl` of 0.1 does if its clock is ahead."""
+    patch.setattr(tls, "VALID_WITH_CA", ())
+    patch.setattr(tls, "CLOCK_SLACK_MINUTES", -50)
+
+
 def with_server(
     tmp_path: Path,
     session: Handler,
@@ -203,7 +209,7 @@ def test_a_link_is_outdated_only_once_the_server_accepts_the_new_certificate(
         with monkeypatch.context() as ahead:
             later = Millis(SystemClock().now() + 3_600_000)
             ahead.setattr(SystemClock, "now", lambda _: later)
-            ahead.setattr(tls, "CLOCK_SLACK_MINUTES", -50)
+            date_ahead(ahead)
             authority.issue(Identity("node", "n1"), folder)
             while "this session keeps the former" not in caplog.text:
                 assert not await link.is_outdated()
@@ -248,7 +254,7 @@ def test_a_server_that_refuses_the_new_certificate_gets_the_former_one(
         assert await connects()
         later = Millis(SystemClock().now() + 3_600_000)
         monkeypatch.setattr(SystemClock, "now", lambda _: later)
-        monkeypatch.setattr(tls, "CLOCK_SLACK_MINUTES", -50)
+        date_ahead(monkeypatch)
         for _ in range(2):
             authority.issue(Identity("node", "n1"), folder)
             assert [await connects() for _ in range(4)] == [False, True, False, True]
@@ -287,12 +293,32 @@ def test_the_certificate_of_the_last_session_outlives_the_agent(
         assert await failures_of_a_new_agent() == 0
         accepted = authority.issue(Identity("node", "n1"), folder).certificate.read_text()
         assert await failures_of_a_new_agent() == 0
-        monkeypatch.setattr(tls, "CLOCK_SLACK_MINUTES", -50)
+        date_ahead(monkeypatch)
         authority.issue(Identity("node", "n1"), folder)
         assert [await failures_of_a_new_agent() for _ in range(2)] == [1, 1]
         assert shown[1:] == [accepted] * 3
         kept = (tmp_path / "memory", *(tmp_path / "memory").iterdir())
         assert [path.stat().st_mode & 0o077 for path in kept] == [0, 0]
+
+    with_server(tmp_path, session, story)
+
+
+@pytest.mark.parametrize("renews_ca", [False, True])
+def test_a_rebooted_node_connects_with_a_certificate_from_a_clock_that_is_ahead(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, renews_ca: bool
+) -> None:
+    """It no longer has the former certificate."""
+
+    async def session(_requests: AsyncIterator[pb.AgentMessage], context: Context) -> None:
+        await context.write(WHOLE)
+
+    async def story(address: str, folder: Path, _servicer: Servicer) -> None:
+        monkeypatch.setattr(tls, "CLOCK_SLACK_MINUTES", -50)
+        authority = Authority.load(tmp_path / "ca")
+        (authority.renewed() if renews_ca else authority).issue(Identity("node", "n1"), folder)
+        link = dial_with(folder, "n1")(address)
+        assert await link.session().receive() == WHOLE
+        await link.close()
 
     with_server(tmp_path, session, story)
 

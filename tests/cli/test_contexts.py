@@ -236,12 +236,11 @@ def test_a_ca_is_renewed_before_it_ends_and_keeps_its_name(home: Path) -> None:
 def test_a_ca_that_a_wrong_clock_has_dated_ahead_is_renewed(
     home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    certs, authority = home / "project" / "certs", Authority.create("prod")
-    authority.save(certs / "ca")
-    mark = cluster_mark(certs / "ca/ca.pem")
+    certs = home / "project" / "certs"
     with monkeypatch.context() as ahead:
         ahead.setattr(tls, "CLOCK_SLACK_MINUTES", -60)
-        authority.renewed().save(certs / "ca")
+        Authority.create("prod").save(certs / "ca")
+    mark = cluster_mark(certs / "ca/ca.pem")
     init = ["init", "certs", "--node", "n1"]
     assert "are not valid now" in CliRunner().invoke(main, init).stderr
     told = CliRunner().invoke(main, [*init, "--renew"])

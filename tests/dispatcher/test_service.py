@@ -8,6 +8,7 @@ from typing import Any
 import grpc
 import pytest
 
+from controlplane.dispatcher.foreign_agents import Belonging, Forgotten
 from controlplane.edge import CertificateExpiries
 from orb.clock import SystemClock
 from orb.contents import digest_of
@@ -86,6 +87,22 @@ def test_the_agent_of_a_removed_node_ends_its_tasks_and_is_refused(tmp_path: Pat
         asked = control_pb2.GetRequest(kind=control_pb2.KIND_STATUS)
         (problem,) = (await served.control().Get(asked)).status.problems
         assert problem.startswith("n1 was removed with `orbctl forget`, but its agent still tries")
+
+    serve(tmp_path, story)
+
+
+def test_a_removed_node_does_not_return_with_a_certificate_from_the_future(tmp_path: Path) -> None:
+    """It may have had it before. But a node that has returned keeps its tasks after a renewal."""
+
+    async def story(served: Serving) -> None:
+        await Agent(served).connect()
+        await until(lambda: "n1" in served.state.nodes)
+        now, agents = SystemClock().now(), Belonging(served.state, SystemClock())
+        served.state.forgotten.update(n1=Millis(now - 60_000), n2=Millis(now - 60_000))
+        for accepted, ahead_ms in (("n1", 7_200_000), ("n2", 60_000), ("n3", 7_200_000)):
+            agents.check(NodeName(accepted), "", Millis(now + ahead_ms))
+        with pytest.raises(Forgotten, match="dated in the future"):
+            agents.check(NodeName("n2"), "", Millis(now + 7_200_000))
 
     serve(tmp_path, story)
 

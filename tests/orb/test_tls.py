@@ -1,5 +1,6 @@
 """The certificates of a cluster: damaged files are explained, and a full disk damages none."""
 
+import datetime as dt
 import errno
 import os
 import subprocess
@@ -9,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.link import dial_with
+from orb import tls
 from orb.errors import InvalidInput
 from orb.tls import Authority, Identity, addresses_of, cluster_mark, peer_contexts
 from orb.tls_renewal import ends
@@ -86,6 +88,23 @@ def test_a_damaged_ca_identifies_no_cluster(tmp_path: Path) -> None:
     (tmp_path / "ca.pem").write_bytes(b"")
     with pytest.raises(InvalidInput, match="is not a certificate"):
         cluster_mark(tmp_path / "ca.pem")
+
+
+@pytest.mark.parametrize(("kind", "begins"), [("server", 1), ("node", 1), ("user", 9)])
+def test_certificates_of_machines_begin_with_the_first_ca_and_still_tell_their_creation(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, begins: int
+) -> None:
+    def noon(day: int) -> dt.datetime:
+        return dt.datetime(2030, 1, day, 12, tzinfo=dt.UTC)
+
+    monkeypatch.setattr(tls, "_now", lambda: noon(1))
+    authority = Authority.create("test")
+    monkeypatch.setattr(tls, "_now", lambda: noon(9))
+    path = authority.renewed().issue(Identity(kind, "a"), tmp_path, ["10.0.0.1"]).certificate
+    start, end = noon(begins) - dt.timedelta(minutes=10), noon(9) + dt.timedelta(days=825)
+    assert tls.validity(path) == (start, end)
+    assert tls.created_at(path.read_bytes()) == noon(9).timestamp() * 1000
+    assert addresses_of(path, Identity(kind, "a")) == ["10.0.0.1"]
 
 
 def test_a_certificate_ends_with_the_ca_file_beside_it(tmp_path: Path) -> None:

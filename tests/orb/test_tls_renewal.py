@@ -82,6 +82,7 @@ def test_a_valid_certificate_stays_in_use_instead_of_one_that_nobody_accepts_now
     here = issued(authority, tmp_path)
     renewal = Renewal(here)
     with monkeypatch.context() as patch:
+        patch.setattr(tls, "VALID_WITH_CA", ())  # as in 0.1
         patch.setattr(tls, name, value)
         issued(authority, tmp_path)
     assert not renewal.has_come()
@@ -108,6 +109,7 @@ def test_a_certificate_from_a_clock_that_is_ahead_is_taken_when_its_time_comes(
 
     clock = Later()
     renewal = Renewal(here, clock=clock)
+    monkeypatch.setattr(tls, "VALID_WITH_CA", ())  # as in 0.1
     monkeypatch.setattr(tls, "CLOCK_SLACK_MINUTES", -60 * 24 * 100)
     issued(authority, tmp_path)
     assert not renewal.has_come()
