@@ -4,7 +4,7 @@ version of `apply`'s rules.
 While servers run different releases, the cluster uses the newest rules that all of them support.
 """
 
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Final
 
 from controlplane.config import ServerConfig
@@ -39,16 +39,20 @@ upgrade_log = Logger("upgrade")
 
 
 async def agree_on_identity(
-    agreement: Log, state: State, proposer: Proposer, clock: Clock, identity: str
+    agreement: Log,
+    state: State,
+    proposer: Proposer,
+    clock: Clock,
+    choose: Callable[[], Awaitable[str]],
 ) -> None:
-    """Give the cluster the identity *identity* if it has none; returns once it has one."""
+    """Give the cluster the chosen identity if it has none; returns once it has one."""
     async for status in agreement.changes():
         if state.cluster:
             return
         if status.role is not Role.LEADER or state.rules < RULES_MIN:
             continue
         try:
-            await proposer.propose(NameCluster(identity=identity), author=AUTHOR)
+            await proposer.propose(NameCluster(identity=await choose()), author=AUTHOR)
         except (Unavailable, Unknown) as error:
             identity_log.warning("the cluster has no identity yet", why=error.message)
             await clock.sleep(AGAIN_AFTER_S)

@@ -246,10 +246,11 @@ class Server:
         if self._config.in_memory:
             return {}
         identity, recovery = self._rng.randbytes(8).hex(), recovery_in(self._config.data)
-        self._dispatcher.belonging.own_recovery = recovery
+        belonging = self._dispatcher.belonging
+        belonging.own_recovery = recovery
         parts = (self._log, self._state, self._proposer, self._clock)
         return {
-            "identity": agree_on_identity(*parts, identity),
+            "identity": agree_on_identity(*parts, lambda: belonging.identity(identity)),
             "recovery": agree_on_recovery(*parts, recovery),
         }
 

@@ -87,6 +87,8 @@ async def test_a_server_alone_follows_the_newest_rules_at_once() -> None:
     assert [event.kind for event in machine.state.events] == ["cluster.rules"]
 
     proposer = Proposer(agreement, clock, machine.state)
-    await agree_on_identity(agreement, machine.state, proposer, clock, "one")
+    await agree_on_identity(
+        agreement, machine.state, proposer, clock, lambda: asyncio.sleep(0, "one")
+    )
 
     assert machine.state.cluster == "one"

@@ -135,6 +135,7 @@ class Dispatcher:
         """Raise Conflict if the recoveries *known* to an agent have superseded this *cluster*, else
         what `enter` raises on a server that does not lead."""
         await self._be_sure()
+        await self.belonging.learn(node, cluster)
         if cluster == self.state.cluster:
             self.belonging.check_recoveries(node, known)
 

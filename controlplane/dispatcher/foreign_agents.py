@@ -1,11 +1,14 @@
 """Refuses agents that do not belong to this cluster, and lists them for people."""
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from controlplane.dispatcher.unknown_tasks import WAIT_S_MAX
 from controlplane.state.forgotten import how_to_return, is_forgotten
 from controlplane.state.tables import State
 from orb.clock import Clock
+from orb.concurrency import run_until_first_ends
 from orb.errors import Conflict, Denied, OrbError, Unavailable
 from orb.ids import Millis, NodeName
 from orb.recoveries import LeftOver, is_left_over
@@ -19,6 +22,9 @@ _AHEAD: Final = (
     ". Its certificate is dated in the future: first correct the clocks of the servers and of the "
     "machine with the CA"
 )
+NAMING_PAUSE_S: Final = 0.1
+NAMING_PAUSES_MAX: Final = 20
+"""Pauses of an agent until the cluster has taken its identity; then it is asked to call again."""
 
 
 class Forgotten(Denied):
@@ -38,6 +44,25 @@ class Belonging:
         self._volumes: dict[NodeName, Sequence[str]] = {}
         self.own_recovery = ""
         """The identity of this server's recent recovery, if any."""
+        self._former = ""
+        """The identity that a node has learned after the recovered data was copied."""
+        self._is_told = asyncio.Event()
+
+    async def identity(self, new: str) -> str:
+        """The identity for a cluster that has none. Recovered data of the first release waits for
+        the one that its nodes have learned since: with a *new* one, they would count as down."""
+        if self.own_recovery and self._state.nodes:
+            await run_until_first_ends(self._is_told.wait(), self._clock.sleep(WAIT_S_MAX))
+        return self._former or new
+
+    async def learn(self, node: NodeName, cluster: str) -> None:
+        """Let recovered data without an identity take the *cluster* of one of its nodes."""
+        if self.own_recovery and cluster and node in self._state.nodes:
+            self._former = self._former or cluster
+            self._is_told.set()
+            for _ in range(NAMING_PAUSES_MAX):
+                if not self._state.cluster:
+                    await self._clock.sleep(NAMING_PAUSE_S)
 
     @property
     def others(self) -> tuple[NodeName, ...]:

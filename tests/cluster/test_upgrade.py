@@ -1,5 +1,7 @@
 """The released version and today's side by side, until all servers and agents are upgraded."""
 
+import asyncio
+import shutil
 import subprocess
 import sys
 from importlib.metadata import version
@@ -14,6 +16,7 @@ from controlplane.state.tables import RULES, State
 from controlplane.state.vocabulary import SINCE
 from orb.lifecycle import Availability
 from tests.cluster.harness import ROOT, SERVERS, Cluster, an_app, patiently
+from tests.cluster.test_backup import copy_running, recovered
 
 pytestmark = [pytest.mark.slow]
 
@@ -140,3 +143,32 @@ async def follows_the_newest_rules(client: Client) -> bool:
     events = await client.get(Query(kind="events"))
     told = [event.message for event in events if event.kind == "cluster.rules"]  # type: ignore[union-attr]
     return not view.problems and told == [f"all servers know the rules {RULES} now"]
+
+
+async def test_a_copy_from_before_the_upgrade_keeps_the_upgraded_nodes(
+    released: Path, tmp_path: Path
+) -> None:
+    """The copy lacks the identity that their agents have learned since."""
+    cluster = Cluster(tmp_path, ("s1",))
+    cluster.sources = {"s1": released}
+    cluster.start()
+    try:
+        cluster.start_agent("n1", "--runtime=process", "--proxy=off")
+        async with cluster.client() as client:
+            await patiently(lambda: client.apply("default", an_app(replicas=1, command=COMMAND)))
+            await patiently(lambda: runs(client, "shop", 1))
+            copy_running(tmp_path / "s1", tmp_path / "copy")
+            await restart(cluster, "s1", today=True)
+            await patiently(lambda: asyncio.to_thread((tmp_path / "n1" / "cluster").exists))
+
+            cluster.kill("s1")
+            shutil.rmtree(tmp_path / "s1")
+            shutil.copytree(tmp_path / "copy", tmp_path / "s1")
+            recovered(cluster, "s1")
+            cluster.start("s1")
+
+            await patiently(lambda: client.scale("default", "shop", {"shop": 2}))
+            await patiently(lambda: runs(client, "shop", 2), 30)
+            assert len(list((tmp_path / "n1").glob("processes/tasks/*"))) == 2  # the first stays
+    finally:
+        cluster.close()

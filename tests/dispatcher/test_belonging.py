@@ -1,15 +1,18 @@
 """Agents of another cluster are refused and named; their own cluster welcomes them."""
 
+import asyncio
+
 import pytest
 
 from controlplane.dispatcher.foreign_agents import REMEMBERED_S, Belonging
 from controlplane.dispatcher.messages import Encoder
 from controlplane.dispatcher.sessions import Session
+from controlplane.dispatcher.unknown_tasks import WAIT_S_MAX
 from controlplane.state.tables import State
 from orb.errors import Conflict, Unavailable
 from orb.ids import NodeName
 from tests.dispatcher.test_dispatcher import N1, Scene
-from tests.factories import some_facts
+from tests.factories import a_node, some_facts
 from tests.virtual_time import LoopClock, run
 
 
@@ -79,6 +82,34 @@ def test_a_cluster_without_an_identity_takes_no_agent_that_has_one() -> None:
             Belonging(State(), LoopClock()).check(NodeName("n1"), "one")
 
     run(story())
+
+
+@pytest.mark.parametrize(
+    ("recovery", "node", "known", "chosen"),
+    [
+        ("r", "n1", "one", ("one", 0)),
+        ("r", "n1", "", ("new", WAIT_S_MAX)),
+        ("r", "stranger", "one", ("new", WAIT_S_MAX)),
+        ("", "n1", "one", ("new", 0)),
+    ],
+)
+def test_only_recovered_data_takes_an_identity_and_only_from_its_own_nodes(
+    recovery: str, node: str, known: str, chosen: tuple[str, float]
+) -> None:
+    async def story() -> tuple[str, float]:
+        state, clock = State(), LoopClock()
+        state.nodes[N1] = a_node("n1")
+        belonging, began = Belonging(state, clock), clock.monotonic()
+        belonging.own_recovery = recovery
+
+        async def name() -> float:
+            state.cluster = await belonging.identity("new")
+            return round(clock.monotonic() - began)
+
+        took, _ = await asyncio.gather(name(), belonging.learn(NodeName(node), known))
+        return state.cluster, took
+
+    assert run(story()) == chosen
 
 
 def test_an_agent_that_knows_of_identities_hears_of_it_first_and_when_it_is_given() -> None:
