@@ -6,6 +6,7 @@ from typing import Final
 
 from controlplane.api.look import Look
 from controlplane.api.services import counting
+from controlplane.api.traffic import unanswered
 from controlplane.metrics.latest import Total
 from controlplane.state.counts import same_but_counts
 from controlplane.state.former_revisions import is_outgoing
@@ -49,6 +50,7 @@ def cluster_tables(look: Look, totals: Mapping[SpecKey, Total]) -> Iterator[Tabl
         len(look.faults),
     )
     yield Table(["node"], _NODE, _nodes(look))
+    yield Table(["node"], _PROXY, _proxies(look))
     yield Table(SERVICE, _SERVICE, _services(look))
     yield Table(["environment", "app"], _APP, _apps(look))
     yield Table(["node", "path"], _DISK, _disks(look))
@@ -101,6 +103,18 @@ def _of_node(look: Look, node: Node) -> list[Value]:
         reserved.memory_bytes,
         len(look.state.tasks_on_node.get(node.name, ())),
     ]
+
+
+_PROXY: Final = (
+    Family("orb_node_proxy_problems", "Problems of its proxy, such as a port that is taken."),
+)
+
+
+def _proxies(look: Look) -> Iterator[Row]:
+    """Requests that reach no proxy are not counted as errors, so only this tells of them."""
+    proxies, is_missing = look.proxies, any(unanswered(look.state))
+    for name in list(look.state.nodes):
+        yield [name], [len(proxies.troubles.get(name, ())) + (name in proxies.late) + is_missing]
 
 
 _NODE_USE: Final = (

@@ -62,6 +62,25 @@ groups:
           summary: The engine of the node {{ $labels.node }} does not answer
           description: No task can start there, and its replicas may count as ready although they have ended. See `orbctl status`.
 
+      # Requests that reach no proxy are not counted, and all replicas may be ready.
+      - alert: OrbNodeProxyFailing
+        expr: max by (node) (orb_node_proxy_problems) > 0 and max by (node) (orb_node_up) == 1
+        for: 5m
+        keep_firing_for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: The proxy of the node {{ $labels.node }} has a problem
+          description: Ports or host names of services may not answer there. `orbctl status` names the cause.
+
+      - alert: OrbDecisionsFailing
+        expr: max(orb_failing_decisions) > 0
+        for: 5m
+        keep_firing_for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: Decisions of the leader fail with an internal error
+          description: Releases may not continue, and tasks may not be replaced. See `orbctl status`.
+
       - alert: OrbEvictionsPaused
         expr: max(orb_brake_engaged) == 1
         for: 1m

@@ -134,6 +134,9 @@ tests:
       - { series: 'orb_node_runtime_up{node="n1"}', values: "0x10" }
       - { series: 'orb_node_up{node="n2"}', values: "0x10" }
       - { series: 'orb_node_runtime_up{node="n2"}', values: "0x10" }
+      - { series: 'orb_node_proxy_problems{node="n1"}', values: "1x10" }
+      - { series: 'orb_node_proxy_problems{node="n2"}', values: "1x10" }
+      - { series: orb_failing_decisions, values: "1x10" }
       - { series: 'orb_app_release_failed{environment="prod",app="shop"}', values: "1x10" }
       - { series: 'orb_app_release_failed{environment="prod",app="blog"}', values: "0x70" }
       - { series: 'orb_app_rollback_timestamp_seconds{environment="prod",app="blog"}', values: "_ 60x70" }
@@ -145,6 +148,20 @@ tests:
             exp_annotations:
               summary: The engine of the node n1 does not answer
               description: No task can start there, and its replicas may count as ready although they have ended. See `orbctl status`.
+      - alertname: OrbNodeProxyFailing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: n1 }
+            exp_annotations:
+              summary: The proxy of the node n1 has a problem
+              description: Ports or host names of services may not answer there. `orbctl status` names the cause.
+      - alertname: OrbDecisionsFailing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: Decisions of the leader fail with an internal error
+              description: Releases may not continue, and tasks may not be replaced. See `orbctl status`.
       - alertname: OrbReleaseFailed
         eval_time: 5m
         exp_alerts:

@@ -4,20 +4,23 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api.traffic import Proxies
 from controlplane.exposition.cluster_tables import cluster_tables
 from controlplane.state.tables import State
-from orb.ids import NodeName
+from orb.ids import NodeName, ServiceKey
 from orb.lifecycle import Availability, ReleaseStatus
+from orb.routes import Trouble
 from orb.spec import Mode
 from tests.api.looks import a_look
 from tests.factories import a_node, a_service_spec, a_state_with
 from tests.reconcilers.settling import Toy
 
 
-def values(state: State, name: str) -> list[object]:
+def values(state: State, name: str, proxies: Proxies | None = None) -> list[object]:
+    look = replace(a_look(state), proxies=proxies or Proxies())
     return [
         row[1][number]
-        for table in cluster_tables(a_look(state), {})
+        for table in cluster_tables(look, {})
         for number, family in enumerate(table.families)
         if family.name == name
         for row in table.rows
@@ -66,6 +69,13 @@ def test_an_engine_that_does_not_answer_is_reported() -> None:
     broken = a_node("n2")
     broken = replace(broken, facts=replace(broken.facts, trouble="connection refused"))
     assert values(a_state_with(a_node("n1"), broken), "orb_node_runtime_up") == [1, 0]
+
+
+def test_a_proxy_that_lacks_a_port_or_takes_no_routes_is_reported() -> None:
+    state = a_state_with(a_node("n1"), a_node("n2"), a_node("n3"))
+    taken = Trouble(service=ServiceKey("default", "shop", "web"), message="its port is taken")
+    proxies = Proxies(troubles={NodeName("n2"): (taken,)}, late=frozenset({NodeName("n3")}))
+    assert values(state, "orb_node_proxy_problems", proxies) == [0, 1, 1]
 
 
 def test_a_global_service_without_a_node_differs_from_one_that_is_scaled_to_zero() -> None:
