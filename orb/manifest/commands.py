@@ -1,8 +1,9 @@
 """Reads commands that run in the container of a service: `healthcheck`, `post_start` and
 `pre_stop`."""
 
-from collections.abc import Mapping
-from typing import Final, NamedTuple
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final
 
 from orb.container import Hook
 from orb.ids import Millis
@@ -23,13 +24,18 @@ _OF_IMAGE: Final = Healthcheck(
 Entries = Mapping[str, Entry]
 
 
-class HealthSettings(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class HealthSettings:
     """The settings under `healthcheck`."""
 
     check: Healthcheck | None = None
     is_disabled: bool = False
     times: Healthcheck | None = None
     """The numbers for the check of the image."""
+
+    def __iter__(self) -> Iterator[object]:
+        """The pair that the first release returned."""
+        return iter((self.check, self.is_disabled))
 
 
 def read_healthcheck(node: Node, context: Context) -> HealthSettings:

@@ -83,6 +83,10 @@ class Volumes:
     folders: Mapping[str, str]
     """The options of a tmpfs for each folder with such files."""
 
+    def __iter__(self) -> Iterator[object]:
+        """The pair that the first release returned."""
+        return iter((self.mounts, self.grants))
+
 
 def read_mounts(entries: Mapping[str, Entry], context: Context, service: str) -> Volumes:
     """The mounts in `volumes`, and small files and folders that are attached as configs."""
