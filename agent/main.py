@@ -10,7 +10,9 @@ import os
 import shutil
 import signal
 import sys
+import time
 from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -55,6 +57,8 @@ from orb.tls_renewal import warn_in_time
 
 STATUS_EVERY_MS: Final = 5_000
 MIB: Final = 1024 * 1024
+LOCK_TRIES: Final = 20
+LOCK_PAUSE_S: Final = 0.1
 
 LEAVE: Final = "leave"
 CHANGE_CLUSTER: Final = "change-cluster"
@@ -255,8 +259,10 @@ def _own_address(config: AgentConfig) -> str:
     return own_address(config.servers)
 
 
-def _only_one(data: Path) -> IO[bytes]:
+def _only_one(data: Path, sleep: Callable[[float], None] = time.sleep) -> IO[bytes]:
     """Lock the folder against other agents while this is open, and deny other users access.
+
+    It waits a moment: a child that a killed agent was just starting still holds its lock.
 
     Raises Conflict, InvalidInput or NotFound.
     """
@@ -266,15 +272,15 @@ def _only_one(data: Path) -> IO[bytes]:
         lock = (data / "lock").open("wb")
     except OSError as error:
         raise NotFound(f"the folder {data} cannot be used: {error}") from error
-    try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError as error:
-        lock.close()
-        raise Conflict(
-            f"another agent uses {data}",
-            remedy="stop it, or set another `data` folder for this one",
-        ) from error
-    return lock
+    for _ in range(LOCK_TRIES):
+        with suppress(OSError):
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return lock
+        sleep(LOCK_PAUSE_S)
+    lock.close()
+    raise Conflict(
+        f"another agent uses {data}", remedy="stop it, or set another `data` folder for this one"
+    )
 
 
 def _stop_on_signals(manager: ServiceManager) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.main import _only_one
 from orb.tls import Authority, Identity
 
 pytestmark = pytest.mark.slow
@@ -58,6 +59,12 @@ def test_missing_certificates_are_named(tmp_path: Path) -> None:
 
     assert code == 1
     assert said.startswith(f"orb-agent: the certificate file {tmp_path}/nowhere/ca.pem does not")
+
+
+def test_an_agent_waits_for_a_lock_that_is_about_to_be_released(tmp_path: Path) -> None:
+    of_a_child = _only_one(tmp_path)
+    with _only_one(tmp_path, sleep=lambda _: of_a_child.close()) as lock:
+        assert (of_a_child.closed, lock.closed) == (True, False)
 
 
 def test_it_stops_at_once_and_only_one_works_in_a_folder(
