@@ -27,7 +27,7 @@ def exclude_clusters(context: Path, dockerfile: str = "") -> None:
     for cluster in sorted(set(_clusters_in(root))):
         keys = [each.relative_to(root) for each in (cluster / "certs").rglob("*.pem")]
         for file in files:
-            _exclude(cluster.relative_to(root), keys, file)
+            _exclude(root, cluster.relative_to(root), keys, file)
 
 
 def _clusters_in(root: Path) -> Iterator[Path]:
@@ -38,12 +38,13 @@ def _clusters_in(root: Path) -> Iterator[Path]:
             yield folder
 
 
-def _exclude(cluster: PurePath, keys: Iterable[PurePath], file: Path) -> None:
+def _exclude(root: Path, cluster: PurePath, keys: Iterable[PurePath], file: Path) -> None:
     path = cluster.as_posix()
     try:
         text = file.read_bytes().decode(errors="replace") if file.exists() else ""
         if not (path := _missing_line(cluster, keys, text.split("\n"))):
             return
+        _check_alone(root, cluster)
         with file.open("a", encoding="utf-8") as output:
             output.write("\n" * (text[-1:] not in {"", "\n"}) + f"{path}\n")
     except OSError as error:
@@ -52,6 +53,18 @@ def _exclude(cluster: PurePath, keys: Iterable[PurePath], file: Path) -> None:
             remedy=f"add the line {path}: images must not contain the keys of the local cluster",
         ) from None
     note(f"{file}: added {path}, so that images do not contain the keys of the local cluster")
+
+
+def _check_alone(root: Path, cluster: PurePath) -> None:
+    """Raise Failed if the pattern for the cluster would also keep other files out of images."""
+    pattern = re.sub(r"\*+", "*", _SPECIAL.sub("?", cluster.as_posix()))
+    if others := sorted(each for each in root.glob(pattern) if each != root / cluster):
+        raise Failed(
+            f"the keys of the local cluster in {root / cluster} cannot be kept out of images: "
+            f"the pattern {pattern} in {IGNORE_FILE} would also exclude {others[0]}",
+            remedy="start the cluster with a `--dir` that is outside the project, or whose path "
+            "has no special characters",
+        )
 
 
 def _missing_line(cluster: PurePath, keys: Iterable[PurePath], lines: Iterable[str]) -> str:

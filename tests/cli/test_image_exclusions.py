@@ -7,6 +7,7 @@ import pytest
 from cli.devcluster import prepare
 from cli.devplan import Plan, new_nodes, new_servers
 from cli.image_exclusions import exclude_clusters
+from cli.queries import Failed
 
 
 def start_in(directory: Path) -> None:
@@ -74,3 +75,13 @@ def test_a_new_local_cluster_stays_out_of_images_that_others_build(home: Path) -
     (project / "Dockerfile").write_text("FROM scratch\nCOPY . .\n")
     start_in(project / ".orb/dev")
     assert (project / ".dockerignore").read_text() == ".orb/dev\n"
+
+
+def test_a_pattern_that_would_exclude_files_of_the_project_is_refused(home: Path) -> None:
+    project = home / "project"
+    start_in(project / "c++")
+    (project / "cmd").mkdir()
+
+    with pytest.raises(Failed, match=r"c\?\? in .dockerignore would also exclude .*/cmd"):
+        exclude_clusters(project)
+    assert not (project / ".dockerignore").exists()
