@@ -29,6 +29,8 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 PATIENCE: Final = "10m"
+ONE_LOOK_S: Final = 2.0
+"""What `--timeout 0s` allows, in seconds: time to find out that the work is already done."""
 
 
 class EnvironmentName(click.ParamType[str]):
@@ -264,7 +266,7 @@ async def finish(
     from cli.queries import StillGoing
 
     try:
-        async with asyncio.timeout(seconds):
+        async with asyncio.timeout(ONE_LOOK_S if seconds == 0 else seconds):
             return await work
     except TimeoutError:
         waited = duration(round((seconds or 0) * 1000))

@@ -12,7 +12,7 @@ from orb.cluster import RolloutView
 from orb.ids import Millis
 from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
-from tests.cli.fake_control import FakeCluster, Refusal, a_release_view, a_service_view
+from tests.cli.fake_control import FakeCluster, Refusal, a_node_view, a_release_view, a_service_view
 
 
 @pytest.fixture(autouse=True)
@@ -271,6 +271,14 @@ def test_wait_stays_for_the_app_of_the_manifest_here(orbctl: Orbctl) -> None:
         0,
         "done: shop is at release 2 (web 3/3 ready)",
     )
+
+
+def test_a_timeout_of_zero_finds_that_the_work_is_done(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.nodes = [a_node_view("n1", tasks=0)]
+    commands = (("wait", "shop"), ("drain", "n1", "-y"))
+    assert [orbctl(*words, "--timeout", "0s").exit_code for words in commands] == [0, 0]
 
 
 def test_two_people_who_undo_at_once_do_not_bring_the_bad_release_back(
