@@ -7,9 +7,10 @@
 import time
 from dataclasses import replace
 
-from controlplane.metrics.workloads import REPORT_MS, Workloads
+from controlplane.metrics.workloads import Workloads
 from controlplane.reconcilers.autoscale import autoscale
 from controlplane.reconcilers.survey import look
+from controlplane.routing.traffic import REPORT_MS
 from controlplane.state.view import View
 from orb.autoscale import Autoscale
 from orb.ids import Millis, NodeName

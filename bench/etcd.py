@@ -31,7 +31,7 @@ class Members:
 
     async def puts(self, writers: int, size: int, seconds: float) -> list[float]:
         """Latencies of clients that write one key at a time."""
-        kv_put = self.channel.unary_unary("/etcdserverpb.KV/Put")
+        kv_put = self.channel.unary_unary("/etcdserverpb.KV/Put", bytes, bytes)
 
         def writer(number: int) -> Write:
             async def write() -> None:
@@ -45,7 +45,7 @@ class Members:
         self, writers: int, size: int, batch: int, seconds: float
     ) -> list[float]:
         """Latencies of clients that write *batch* keys at a time."""
-        kv_txn = self.channel.unary_unary("/etcdserverpb.KV/Txn")
+        kv_txn = self.channel.unary_unary("/etcdserverpb.KV/Txn", bytes, bytes)
         request = b"".join(field(2, field(2, put(b"key-%d" % n, size))) for n in range(batch))
 
         async def txn() -> None:

@@ -96,7 +96,7 @@ async def ours(client: Client, image: str) -> float:
 
 def empty(there: Engine) -> None:
     for image in there.client.images.list():
-        there.client.images.remove(image.id, force=True)
+        image.remove(force=True)
 
 
 if __name__ == "__main__":

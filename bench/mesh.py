@@ -111,7 +111,7 @@ def main(rounds: int) -> None:
     services = (a_service(SHOP, "shop", shop_task(2)),)
     found = defaultdict(list)
     with ExitStack() as stack:
-        ways = {}
+        ways: dict[str, partial[tuple[float, ...]]] = {}
         for way in Way:
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
             cluster = stack.enter_context(a_cluster(2, folder, way=way, services=services))

@@ -21,6 +21,7 @@ import docker
 from agent.runtime.containers.body import LABEL_CLUSTER
 from cli.client import Client
 from cli.queries import Query
+from orb.cluster import RolloutView
 from orb.ids import Millis
 from orb.resources import Resources
 from orb.spec import AppSpec, ContainerSpec, Port, ServiceSpec, TaskSpec, UpdateConfig
@@ -115,7 +116,7 @@ class Orb:
 
         async def done() -> bool:
             views = await self._client.get(Query(kind="rollouts", app="rollout"))
-            statuses = {(v.release, v.status, v.old) for v in views}
+            statuses = {(v.release, v.status, v.old) for v in views if isinstance(v, RolloutView)}
             return statuses == {(applied.release, "done", 0)}
 
         await patiently(done, 300)

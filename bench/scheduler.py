@@ -21,6 +21,7 @@ import numpy as np
 from controlplane.scheduler import Scheduler
 from controlplane.scheduler.candidates import Candidates
 from controlplane.scheduler.choice import place
+from controlplane.scheduler.new_volumes import NewVolumes
 from controlplane.scheduler.pending import placement_requests
 from controlplane.scheduler.place import Pass
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
@@ -185,7 +186,7 @@ def decisions(
     """The duration for each group, and the CPU time of all."""
     candidates.refresh(state)
     room = Room(state, candidates, demands)
-    now = Pass(state, room, [], Reservations(room, {}))
+    now = Pass(state, room, [], Reservations(room, {}), NewVolumes(state))
     groups = sorted(placement_requests(state, demands), key=lambda request: request.sort_key)
     each = []
     began = process_time()

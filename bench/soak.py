@@ -16,7 +16,7 @@ import shutil
 import signal
 import sys
 import tempfile
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from random import Random
@@ -158,7 +158,7 @@ class Soak:
                 events.append(self._chance.choice(faults))
             await self._happen(events)
 
-    async def _happen(self, events: list[Event]) -> None:
+    async def _happen(self, events: Sequence[Event]) -> None:
         load = Load(self._site.load.places, per_second=PER_SECOND)
         running = asyncio.ensure_future(load.run())
         began = monotonic()

@@ -58,8 +58,8 @@ class Swarm:
         return perf_counter() - began
 
     def _is_done(self, count: int) -> bool:
-        (service,) = self._engine.client.api.services(filters={"name": SERVICE})
-        if service.get("UpdateStatus", {}).get("State") != "completed":
+        (service,) = self._engine.client.services.list(filters={"name": SERVICE})
+        if service.attrs.get("UpdateStatus", {}).get("State") != "completed":
             return False
         ours = {"label": f"com.docker.swarm.service.name={SERVICE}"}
         return len(self._engine.client.api.containers(filters=ours)) == count

@@ -274,7 +274,7 @@ class FakeNode:
             await asyncio.sleep(BEAT_EVERY_S)
 
     async def listen(self, call: Any) -> None:
-        while (message := await call.read()) is not grpc.aio.EOF:
+        async for message in call:
             if message.HasField("routes") and not message.routes.more:
                 version = message.routes.version
                 seen = types_pb2.Seen(version=version, settled=version)

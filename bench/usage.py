@@ -103,7 +103,7 @@ async def measure_agent(running: list[Running]) -> None:
         gc.collect()
         before = resident_kib()
         gauge = KernelGauge(TaskReader(clock), NodeReader(clock), Path(data), None, clock)
-        await gauge.read(running)
+        report, size = await gauge.read(running), 0
         started = time.process_time()
         for _ in range(READINGS):
             report = await gauge.read(running)
@@ -127,7 +127,7 @@ def resident_kib() -> int:
 def measure_leader(agents: int) -> None:
     """From the bytes of a report to what decisions and users see of it."""
     machine = Machine()
-    log = LocalLog(machine, ServerName("s1"), Software("bench", RULES, {}))
+    log = LocalLog(machine, ServerName("s1"), Software("bench", RULES, frozenset()))
     clock = SystemClock()
     leader = Leader(log, machine.state, Scheduler().schedule, clock)
     for number in range(agents * TASKS_PER_AGENT):
