@@ -317,6 +317,8 @@ class Images:
         else:
             found.pin, found.platform = await store.find(question.image, question.platform)
             found.received = self._is_received_as(found.pin, question.image)
+        if question.image and is_identity(found.pin):  # its first task may start much later
+            await store.reserve(found.pin, question.image)
 
     def _is_received_as(self, pin: str, image: str) -> bool:
         brought = self._ledger.images.get(pin)

@@ -111,6 +111,7 @@ class Receiving:
             await self._store.tag(self.pin, received_name(self.registry_pin))
         if is_identity(self.wanted_as):
             await self._store.tag(self.pin, self.name)
+            await self._store.reserve(self.pin, self.name)
         self.is_loaded = True
         log.info(
             "an image was received",

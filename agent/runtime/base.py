@@ -208,6 +208,10 @@ class ImageStore(Protocol):
         """Make the name refer to this image."""
         ...
 
+    async def reserve(self, identity: str, image: str) -> None:
+        """Keep the image for a release even if a build takes its name, *image*. Never fails."""
+        ...
+
     async def remove(self, pin: str, name: str) -> bool:
         """Remove the name that Orb has given an image, and its own tags. The image is deleted too
         unless it has other names; return whether it was."""

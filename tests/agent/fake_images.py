@@ -18,6 +18,7 @@ class FakeImages:
     def __init__(self, **named: bytes) -> None:
         self.archives: dict[str, bytes] = {}
         self.names: dict[str, str] = {}
+        self.reserved: dict[str, str] = {}
         self.registry: dict[str, str] = {}
         """Digests by name."""
         self.login: Login | None = None
@@ -103,6 +104,9 @@ class FakeImages:
 
     async def tag(self, identity: str, image: str) -> None:
         self.names[image] = await self.identity(identity)
+
+    async def reserve(self, identity: str, image: str) -> None:
+        self.reserved[with_tag(image)] = identity
 
     async def remove(self, pin: str, name: str) -> bool:  # noqa: ARG002 - as it is called
         if pin in self.used:

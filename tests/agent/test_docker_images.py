@@ -139,3 +139,34 @@ def test_a_missing_credential_helper_is_not_blamed_on_the_engine(
         "agent's ~/.docker/config.json fails: docker-credential-nonesuch not installed or not "
         "available in PATH; repair it or remove it there, and restart the agent"
     )
+
+
+class Tagging(OneImage):
+    """An engine that notes the tags that it is asked for, and may refuse them."""
+
+    def __init__(self, store: str, *, refuses: bool = False) -> None:
+        super().__init__()
+        self.store, self.refuses = store, refuses
+        self.tagged: list[tuple[str, ...]] = []
+
+    async def read(self, call: Callable[..., Any], *_: Any, **__: Any) -> Any:
+        if call.__name__ == "info":
+            return {"DriverStatus": [["driver-type", self.store]]}
+        return await super().read(call)
+
+    async def change(self, call: Callable[..., Any], *words: Any, **_: Any) -> Any:
+        assert call.__name__ == "tag"
+        self.tagged.append(words)
+        if self.refuses:
+            raise RuntimeFailure("no space left on device")
+
+
+@pytest.mark.parametrize("refuses", [False, True])
+def test_the_containerd_store_gets_a_second_tag_for_an_image_that_a_build_would_delete(
+    *, refuses: bool
+) -> None:
+    engines = [Tagging(store, refuses=refuses) for store in ("io.containerd.snapshotter.v1", "")]
+    for engine in engines:
+        run(Images(engine).reserve("sha256:1", "shop-web"))
+
+    assert [each.tagged for each in engines] == [[("sha256:1", "shop-web", "latest-orb-next")], []]

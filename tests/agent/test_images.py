@@ -753,3 +753,34 @@ def test_an_engine_that_answers_in_unknown_words_costs_the_agent_no_more_than_th
         assert words(exchange)[-1].error == "unexpected error in the agent: this is no JSON"
 
     with_bench(tmp_path, story, Confused())
+
+
+@pytest.mark.parametrize(
+    ("question", "reserved"),
+    [
+        pytest.param(pb.AskImage(pin=PIN, image="app:v1"), {"app:v1": PIN}, id="deployed"),
+        pytest.param(pb.AskImage(image="app:v1"), {"app:v1": PIN}, id="looked up"),
+        pytest.param(pb.AskImage(pin=PIN), {}, id="wanted by another node"),
+        pytest.param(pb.AskImage(image="app:v2"), {}, id="missing"),
+    ],
+)
+def test_the_image_of_a_release_is_reserved_before_its_first_task(
+    tmp_path: Path, question: pb.AskImage, reserved: dict[str, str]
+) -> None:
+    async def story(bench: Bench) -> None:
+        await bench.images.answer(question)
+        assert bench.store.reserved == reserved
+
+    with_bench(tmp_path, story, FakeImages(app=ARCHIVE))
+
+
+def test_a_received_image_is_reserved_before_its_first_task(tmp_path: Path) -> None:
+    async def story(bench: Bench) -> None:
+        exchange = bench.stream()
+        for part in (ABOUT, head(), chunk(ARCHIVE), end(), None):
+            exchange.said.put_nowait(part)
+        await bench.receive(exchange)
+        await bench.transfers_end()
+        assert bench.store.reserved == {"app:v1": PIN}
+
+    with_bench(tmp_path, story)

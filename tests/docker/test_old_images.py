@@ -10,7 +10,8 @@ import pytest
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
-from agent.runtime.containers.images import NEWEST, Images
+from agent.runtime.containers.image_tags import NEWEST
+from agent.runtime.containers.images import Images
 from orb.images import received_name
 from orb.spec import ContainerSpec, TaskSpec
 from tests.docker.conftest import IMAGE

@@ -18,6 +18,7 @@ from agent.runtime.containers.engine import ARCHIVE_SECONDS_MAX, Engine, closing
 from agent.runtime.containers.host_config import exposed_ports
 from agent.runtime.containers.image_folder import image_folder
 from agent.runtime.containers.image_health import healthcheck_of
+from agent.runtime.containers.image_tags import NEXT, SUFFIXES, ImageTags, base_name
 from agent.runtime.containers.registry_errors import is_about_image, is_passing
 from orb.images import (
     RECEIVED,
@@ -39,12 +40,6 @@ CONTAINERD: Final = "io.containerd.snapshotter"
 """Shows in the engine's status that containerd stores its images."""
 COMPARED_MAX: Final = 1_000
 """Images whose layers are compared to find common ones; the newest are used."""
-NEWEST: Final = "-orb-newest"
-BEFORE: Final = "-orb-before"
-EARLIER: Final = "-orb-earlier"
-"""Suffixes of tags: see `Images._protect`."""
-TAG_CHARACTERS_KEPT: Final = 100
-"""Of the 128 characters that a tag may have."""
 _LOADED: Final = re.compile(r"Loaded image(?: ID)?: (\S+)")
 READ_BYTES: Final = 256 * 1024
 """Bytes of an archive that are read at a time."""
@@ -80,7 +75,7 @@ class Images:
         self._engine = engine
         self._brought: dict[str, OfImage] = {}
         """The settings of images, which never change; dropped when no container uses the image."""
-        self._tagging = asyncio.Lock()
+        self._tags = ImageTags(engine, self)
 
     async def have(self, spec: TaskSpec, environment: str = DEFAULT_ENVIRONMENT) -> None:
         """Ensure that the image exists here, for the requested platform. Raises RuntimeFailure."""
@@ -89,8 +84,7 @@ class Images:
         if pin:
             await self._have_pinned(image, pin, platform, container.pull_policy)
             if is_identity(pin):
-                async with self._tagging:
-                    await self._protect(image, pin, environment)
+                await self._tags.protect(image, pin, environment)
             return
         there = await self.is_there(image, platform)
         if container.pull_policy == "never" and not there:
@@ -109,32 +103,17 @@ class Images:
             raise _missing(exact, "`pull_policy` is never")
         await self.pull(exact, platform)
 
-    async def _protect(self, image: str, pin: str, environment: str) -> None:
-        """Tag an image that is in no registry, and two previous images of the same name. `docker
-        image prune` would delete them without a tag, and `undo` needs them. Each environment has
-        its own tags, or the releases of staging would take those of production."""
-        repository = repository_of(image)
-        prefix = "" if environment == DEFAULT_ENVIRONMENT else f"{environment}_"
-        name = f"{repository}:{(prefix + image[len(repository) + 1 :])[:TAG_CHARACTERS_KEPT]}"
-        with suppress(RuntimeFailure):  # the task can run without it
-            newest = await self._inspect(name + NEWEST)
-            if newest is not None and newest["Id"] == await self.identity(pin):
-                return
-            if newest is not None:
-                await self._keep_earlier(name, {str(newest["Id"]), await self.identity(pin)})
-                await self.tag(str(newest["Id"]), name + BEFORE)
-            await self.tag(pin, name + NEWEST)
+    async def reserve(self, identity: str, image: str) -> None:
+        """Keep the image if a build takes its name, which deletes it in the containerd image store.
+        An image whose last tag is moved stays there until a prune, so one tag for each name is
+        enough."""
+        with suppress(RuntimeFailure):  # a release can run without it
+            if await self._has_containerd_store():
+                await self.tag(identity, base_name(with_tag(image)) + NEXT)
 
-    async def _keep_earlier(self, name: str, tagged: set[str]) -> None:
-        """Tag the image that loses BEFORE: it is the last good one if the next release has failed.
-        An image that still runs keeps the tag, however many releases fail."""
-        before, earlier = await self.identity(name + BEFORE), await self.identity(name + EARLIER)
-        if not before or before in tagged:
-            return
+    async def _has_containerd_store(self) -> bool:
         api = await self._engine.connect()
-        running = {each["ImageID"] for each in await self._engine.read(api.containers)}
-        if earlier not in running - tagged:
-            await self.tag(before, name + EARLIER)
+        return CONTAINERD in str((await self._engine.read(api.info)).get("DriverStatus"))
 
     async def name_of(self, container: ContainerSpec) -> str:
         """The image reference of a container: the readable name if it refers to this digest."""
@@ -191,10 +170,9 @@ class Images:
 
     async def held_layers(self, layers: Sequence[str]) -> int:
         """How many of the lowest of these layers exist here. Raises RuntimeFailure."""
-        api = await self._engine.connect()
-        status = (await self._engine.read(api.info)).get("DriverStatus") or ()
-        if any(CONTAINERD in str(value) for _, value in status):
+        if await self._has_containerd_store():
             return 0  # it stores layers differently, and needs complete archives
+        api = await self._engine.connect()
         listed = await self._engine.read(api.images, all=True)
         known = sorted(listed, key=lambda each: -int(each["Created"]))[:COMPARED_MAX]
         found = await asyncio.gather(*(self._inspect(str(each["Id"])) for each in known))
@@ -373,7 +351,7 @@ def error_in(step: Mapping[str, Any]) -> str:
 def _is_ours(tag: str, pin: str) -> bool:
     """Whether Orb has given the tag for that pin. One image may be an old digest of a registry and
     also the ID that `undo` needs."""
-    protects = is_identity(pin) and tag.endswith((NEWEST, BEFORE, EARLIER))
+    protects = is_identity(pin) and tag.endswith(SUFFIXES)
     return protects or tag.rpartition(":")[2].startswith(RECEIVED)
 
 

@@ -1,0 +1,62 @@
+"""Tags images that are in no registry, so that the engine keeps those that releases need."""
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+from agent.runtime.base import ImageStore, RuntimeFailure
+from agent.runtime.containers.engine import Engine
+from orb.images import repository_of
+from orb.spec import DEFAULT_ENVIRONMENT
+
+NEXT: Final = "-orb-next"
+NEWEST: Final = "-orb-newest"
+BEFORE: Final = "-orb-before"
+EARLIER: Final = "-orb-earlier"
+SUFFIXES: Final = (NEXT, NEWEST, BEFORE, EARLIER)
+TAG_CHARACTERS_KEPT: Final = 100
+"""Of the 128 characters that a tag may have."""
+
+
+class ImageTags:
+    """Orb's own tags on one engine. Tasks can run without them, so failures are ignored."""
+
+    def __init__(self, engine: Engine, images: ImageStore) -> None:
+        self._engine = engine
+        self._images = images
+        self._lock = asyncio.Lock()
+
+    async def protect(self, image: str, pin: str, environment: str) -> None:
+        """Tag the image of a task, and two previous images of the same name. `docker image prune`
+        would delete them without a tag, and `undo` needs them. Each environment has its own tags,
+        or the releases of staging would take those of production."""
+        name = base_name(image, environment)
+        async with self._lock:
+            with suppress(RuntimeFailure):
+                newest = await self._images.identity(name + NEWEST)
+                identity = await self._images.identity(pin)
+                if newest and newest == identity:
+                    return
+                if newest:
+                    await self._keep_earlier(name, {newest, identity})
+                    await self._images.tag(newest, name + BEFORE)
+                await self._images.tag(pin, name + NEWEST)
+
+    async def _keep_earlier(self, name: str, tagged: set[str]) -> None:
+        """Tag the image that loses BEFORE: it is the last good one if the next release has failed.
+        An image that still runs keeps the tag, however many releases fail."""
+        before = await self._images.identity(name + BEFORE)
+        earlier = await self._images.identity(name + EARLIER)
+        if not before or before in tagged:
+            return
+        api = await self._engine.connect()
+        running = {each["ImageID"] for each in await self._engine.read(api.containers)}
+        if earlier not in running - tagged:
+            await self._images.tag(before, name + EARLIER)
+
+
+def base_name(image: str, environment: str = DEFAULT_ENVIRONMENT) -> str:
+    """The name to which the suffixes are added; *image* has a tag."""
+    repository = repository_of(image)
+    prefix = "" if environment == DEFAULT_ENVIRONMENT else f"{environment}_"
+    return f"{repository}:{(prefix + image[len(repository) + 1 :])[:TAG_CHARACTERS_KEPT]}"
