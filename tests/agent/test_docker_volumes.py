@@ -14,14 +14,15 @@ import docker.errors
 import pytest
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.anonymous_volumes import nameless_data
 from agent.runtime.containers.body import LABEL_OWNER, LABEL_REPLICA, Owner, volume_labels
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.volumes import Volumes
 from orb.ids import ReplicaKey
-from orb.spec import VolumeSpec
+from orb.spec import ContainerSpec, TaskSpec, VolumeSpec
 from orb.volumes import VOLUMES_FOLDER, nameless
 from tests.agent.builders import an_assignment
-from tests.factories import a_task_spec, a_volume
+from tests.factories import a_grant, a_task_spec, a_volume
 from tests.virtual_time import run
 
 OWNER = Owner("cluster", "n1")
@@ -357,3 +358,13 @@ def test_an_empty_volume_of_a_former_name_or_one_of_another_ca_holds_up_no_task(
     volumes, _ = renamed(tmp_path, former, files)
     task = an_assignment(spec=a_task_spec(mounts=(a_volume(),)))
     assert run(volumes.have(task)) == task
+
+
+def test_a_volume_of_the_image_gives_way_to_a_config_at_its_path() -> None:
+    """As in Docker. Else the engine refuses the container: "Duplicate mount point"."""
+    container = ContainerSpec(image="i", files=(a_grant("app", target="/etc/app.conf"),))
+    task = an_assignment(spec=TaskSpec(container=container))
+
+    mounts = nameless_data(task, ["/etc/app.conf", "/data"], ())
+
+    assert [mount.target for mount in mounts] == ["/data"]

@@ -24,10 +24,12 @@ def nameless_data(
     assignment: Assignment, declared: Iterable[str], joined: Iterable[str]
 ) -> Sequence[Mount]:
     """The anonymous mounts that hold data. *declared* are the volumes of the image. Excluded are
-    those that a mount of the manifest covers, or that are *joined* from other containers."""
+    those that a mount or file of the manifest covers, or that are *joined* from other
+    containers."""
     container = assignment.spec.container
     taken = {normpath(each) for each in (*joined, *container.tmpfs)}
     taken.update(normpath(mount.target) for mount in container.mounts)
+    taken.update(normpath(grant.target) for grant in container.files)
     folders = [each for each in dict.fromkeys(map(normpath, declared)) if each not in taken]
     added = (Mount(kind=MountKind.ANONYMOUS, target=folder) for folder in folders)
     found = (*container.mounts, *added)
