@@ -5,9 +5,12 @@ from random import Random
 
 from agent.runtime.processes.plan import Place, plan
 from agent.runtime.processes.unsupported import lacking, remark
+from agent.runtime.task_files import Places
 from orb.container import Kernel, Logging, Networking, Security, Ulimit
+from orb.contents import FileKind
 from orb.spec import ContainerSpec, Mount, MountKind, TaskSpec, VolumeSpec
 from tests.agent.builders import an_assignment
+from tests.factories import a_grant
 
 
 def test_a_plain_process_lacks_nothing() -> None:
@@ -66,3 +69,17 @@ def test_two_volumes_with_one_variable_are_pointed_out(tmp_path: Path) -> None:
         "their other variables, or give them other targets"
     )
     assert remark_on("my-data", "my-data") == ""
+
+
+def test_two_secrets_with_one_variable_are_pointed_out(tmp_path: Path) -> None:
+    def remarks_on(*names: str) -> str:
+        files = tuple(a_grant(name, kind=FileKind.SECRET) for name in names)
+        spec = TaskSpec(container=ContainerSpec(image="i", command=("true",), files=files))
+        place = Place(tmp_path, "127.0.0.1", Random(1), Places(tmp_path, tmp_path))
+        return plan(an_assignment(spec=spec), place, ()).remark.partition("; ")[2]
+
+    assert remarks_on("db-pass", "db_pass") == (
+        "several secrets have the variable ORB_SECRET_DB_PASS, which names only the last one: "
+        "rename one of them"
+    )
+    assert remarks_on("db-pass", "db-pass") == ""

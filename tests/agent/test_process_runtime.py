@@ -17,8 +17,10 @@ import pytest
 
 from agent.files import DiskFiles
 from agent.runtime.base import OutputLine, Running, RuntimeFailure
+from agent.runtime.cgroups import Cgroups
 from agent.runtime.former_volumes import FormerVolumes
 from agent.runtime.processes.folder import Folder, check_not_copied
+from agent.runtime.processes.plan import signal_number
 from agent.runtime.processes.runtime import ProcessRuntime
 from agent.runtime.task_files import Places
 from orb.container import Hook
@@ -886,3 +888,66 @@ def test_without_a_place_for_files_a_task_with_some_is_refused(tmp_path: Path) -
             await runtime.start(shell("true", files=(a_grant(),)))
 
     with_runtime(tmp_path, story)
+
+
+@pytest.mark.parametrize("has_groups", [True, False])
+def test_a_command_beside_a_task_ends_with_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, has_groups: bool
+) -> None:
+    """Else it writes to the volumes of the next task."""
+    if not has_groups:
+        monkeypatch.setattr(Cgroups, "make", lambda *_: ())
+
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.start(running("sleep", "300"))
+        line = ("/bin/sh", "-c", "echo up; exec sleep 10")
+        beside = await runtime.execute(TASK, line, tty=False, stdin=False)
+        try:
+            async for _ in beside.output():
+                await runtime.stop(TASK, "SIGTERM", Millis(5_000))
+                await ended(runtime)
+            assert await beside.wait() == 137
+        finally:
+            await beside.close()
+
+    with_runtime(tmp_path, story)
+
+
+def test_what_a_command_beside_a_task_has_left_is_ended_by_the_next_agent(tmp_path: Path) -> None:
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.start(running("sleep", "300"))
+        plan = Folder(tmp_path / "tasks" / "1").plan()
+        if plan is None or not plan.cgroups:
+            pytest.skip("this user may not create control groups")
+        line = ("CMD-SHELL", "sleep 300 >/dev/null 2>&1 & echo $!")
+        _, strayed = await runtime.probe(TASK, line, Millis(30_000))
+        await runtime.stop(TASK, "SIGTERM", Millis(5_000))
+        assert lives(int(strayed))
+        await a_runtime(tmp_path).list()
+
+        async def is_gone() -> bool:
+            return not lives(int(strayed))
+
+        await until(is_gone)
+
+    with_runtime(tmp_path, story)
+
+
+def test_a_command_does_not_inherit_the_signals_that_the_agent_ignores(tmp_path: Path) -> None:
+    """A shell ignores SIGQUIT for a program in the background, and `nohup` SIGHUP."""
+
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.start(running("sleep", "300"))
+        await runtime.stop(TASK, "SIGHUP", Millis(5_000))
+        assert (await ended(runtime)).exit_code == 128 + signal.SIGHUP
+
+    before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    try:
+        with_runtime(tmp_path, story)
+    finally:
+        signal.signal(signal.SIGHUP, before)
+
+
+@pytest.mark.parametrize(("name", "number"), [("SIGRTMIN+3", 37), ("SIGRTMAX-2", 62)])
+def test_a_real_time_signal_counts_from_either_end(name: str, number: int) -> None:
+    assert signal_number(name) == number

@@ -55,15 +55,21 @@ def become(task: Task, words: list[str], parent: int = 0) -> NoReturn:
         if os.getppid() != parent:
             os._exit(EXIT_CANNOT_RUN)
     os.chdir(directory)
-    signal.pthread_sigmask(signal.SIG_SETMASK, ())
-    for number in (signal.SIGPIPE, signal.SIGXFSZ):
-        signal.signal(number, signal.SIG_DFL)
+    _reset_signals()
     os.execvpe(words[0], words, task["environment"])  # noqa: S606 - no shell is wanted here
 
 
 def prctl(option: int, value: int) -> None:
     """A system call that Python has no function for."""
     ctypes.CDLL(None, use_errno=True).prctl(option, value, 0, 0, 0)
+
+
+def _reset_signals() -> None:
+    """Programs inherit blocked signals, and those that Python or the agent's parent ignores."""
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())
+    for number in signal.valid_signals():
+        if signal.getsignal(number) == signal.SIG_IGN:
+            signal.signal(number, signal.SIG_DFL)
 
 
 def _hand_over_streams(user: int) -> None:

@@ -153,7 +153,7 @@ class Folder:
         shutil.rmtree(self.path, ignore_errors=True)
 
     def _marked(self) -> Iterator[int]:
-        grouped = self._grouped()
+        grouped = self.grouped()
         for path in Path("/proc").iterdir():
             name = path.name
             if not name.isdigit():
@@ -163,7 +163,7 @@ class Folder:
             except OSError:
                 continue
             # Check again: the PID may have been reused before it was opened.
-            is_grouped = name in grouped and name in self._grouped()
+            is_grouped = name in grouped and name in self.grouped()
             if is_grouped or self._is_marked(name):
                 yield descriptor
             else:
@@ -178,7 +178,7 @@ class Folder:
             return Path("/proc", process, "cwd").readlink().is_relative_to(self.path)
         return False
 
-    def _grouped(self) -> frozenset[str]:
+    def grouped(self) -> frozenset[str]:
         """The processes in its control groups: some programs overwrite their environment."""
         plan = self.plan()
         found: set[str] = set()

@@ -18,8 +18,9 @@ import msgspec
 from agent.runtime.base import STOP_GRACE_MS, RuntimeFailure, missing_path
 from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
 from agent.runtime.names import NO_ADDRESSES, Addresses
-from agent.runtime.processes.unsupported import clashes, remark
+from agent.runtime.processes.unsupported import clashes, file_clashes, remark
 from agent.runtime.task_files import Places, is_needless
+from orb.contents import Grant
 from orb.host_paths import is_a_file
 from orb.ids import ServiceKey
 from orb.spec import ContainerSpec, Mount, MountKind, Port, Protocol, PublishMode
@@ -177,6 +178,7 @@ def plan(
         FILES_REMARK if container.files else "",
         remark(container),
         *clashes(mounts),
+        *file_clashes([(_variable_of(grant), grant) for grant in container.files]),
     )
     services = place.services.variables(assignment.replica.owner.owner)
     return Plan(
@@ -222,13 +224,13 @@ def signal_number(name: str) -> int:
 
     Raises RuntimeFailure.
     """
-    base, _, offset = name.upper().partition("+")
+    base, sign, offset = name.upper().partition("-" if "-" in name else "+")
     base = base if base.startswith("SIG") else f"SIG{base}"
     found = getattr(signal, base, None)
     if name.isdigit():
         number = int(name)
     elif isinstance(found, signal.Signals) and (not offset or offset.isdigit()):
-        number = found + int(offset or 0)
+        number = found + int(sign + (offset or "0"))
     else:
         raise RuntimeFailure(f"there is no signal {name!r}")
     if number not in signal.valid_signals():
@@ -353,8 +355,12 @@ def _file_variables(assignment: Assignment, place: Place, user: User | None) -> 
     for grant, path in place.files.files(assignment.task, grants):
         if user is not None:
             os.chown(path.parent, user[0], user[1])
-        variables[f"ORB_{grant.kind.name}_{_variable(grant.name)}"] = str(path)
+        variables[_variable_of(grant)] = str(path)
     return variables
+
+
+def _variable_of(grant: Grant) -> str:
+    return f"ORB_{grant.kind.name}_{_variable(grant.name)}"
 
 
 def _mount_path(assignment: Assignment, mount: Mount, place: Place) -> Path:

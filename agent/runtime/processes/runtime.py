@@ -79,6 +79,8 @@ class ProcessRuntime:
         self._watched: dict[TaskId, int] = {}
         self._ended: dict[TaskId, Running] = {}
         """Ended tasks, which never change and are read once."""
+        self._entered: set[TaskId] = set()
+        """Tasks beside which commands have run, which their supervisors do not know."""
         self._plans = {
             folder.task: plan
             for folder in folders(self._place.data / "tasks")
@@ -161,6 +163,7 @@ class ProcessRuntime:
             await self._cgroups.remove(plan.cgroups)
         await asyncio.to_thread(folder.remove)
         self._ended.pop(task, None)
+        self._entered.discard(task)
         self._plans.pop(task, None)
 
     async def list(self) -> Sequence[Running]:
@@ -221,6 +224,7 @@ class ProcessRuntime:
 
     def _enter(self, task: TaskId) -> Sequence[str]:
         """The words before a command that runs beside the task."""
+        self._entered.add(task)
         return (*_SUPERVISOR, "enter", str(self._folder(task).path))
 
     def _entering(self, task: TaskId, hook: Hook) -> Mapping[str, str]:
@@ -315,7 +319,7 @@ class ProcessRuntime:
         if running.running:
             self._watch(folder)
         else:
-            if running.exit_code is None:
+            if running.exit_code is None or folder.task in self._entered or folder.grouped():
                 folder.kill_leftovers()
             self._ended[folder.task] = running
         return running

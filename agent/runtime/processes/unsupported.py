@@ -5,7 +5,7 @@ from dataclasses import fields
 from typing import Final
 
 from orb.container import Kernel, Logging, Networking, Security
-from orb.contents import FOLDER_OPTIONS
+from orb.contents import FOLDER_OPTIONS, Grant
 from orb.spec import ContainerSpec, Mount
 
 NAMES: Final = {
@@ -47,6 +47,16 @@ def clashes(variables: Sequence[tuple[str, str]]) -> Iterator[str]:
         yield (
             f"several mounts have the variable {name}, which names only the last one: use their "
             "other variables, or give them other targets"
+        )
+
+
+def file_clashes(variables: Sequence[tuple[str, Grant]]) -> Iterator[str]:
+    """A remark for each variable that several configs or secrets would need."""
+    last = dict(variables)
+    for name in sorted({name for name, grant in variables if grant.name != last[name].name}):
+        yield (
+            f"several {last[name].kind.name.lower()}s have the variable {name}, which names only "
+            "the last one: rename one of them"
         )
 
 
