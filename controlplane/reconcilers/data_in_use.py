@@ -41,7 +41,7 @@ def holders_of_data(survey: Survey, service: Service) -> Iterator[Task]:
     wanted = frozenset((*volumes_of(service.spec.task), *folders_of(service.spec)))
     if wanted:
         yield from _holders(survey, service, wanted, _leaving(survey, service))
-        for data, tasks in _given(survey, service, wanted):
+        for data, tasks in _given_to_newest(survey, service, wanted):
             yield from _holders(survey, service, data, tasks)
 
 
@@ -52,8 +52,8 @@ def is_kept_outside(survey: Survey, service: Service, ring: Services) -> bool:
     wanted = frozenset((*volumes_of(service.spec.task), *folders_of(service.spec)))
     if not wanted:
         return False
-    holders = [(wanted, list(_leaving(survey, service))), *_given(survey, service, wanted)]
-    for data, tasks in holders:
+    given = _given_to_newest(survey, service, wanted)
+    for data, tasks in [(wanted, list(_leaving(survey, service))), *given]:
         for task in tasks:
             is_outside = task.desired is Desired.RUN and task.replica.owner not in ring
             keeps = is_outside and _is_in_use(survey, service, data, [task])
@@ -206,12 +206,19 @@ def _leaving(survey: Survey, service: Service) -> Iterator[Task]:
     yield from _replaced_in_other_apps(survey, service)
 
 
-def _given(
+def _given_to_newest(
     survey: Survey, service: Service, wanted: frozenset[str]
 ) -> Iterator[tuple[frozenset[str], Sequence[Task]]]:
+    """`_given` for a revision that is about to open."""
+    return _given(survey, service, wanted, survey.data_moves.gained(service, wanted))
+
+
+def _given(
+    survey: Survey, service: Service, wanted: frozenset[str], gained: frozenset[str] = frozenset()
+) -> Iterator[tuple[frozenset[str], Sequence[Task]]]:
     """The *wanted* data that other services of the app no longer have, with their tasks that still
-    use it. One that was scaled to zero has none. Data that it has shared with them does not count.
-    """
+    use it. One that was scaled to zero has none. Data that it has shared with them only counts
+    if it is *gained*."""
     state = survey.state
     for other in survey.data_users(service.key.owner, wanted):
         given = wanted if is_off(other.spec) else wanted.difference(data_of(other.spec.task))
@@ -220,6 +227,7 @@ def _given(
         for replica in state.replicas_in(other.key):
             for task in state.tasks_in(replica.key):
                 left = _unshared(survey, service, task, given)
+                left |= given & gained & survey.data_moves.data(other.key, task.revision)
                 if left and not task.ended:
                     yield left, [task]
 
@@ -258,6 +266,13 @@ def takes_back(survey: Survey, other: Service, service: Service, revision: int) 
 def is_old_data_in_use(survey: Survey, service: Service, revision: int) -> bool:
     """Whether an old version of another service runs or is about to return with data that only an
     older revision of this one has. If no newest one has it, nothing else makes them take turns."""
+    key = (service.key, revision)
+    if key not in survey.old_data_in_use:
+        survey.old_data_in_use[key] = _is_old_data_in_use(survey, service, revision)
+    return survey.old_data_in_use[key]
+
+
+def _is_old_data_in_use(survey: Survey, service: Service, revision: int) -> bool:
     left = survey.left_data(service, revision)
     if not left or revision == survey.retained_revision(service):
         return False

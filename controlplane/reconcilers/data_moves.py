@@ -18,6 +18,7 @@ from controlplane.state.former_revisions import (
 from controlplane.state.tables import Replica, Service, SpecKey, State, Task
 from controlplane.state.written_volumes import may_meet
 from orb.ids import AppKey, Millis, ServiceKey
+from orb.lifecycle import ReleaseStatus
 from orb.spec import TaskSpec
 
 Services = Mapping[ServiceKey, Service]
@@ -104,15 +105,26 @@ class DataMoves:
     def shared_since(self, service: Service, old: SpecKey, held: frozenset[str]) -> frozenset[str]:
         """The part of the data that an *old* revision of another service *held* that both had in
         one release, that of the revision or a later one, as far as these are kept. A release in
-        which one of them had no replicas does not count: they may take turns."""
+        which one of them had no replicas does not count: they may take turns. A good release in
+        which the service did without the data ends the sharing."""
         mine, other, revision = service.key, old[0].service, old[1]
         found: frozenset[str] = frozenset()
-        for number in self._state.releases.get(mine.owner, ()):
-            if found == held:
+        kept = self._state.releases.get(mine.owner, {})
+        for number in sorted((one for one in kept if one >= revision), reverse=True):
+            if held <= found:
                 break
-            then = self._in_use_at(mine.owner, number) if number >= revision else {}
-            found |= held & then.get(mine.service, found) & then.get(other, found)
+            then = self._in_use_at(mine.owner, number)
+            had = held.intersection(then.get(mine.service, ()))
+            found |= had.intersection(then.get(other, ()))
+            if kept[number].status is ReleaseStatus.DONE:
+                held = had
         return found
+
+    def gained(self, service: Service, data: frozenset[str]) -> frozenset[str]:
+        """The part of this data that a service only gets when its newest revision opens: not each
+        of its present versions has it. It moves there, even if an earlier release shared it."""
+        before = () if service.opened == service.revision else self._each_had(service)
+        return data - data.intersection(*before)
 
     def _in_use_at(self, app: AppKey, release: int) -> Mapping[str, frozenset[str]]:
         """The data of each service that had replicas in a release."""
@@ -144,7 +156,7 @@ class DataMoves:
             return False
         left = data & self._had(other) - self.data(other.key, other.revision)
         shared = self.shared_since(service, (other.key, other.opened), left)
-        return left != shared or any(left - had for had in self._each_had(service))
+        return left != shared or bool(self.gained(service, left))
 
     def _had(self, service: Service) -> frozenset[str]:
         """The data of the open revision, and of older ones that it has not replaced everywhere."""

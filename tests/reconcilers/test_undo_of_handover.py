@@ -9,6 +9,8 @@ from controlplane.state.tables import Task
 from orb.ids import AppKey
 from orb.spec import Dependency, ServiceSpec
 from tests.factories import some_resources
+from tests.reconcilers.settling import failed
+from tests.reconcilers.test_cost_of_releases import calls_of_a_pass
 from tests.reconcilers.test_joiners import Real, breaks, newest
 from tests.reconcilers.test_new_sharers import running
 from tests.reconcilers.test_removed_data_user import on
@@ -95,3 +97,34 @@ def test_an_exchange_takes_turns_with_a_volume_that_an_earlier_release_shared(
         toy.run(0.5)
         assert len(users(toy, "y")) <= 1
     assert toy.living() == ["api/1@n1 r3 RUNNING", "web/1@n1 r3 RUNNING"]
+
+
+@pytest.mark.parametrize("between", ["done", "superseded", "scaled to 0"])
+def test_a_move_takes_turns_with_a_volume_that_an_earlier_release_shared(between: str) -> None:
+    giver = service("web", "x", cpus=1)
+    toy = running(api("x"), giver)
+    toy.apply_app(replace(api("x"), replicas=0) if between == "scaled to 0" else api(), giver)
+    toy.run(6 if between == "superseded" else 60, step_ms=2_000)
+    toy.stops_slowly = True
+    toy.apply_app(api("x"), service("web", cpus=1))
+    for _ in range(40):
+        toy.run(0.5)
+        assert len(users(toy, "x")) <= 1
+    assert (users(toy, "x"), len(toy.living())) == ({"api"}, 2)
+
+
+def test_crashed_replicas_do_not_each_look_at_all_that_share_their_old_volume() -> None:
+    def calls(replicas: int) -> int:
+        def both(*volumes: str) -> list[ServiceSpec]:
+            specs = (service(name, *volumes, cpus=0) for name in ("api", "web"))
+            return [replace(one, replicas=replicas) for one in specs]
+
+        toy = running(*both("x"))
+        waiting = (replace(one, depends_on=(Dependency(service="job"),)) for one in both())
+        toy.apply_app(*waiting, on("n9", service("job")))
+        old = {task.id for task in toy.state.tasks.values() if task.replica.service == "web"}
+        toy.behaviour = lambda task: failed(task) if task.id in old else None
+        toy.run(0.5)
+        return calls_of_a_pass(toy)
+
+    assert calls(60) < 6 * calls(15)
