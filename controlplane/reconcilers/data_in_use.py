@@ -260,7 +260,7 @@ def takes_back(survey: Survey, other: Service, service: Service, revision: int) 
     not share it. After an undo, `Survey.takes` misses that: the last good release had it so too."""
     if service.opened == service.revision or other.key.owner != service.key.owner:
         return False
-    return _has_left_data(survey, other, other.revision, service, revision)
+    return has_left_data(survey, other, other.revision, service, revision)
 
 
 def is_old_data_in_use(survey: Survey, service: Service, revision: int) -> bool:
@@ -280,12 +280,12 @@ def _is_old_data_in_use(survey: Survey, service: Service, revision: int) -> bool
         places = survey.kept.get(other.key, ()) if other.key != service.key else ()
         parts = (part for place in places for part in survey.parts(place))
         old = max((part.stays_at for part in parts if not part.wanted), default=0)
-        if old and _has_left_data(survey, other, old, service, revision):
+        if old and has_left_data(survey, other, old, service, revision):
             return True
     return any(_is_in_use(survey, service, *each) for each in _given(survey, service, left))
 
 
-def _has_left_data(survey: Survey, other: Service, its: int, service: Service, old: int) -> bool:
+def has_left_data(survey: Survey, other: Service, its: int, service: Service, old: int) -> bool:
     """Whether *its* revision of *other* has unshared data that an *old* one has left."""
     moves = survey.data_moves
     held = survey.left_data(service, old) & moves.data(other.key, its)

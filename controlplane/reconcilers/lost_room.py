@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from controlplane.reconcilers.data_in_use import has_left_data
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.fitting import would_fit
 from controlplane.reconcilers.replica_tasks import (
@@ -78,11 +79,10 @@ def _as_before(survey: Survey, place: Place) -> Place | None:
 
 
 def _is_data_taken(survey: Survey, service: Service, revision: int) -> bool:
-    """Whether another service now declares data that only the older revision of this one has."""
-    left = survey.left_data(service, revision)
-    others = survey.data_users(service.key.owner, left) if left else ()
-    newest = (survey.data_moves.data(other.key, other.revision) for other in others)
-    return any(not data.isdisjoint(left) for data in newest)
+    """Whether another service now declares data that only the older revision of this one has, and
+    has not shared it with that."""
+    others = survey.data_users(service.key.owner, survey.left_data(service, revision))
+    return any(has_left_data(survey, one, one.revision, service, revision) for one in others)
 
 
 def _has_only_looked(place: Place, task: Task) -> bool:

@@ -109,3 +109,16 @@ def test_replicas_that_return_to_their_data_do_not_each_search_all_nodes() -> No
         return calls_of_a_pass(toy)
 
     assert calls(200) < 3 * calls(25)
+
+
+def test_the_old_version_returns_to_a_volume_that_it_has_shared() -> None:
+    keeper = service("log", "x", cpus=1)
+    toy = running(service("job", "x"), keeper, service("web", "y"), side(a_volume("y")))
+    toy.stops_slowly = True
+    new = service("job", "y"), keeper, service("web", "z"), side(a_volume("y"))
+    assert after(toy, *new) == [
+        "job/1@n1 r1 RUNNING",
+        "log/1@n1 r1 RUNNING",
+        "side/1@n2 r1 RUNNING",
+        "web/1@n2 r2 RUNNING",
+    ]
