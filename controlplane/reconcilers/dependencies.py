@@ -33,6 +33,7 @@ from controlplane.reconcilers.replica_tasks import (
     repeats_work,
     stopped,
 )
+from controlplane.reconcilers.restarting_givers import why_giver_returns
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import OpenService, StopTasks
 from controlplane.state.diffs import by_name
@@ -184,10 +185,18 @@ def waits_for(survey: Survey, service: Service) -> str | None:
         why_exchange_waits(survey, ring)
         or data_in_use(survey, service)
         or _data_of_others_in_use(survey, ring)
+        or why_giver_returns(survey, service, ring)
         or next((why for _, why in unmet(survey, service)), None)
         or why_work_waits(survey, service)
         or next((f"waits for {name} to stop" for name in awaited_by(survey.state, service)), None)
     )
+
+
+def waits_only_for_data(survey: Survey, service: Service) -> bool:
+    """Whether its update begins as soon as no other task has its data."""
+    if survey.is_held(service) or survey.data_moves.exchanging(service):
+        return False
+    return not (any(unmet(survey, service)) or any(awaited_by(survey.state, service)))
 
 
 def awaited(survey: Survey, service: Service) -> str:

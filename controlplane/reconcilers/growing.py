@@ -10,7 +10,8 @@ from controlplane.scheduler.affinity import last_served
 from controlplane.scheduler.own_data import is_spared
 from controlplane.state import colocation
 from controlplane.state.cordons import is_cordoned
-from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.former_revisions import is_off, is_outgoing
+from controlplane.state.indexes import spec_key
 from controlplane.state.tables import Node, Service, Task
 from orb.ids import NodeName, ReplicaKey
 from orb.lifecycle import Desired
@@ -131,6 +132,8 @@ def _next_needs(survey: Survey, place: Place, node: NodeName, free: Resources) -
     """What the next task of a replica between tasks takes of *free*: after a failure, as much as
     the last one, unless another one waits and fits. Nothing if none fits, or may use the node."""
     state, last = survey.state, _last_placed(survey, place)
+    if last is not None and place.replica.home not in {None, node} and _is_handed_on(survey, last):
+        return Resources()
     specs = [state.spec_of(task) for task in reversed(place.wanted)]
     if last is not None and last.desired is Desired.RUN:
         specs.append(state.spec_of(last))
@@ -140,6 +143,18 @@ def _next_needs(survey: Survey, place: Place, node: NodeName, free: Resources) -
         specs.append(state.spec_of(last))  # it returns if the new version finds no node
     each = (spec.reservations for spec in specs if survey.suitability.suits(spec.placement, node))
     return next((needs for needs in each if needs.fits(free)), Resources())
+
+
+def _is_handed_on(survey: Survey, task: Task) -> bool:
+    """Whether another service has got data of an old task, so that its version cannot return."""
+    service, moves = survey.state.services[task.replica.owner], survey.data_moves
+    left = survey.left_data(service, task.revision)
+    for other in survey.data_users(service.key.owner, left):
+        held = left & moves.data(other.key, other.revision)
+        has_it = other.opened == other.revision and not is_off(other.spec)
+        if has_it and held != moves.shared_since(other, spec_key(task), held):
+            return True
+    return False
 
 
 def _last_placed(survey: Survey, place: Place) -> Task | None:

@@ -9,9 +9,9 @@ from controlplane.reconcilers.replica_tasks import Place, has_succeeded, runs_on
 from controlplane.reconcilers.returning import was_scaled_away
 from controlplane.reconcilers.successor import Planned, Successor, tasks_of
 from controlplane.reconcilers.survey import Survey
-from controlplane.state import releases
+from controlplane.state import colocation, releases
 from controlplane.state.former_revisions import is_outgoing
-from orb.ids import NodeName, ServiceKey
+from orb.ids import NodeName, ReplicaKey, ServiceKey
 
 
 def why_exchange_waits(survey: Survey, ring: Services) -> str | None:
@@ -33,9 +33,10 @@ def why_exchange_waits(survey: Survey, ring: Services) -> str | None:
 def _objections(survey: Survey, stopping: Sequence[Place], going: Sequence[Place]) -> Iterator[str]:
     """Why no node takes the new task of each replica that is *stopping*. Those that are *going* too
     free nothing that their own next tasks need on the node with their data."""
-    gone, keys = tasks_of([*stopping, *going]), {place.replica.key for place in stopping}
+    due = [*stopping, *_tied_to(survey, stopping)]
+    gone, keys = tasks_of([*due, *going]), {place.replica.key for place in due}
     bound: dict[NodeName | None, list[Planned]] = {}
-    for place in {one.replica.key: one for one in going}.values():
+    for place in {one.replica.key: one for one in (*going, *due)}.values():
         key = place.replica.key
         if (kept := _next_task(survey, place, stops=key in keys)) is not None:
             bound.setdefault(kept.node, []).append(kept)
@@ -45,6 +46,21 @@ def _objections(survey: Survey, stopping: Sequence[Place], going: Sequence[Place
         others = tuple(one for one in there if one.replica != place.replica.key)
         if why := replace(new, planned=others).objection:
             yield why
+
+
+def _tied_to(survey: Survey, places: Sequence[Place]) -> Iterator[Place]:
+    """The replicas that must be on one node with these, and have an update ahead. They may take
+    their room there first. A rollback or an undo does not wait for them."""
+    state = survey.state
+    keys: dict[ReplicaKey, None] = {}
+    for place in places:
+        if place.replica.key not in keys and not _is_return(survey, place.service.key):
+            keys.update(dict.fromkeys(colocation.group(state, place.replica.key)))
+    for owner in dict.fromkeys(key.owner for key in keys):
+        for one in survey.kept.get(owner, ()):
+            is_old = any(task.revision != one.service.revision for task in one.wanted)
+            if is_old and one.replica.key in keys:
+                yield one
 
 
 def _next_task(survey: Survey, place: Place, *, stops: bool) -> Planned | None:

@@ -15,6 +15,7 @@ from controlplane.reconcilers.fitting import (
     why_it_fits_nowhere,
 )
 from controlplane.reconcilers.growing import one_per_node
+from controlplane.reconcilers.heirs import stopping_for_heirs
 from controlplane.reconcilers.named_data import why_data_is_away
 from controlplane.reconcilers.new_sharers import without_unfit_sharers
 from controlplane.reconcilers.replica_tasks import (
@@ -107,7 +108,7 @@ def _chosen(survey: Survey) -> Iterator[Place]:
     # One that waits for its node uses up its turn, so that those that answer keep serving.
     due = (place for place in _due(survey, stuck) if not keeps_its_turn(survey, place))
     yield from one_per_node(survey, due)
-    yield from fitting_together(survey, stuck)
+    yield from fitting_together(survey, stuck) or stopping_for_heirs(survey, stuck)
 
 
 def _due(survey: Survey, stuck: list[Place]) -> Iterator[Place]:
