@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 SLACK_MS: Final = Millis(600_000)
 """Certificates are valid from this long before their creation, because clocks of machines
 differ."""
-BACKDATED_MS: Final = Millis(365 * DAY_MS)
+BACKDATED_MS: Final = Millis(732 * DAY_MS)
 """They are backdated by this additional time: a certificate that was created while a server's clock
-was ahead must be valid after the correction."""
+was ahead must be valid after the correction. Some clients refuse more than 825 days in all."""
 AUTHORITY_NAME: Final = "Orb ingress authority"
 NAME_CHARACTERS_MAX: Final = 64
 """The longest common name; a longer host name is only in the alternative names."""

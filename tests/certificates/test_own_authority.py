@@ -76,6 +76,20 @@ def test_certificates_are_valid_after_a_clock_was_years_ahead(years: int) -> Non
     play(scene, story)
 
 
+@pytest.mark.parametrize("days", [366, 731])
+def test_the_first_certificates_are_valid_after_a_clock_was_two_years_ahead(days: int) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        scene.clock.ahead_ms = days * DAY_MS
+        await scene.declare(HOST)
+        await asyncio.sleep(5)
+        scene.clock.ahead_ms = 0
+        verify(scene, authority(scene))
+
+    play(scene, story)
+
+
 def test_regular_renewals_do_not_make_certificates_longer() -> None:
     """Some clients refuse certificates of more than 825 days."""
     scene = Scene()
@@ -86,7 +100,7 @@ def test_regular_renewals_do_not_make_certificates_longer() -> None:
         for _ in range(8):
             await scene.days_later(61)
         span = scene.chain().span
-        assert (span.not_after - span.not_before) // DAY_MS == YEAR_DAYS + 90
+        assert (span.not_after - span.not_before) // DAY_MS == 822
 
     play(scene, story)
 
