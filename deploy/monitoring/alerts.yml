@@ -65,7 +65,7 @@ groups:
       # Requests that reach no proxy are not counted, and all replicas may be ready.
       - alert: OrbNodeProxyFailing
         expr: max by (node) (orb_node_proxy_problems) > 0 and max by (node) (orb_node_up) == 1
-        for: 5m
+        for: 12m  # five requests of any client can count as a redirect loop for ten minutes
         keep_firing_for: 2m
         labels: { severity: warning }
         annotations:

@@ -127,6 +127,24 @@ tests:
       - alertname: OrbLeaderNotScraped
         eval_time: 12m
 
+  # n2 is down altogether. On n3, one client has seemed to be in a redirect loop for a moment.
+  - interval: 1m
+    input_series:
+      - { series: 'orb_node_up{node="n1"}', values: "1x15" }
+      - { series: 'orb_node_up{node="n2"}', values: "0x15" }
+      - { series: 'orb_node_up{node="n3"}', values: "1x15" }
+      - { series: 'orb_node_proxy_problems{node="n1"}', values: "1x15" }
+      - { series: 'orb_node_proxy_problems{node="n2"}', values: "1x15" }
+      - { series: 'orb_node_proxy_problems{node="n3"}', values: "1x10 0x4" }
+    alert_rule_test:
+      - alertname: OrbNodeProxyFailing
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: n1 }
+            exp_annotations:
+              summary: The proxy of the node n1 has a problem
+              description: Ports or host names of services may not answer there. `orbctl status` names the cause.
+
   # All replicas count as ready in these cases. n2 is down altogether, which has its own alert.
   - interval: 1m
     input_series:
@@ -134,8 +152,6 @@ tests:
       - { series: 'orb_node_runtime_up{node="n1"}', values: "0x10" }
       - { series: 'orb_node_up{node="n2"}', values: "0x10" }
       - { series: 'orb_node_runtime_up{node="n2"}', values: "0x10" }
-      - { series: 'orb_node_proxy_problems{node="n1"}', values: "1x10" }
-      - { series: 'orb_node_proxy_problems{node="n2"}', values: "1x10" }
       - { series: orb_failing_decisions, values: "1x10" }
       - { series: 'orb_app_release_failed{environment="prod",app="shop"}', values: "1x10" }
       - { series: 'orb_app_release_failed{environment="prod",app="blog"}', values: "0x70" }
@@ -148,13 +164,6 @@ tests:
             exp_annotations:
               summary: The engine of the node n1 does not answer
               description: No task can start there, and its replicas may count as ready although they have ended. See `orbctl status`.
-      - alertname: OrbNodeProxyFailing
-        eval_time: 6m
-        exp_alerts:
-          - exp_labels: { severity: warning, node: n1 }
-            exp_annotations:
-              summary: The proxy of the node n1 has a problem
-              description: Ports or host names of services may not answer there. `orbctl status` names the cause.
       - alertname: OrbDecisionsFailing
         eval_time: 6m
         exp_alerts:
