@@ -156,7 +156,7 @@ class Dispatcher:
         removed, Denied if another machine has the name of the node, or what `Log.barrier` raises.
         """
         await self._be_sure()
-        self.belonging.check(facts.name, cluster or "", certified.at, facts.volumes)
+        self.belonging.check(facts.name, cluster or "", certified.at, facts.volumes, certified.ends)
         claim = Claim(facts.machine, address or facts.address)
         session = Session(facts.name, [report.task for report in reports], claim)
         self.names.take(session, is_connected=facts.name in self.sessions)

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from controlplane.dispatcher.unknown_tasks import WAIT_S_MAX
-from controlplane.state.forgotten import how_to_return, is_forgotten
+from controlplane.state.forgotten import how_to_return, is_forgotten, key_of_certificate
 from controlplane.state.tables import State
 from orb.clock import Clock
 from orb.concurrency import run_until_first_ends
@@ -97,10 +97,11 @@ class Belonging:
         cluster: str,
         certified_at: Millis | None = None,
         volumes: Sequence[str] = (),
+        ends: Millis | None = None,
     ) -> None:
         """Raises Conflict if *node*, which has these *volumes*, belongs to another *cluster*; an
-        empty one means none yet. Raises Forgotten if it was removed after its certificate had been
-        created."""
+        empty one means none yet. Raises Forgotten if it was removed after its certificate, which
+        *ends* then, had been created."""
         mine = self._state.cluster
         _, before = self._refused.pop(node, (0.0, None))
         self._volumes.pop(node, None)
@@ -117,7 +118,8 @@ class Belonging:
                 f"change-cluster` on {node}"
             )
         is_early = self._returns_early(node, certified_at)
-        if is_early or is_forgotten(self._state, node, certified_at):
+        was_used = key_of_certificate(node, ends) in self._state.forgotten
+        if is_early or was_used or is_forgotten(self._state, node, certified_at):
             self._remember(node, Forgotten)
             refusal = Forgotten(
                 f"{node} was removed with `orbctl forget`: its tasks end, and its volumes stay. To "

@@ -5,13 +5,16 @@ from typing import Final
 from controlplane.state import events
 from controlplane.state.commands import Answer, Applied, ForgetUser, Refused
 from controlplane.state.stamp import Stamp
-from controlplane.state.tables import FORGOTTEN_MAX, State
+from controlplane.state.tables import FORGOTTEN_MAX, Node, State
+from orb.certificates import DAY_MS
 from orb.ids import Millis
 
 FORGETTING_RULES: Final = 3
 """Since these rules, a removed node cannot join again with its old certificate."""
 AHEAD_MS_MAX: Final = 5_000
 """The tolerated difference between the clocks of two servers."""
+CERTIFICATE_MS: Final = 825 * DAY_MS
+"""The lifetime of a node's certificate (`orb.tls.LEAF_DAYS`)."""
 USER_CHARACTERS_MAX: Final = 64
 """The longest name of a user: that of a certificate is not longer."""
 USER: Final = "user:"
@@ -44,6 +47,19 @@ def note(state: State, name: str) -> None:
         nodes = (each for each in state.forgotten if not each.startswith(USER))
         del state.forgotten[next(nodes, next(iter(state.forgotten)))]
     state.forgotten[name] = state.latest  # this leader's clock may be behind
+
+
+def note_node(state: State, node: Node) -> None:
+    """Refuse the present certificates of a node, and its last one even if that is dated in the
+    future. The servers have accepted it, so nobody may know of the wrong clock."""
+    note(state, node.name)
+    if (ends := node.certificate_ends) is not None and ends > state.latest + CERTIFICATE_MS:
+        note(state, key_of_certificate(node.name, ends))
+
+
+def key_of_certificate(node: str, ends: Millis | None) -> str:
+    """The key in `State.forgotten` of the certificate of a node that *ends* at this time."""
+    return f"{node} {ends}"
 
 
 def how_to_return(state: State, node: str, now: Millis) -> str:

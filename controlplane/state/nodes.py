@@ -164,7 +164,7 @@ def remove(state: State, stamp: Stamp, command: RemoveNode) -> Answer:
     here = state.tasks_at(node.name)
     tasks.lose_these(state, stamp, here, f"{node.name} was removed")
     indexes.drop_node(state, node.name)
-    forgotten.note(state, node.name)
+    forgotten.note_node(state, node)
     _record(state, stamp, "node.removed", node.name, "was removed")
     return Applied(number=len(here))
 

@@ -112,7 +112,8 @@ class State:
     nodes: dict[NodeName, Node] = field(default_factory=dict)
     forgotten: dict[str, Millis] = field(default_factory=dict)
     """When a person removed each node, and each user (`user:ann`), the latest last. Certificates
-    that were created earlier are refused, also after there is a new one. Since rules 3."""
+    that were created earlier are refused, also after there is a new one. So is a single one that
+    was dated in the future (`n1 END`). Since rules 3."""
     events: deque[Event] = field(default_factory=lambda: deque(maxlen=EVENTS_MAX))
     lasting: deque[Event] = field(default_factory=lambda: deque(maxlen=EVENTS_LASTING_MAX))
     """Older events than those in *events*."""

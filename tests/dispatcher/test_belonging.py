@@ -1,16 +1,22 @@
 """Agents of another cluster are refused and named; their own cluster welcomes them."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
-from controlplane.dispatcher.foreign_agents import REMEMBERED_S, Belonging
+from controlplane.dispatcher.foreign_agents import REMEMBERED_S, Belonging, Forgotten
 from controlplane.dispatcher.messages import Encoder
-from controlplane.dispatcher.sessions import Session
+from controlplane.dispatcher.sessions import Certified, Session
 from controlplane.dispatcher.unknown_tasks import WAIT_S_MAX
-from controlplane.state.tables import State
+from controlplane.state.apply import apply
+from controlplane.state.commands import Entry, RemoveNode
+from controlplane.state.tables import RULES, State
+from orb.certificates import DAY_MS
 from orb.errors import Conflict, Unavailable
-from orb.ids import NodeName
+from orb.ids import Millis, NodeName
+from orb.lifecycle import NodeStatus
+from orb.tls import LEAF_DAYS
 from tests.dispatcher.test_dispatcher import N1, Scene
 from tests.factories import a_node, some_facts
 from tests.virtual_time import LoopClock, run
@@ -110,6 +116,34 @@ def test_only_recovered_data_takes_an_identity_and_only_from_its_own_nodes(
         return state.cluster, took
 
     assert run(story()) == chosen
+
+
+@pytest.mark.parametrize("later_s", [0, 7_200])
+@pytest.mark.parametrize("has_returned", [False, True])
+def test_the_last_certificate_of_a_removed_node_is_refused_whatever_its_date(
+    later_s: int, *, has_returned: bool
+) -> None:
+    """The clock of the machine with the CA was an hour ahead."""
+
+    def created(at: int) -> Certified:
+        return Certified(Millis(at), Millis(at + LEAF_DAYS * DAY_MS))
+
+    async def story() -> None:
+        scene = Scene()
+        state, now = scene.dispatcher.state, LoopClock().now()
+        old = created(now + 3_600_000)
+        state.rules = RULES
+        state.nodes[N1] = replace(a_node("n1"), status=NodeStatus.DOWN, certificate_ends=old.ends)
+        apply(state, Entry(now=now, command=RemoveNode(node=N1)), 1)
+        if has_returned:
+            state.nodes[N1] = a_node("n1")
+        await asyncio.sleep(later_s)
+
+        with pytest.raises(Forgotten):
+            await scene.dispatcher.enter(some_facts("n1"), [], certified=old)
+        await scene.dispatcher.enter(some_facts("n1"), [], certified=created(now + 1_000))
+
+    run(story())
 
 
 def test_an_agent_that_knows_of_identities_hears_of_it_first_and_when_it_is_given() -> None:
