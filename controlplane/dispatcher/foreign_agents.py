@@ -48,16 +48,21 @@ class Belonging:
         """The identity that a node has learned after the recovered data was copied."""
         self._is_told = asyncio.Event()
 
+    @property
+    def _is_recovered(self) -> bool:
+        """Whether the data was recovered, by this server or by one that it has joined."""
+        return bool(self.own_recovery or self._state.recoveries)
+
     async def identity(self, new: str) -> str:
         """The identity for a cluster that has none. Recovered data of the first release waits for
         the one that its nodes have learned since: with a *new* one, they would count as down."""
-        if self.own_recovery and self._state.nodes:
+        if self._is_recovered and self._state.nodes:
             await run_until_first_ends(self._is_told.wait(), self._clock.sleep(WAIT_S_MAX))
         return self._former or new
 
     async def learn(self, node: NodeName, cluster: str) -> None:
         """Let recovered data without an identity take the *cluster* of one of its nodes."""
-        if self.own_recovery and cluster and node in self._state.nodes:
+        if self._is_recovered and cluster and node in self._state.nodes:
             self._former = self._former or cluster
             self._is_told.set()
             for _ in range(NAMING_PAUSES_MAX):

@@ -118,6 +118,17 @@ def test_only_recovered_data_takes_an_identity_and_only_from_its_own_nodes(
     assert run(story()) == chosen
 
 
+def test_a_server_that_has_joined_recovered_data_takes_the_identity_of_its_nodes_too() -> None:
+    async def story() -> str:
+        state = State(recoveries=("r",))
+        state.nodes[N1] = a_node("n1")
+        belonging = Belonging(state, LoopClock())
+        chosen, _ = await asyncio.gather(belonging.identity("new"), belonging.learn(N1, "one"))
+        return chosen
+
+    assert run(story()) == "one"
+
+
 @pytest.mark.parametrize("later_s", [0, 7_200])
 @pytest.mark.parametrize("has_returned", [False, True])
 def test_the_last_certificate_of_a_removed_node_is_refused_whatever_its_date(
