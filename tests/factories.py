@@ -407,8 +407,8 @@ def _imply_app(state: State, service: Service) -> None:
     known = state.apps.get(key)
     number = max(current, known.release) if known else current
     state.apps[key] = App(key=key, release=number, created_at=service.created_at)
-    mine = [other.spec for other in state.services.values() if other.key.owner == key]
     if number not in releases:
+        mine = [other.spec for other in state.services.values() if other.key.owner == key]
         releases[number] = Release(
             app=key,
             number=number,
