@@ -64,6 +64,9 @@ async def pauses(leader: Server, rounds: int) -> None:
     for _ in range(rounds):
         quiet = await ask(leader, do="lag", ms="1500", snapshot="no")
         busy = await ask(leader, do="lag", ms="0", snapshot="yes")
+        if not busy["lags"]:
+            print("no further snapshot: the writers have ended, because this machine is slow")
+            break
         without += quiet["lags"]
         during += busy["lags"]
         worst.append((max(quiet["lags"]), max(busy["lags"])))
