@@ -54,7 +54,7 @@ def home_of(state: State, task: Task) -> NodeName | None:
     if state.rules < LOCAL_DATA_RULES:
         return home
     service = state.services[task.replica.owner]
-    former = service.kept.get(contents_of(state.spec_of(task), state.rules), ())
+    former = service.kept and service.kept.get(contents_of(state.spec_of(task), state.rules))
     if has_other_data(state, service, task):
         spec, number = state.spec_of(task), task.replica.number
         found = node_with_volumes(state, service.key, number, spec)
