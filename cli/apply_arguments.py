@@ -1,9 +1,11 @@
 """The arguments of `apply` and `plan`: a file, or services to limit the change to."""
 
+import os
+import re
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
 
@@ -17,6 +19,12 @@ if TYPE_CHECKING:
 
     from orb.manifest import Loaded
 
+_MANIFEST: Final = re.compile(
+    rb'(^|^\s*"|[{,]\s*")(services|application|include)"? *:', re.MULTILINE
+)
+_START_BYTES: Final = 65_536
+"""How much of a file tells whether it is a manifest."""
+
 
 class Arguments(NamedTuple):
     """The objects that the arguments of a command name."""
@@ -28,6 +36,8 @@ class Arguments(NamedTuple):
 def read_arguments(words: Sequence[str], files: tuple[Path, ...]) -> Arguments:
     """The files from -f or the arguments, and the services. Raises InvalidInput."""
     found = [word for word in words if _is_file(word, alone=not files and word == words[0])]
+    if not found and len(words) == 1 and _is_unusual_file(words[0], files):
+        found = [words[0]]
     if found and Path(found[0]).is_dir() and found[0] in _services_here(()):
         note(
             f"this applies the manifest in the folder {found[0]}; for the service "
@@ -66,6 +76,20 @@ def _is_file(word: str, *, alone: bool) -> bool:
     if path.is_file():
         return "." in word or "/" in word or is_plan(path)
     return alone and path.is_dir() and manifest_in(path) is not None
+
+
+def _is_unusual_file(word: str, files: Sequence[Path]) -> bool:
+    """Whether the only argument is a pipe, the path of a folder after -f, or a manifest whose name
+    has no dot. The first release took each for a manifest."""
+    path = Path(word)
+    if "/" in word or word in {".", ".."}:
+        return path.exists()
+    if not path.is_file():
+        return False
+    with path.open("rb") as file:
+        start = file.read(_START_BYTES)
+    is_manifest = _MANIFEST.search(start) and not start.startswith(b"#!")
+    return bool(is_manifest) and word not in _services_here(files)
 
 
 def selected(loaded: "Loaded", names: Sequence[str], *, with_needs: bool) -> "Loaded":
@@ -120,8 +144,6 @@ def complete_words(
 
 def _services_here(files: Sequence[Path]) -> list[str]:
     """The services of the manifest with any profile; empty if it cannot be read."""
-    import os
-
     from orb import manifest
     from orb.manifest.files import STANDARD_INPUT
 

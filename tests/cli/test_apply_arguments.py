@@ -1,9 +1,12 @@
 """`orbctl apply web`: that service and what it needs; the others stay as they run."""
 
+import json
+import os
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
+import yaml
 
 from orb.manifest import load
 from orb.spec import AppSpec
@@ -272,3 +275,31 @@ def test_the_steps_of_a_service_are_no_dependencies_that_can_be_left_out(
         "web-pre_start-1": "web:2",
         "web-pre_start-2": "web:2",
     }
+
+
+@pytest.mark.parametrize("words", ["stack", "json", "/dev/fd/{pipe}", "-f compose.yaml other/"])
+def test_any_path_of_a_manifest_may_be_the_argument(
+    orbctl: Orbctl, cluster: FakeCluster, words: str
+) -> None:
+    """As in the first release, which took no services there."""
+    text = MANIFEST.replace(':1"', ':3"')
+    Path("stack").write_text(text)
+    Path("json").write_text(json.dumps(yaml.safe_load(text)))
+    Path("other").mkdir()
+    Path("other/compose.yaml").write_text(text)
+    pipe, writer = os.pipe()
+    os.write(writer, text.encode())
+    os.close(writer)
+    result = orbctl("apply", "-d", *words.format(pipe=pipe).split())
+    os.close(pipe)
+    assert result.exit_code == 0, result.stderr
+    assert applied(cluster) == {"api": "api:3", "db": "db:3", "web": "web:3"}
+
+
+@pytest.mark.parametrize("content", ["#!/bin/sh\n", "services: {api: {image: other}}\n"])
+def test_a_service_is_not_taken_for_the_file_of_its_name(
+    orbctl: Orbctl, cluster: FakeCluster, content: str
+) -> None:
+    Path("api").write_text(content)
+    assert orbctl("apply", "-d", "api").exit_code == 0
+    assert applied(cluster) == {"api": "api:2", "db": "db:1", "web": "web:1"}
