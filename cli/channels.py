@@ -6,7 +6,7 @@ number, so that the servers repeat the first answer.
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from typing import Final, TypeVar, cast
 
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # gRPC's own log would mix with our messages
@@ -18,7 +18,6 @@ from cli.contexts import FROM_VARIABLES, Context
 from cli.diagnose import PROBE_S, diagnose
 from cli.processes import age_s
 from cli.queries import Unreachable, Unsupported
-from cli.screen import note
 from orb import errors
 from orb.certificate_files import read_pem
 from orb.clock import Clock, SystemClock
@@ -69,9 +68,17 @@ _OPTIONS: Final = (
 
 
 class Channels:
-    """The connections to the servers of one context, and the last known leader."""
+    """The connections to the servers of one context, and the last known leader. *warn* gets a
+    message if a change is cancelled before its answer."""
 
-    def __init__(self, context: Context, clock: Clock | None = None) -> None:
+    def __init__(
+        self,
+        context: Context,
+        clock: Clock | None = None,
+        *,
+        warn: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        self._warn = warn
         self._context = context
         self._clock = clock or SystemClock()
         self._credentials = _channel_credentials(context)
@@ -94,7 +101,7 @@ class Channels:
             return await self._request(method, request, answer, seconds, patience)
         except asyncio.CancelledError:
             if is_change:
-                note(UNANSWERED)
+                self._warn(UNANSWERED)
             raise
         except (Unavailable, Unreachable) as error:
             if is_change and patience.has_lost_answer:

@@ -10,6 +10,7 @@ from cli.channels import Channels, M
 from cli.contexts import Context
 from cli.merging import with_held_reservations
 from cli.queries import (
+    KINDS,
     NAMED,
     USES,
     AppliedRelease,
@@ -27,7 +28,10 @@ from cli.requests import (
     Change,
     applied_release,
     apply_request,
+    check_choice,
     get_request,
+    scale_request,
+    steer_request,
     undo_request,
     views_in,
 )
@@ -49,7 +53,7 @@ from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_record
 
-__all__ = ["Client", "apply_request"]
+__all__ = ["KINDS", "Client", "apply_request"]
 
 EVENTS_MAX: Final = 5_000
 """Events in one request, when a watch resumes after an interruption."""
@@ -128,6 +132,7 @@ class Client:
 
     async def top(self, query: Query) -> tuple[UseView, ...]:
         """The current usage of nodes, services or replicas. Raises Unsupported."""
+        check_choice(query.kind, USES, "a kind with a usage")
         reply = await self.channels.call("Top", get_request(query), pb.TopReply)
         record = USES[query.kind]
         return tuple(to_record(message, record) for message in getattr(reply, query.kind))
@@ -240,13 +245,7 @@ class Client:
         self, environment: str, app: str, counts: Mapping[str, int], reason: str = ""
     ) -> AppliedRelease:
         """Change the numbers of replicas of an app's services, in one release."""
-        (service, replicas), *others = counts.items()
-        request = pb.ScaleRequest(
-            service=types_pb2.ServiceKey(environment=environment, app=app, service=service),
-            replicas=replicas,
-            others=dict(others),
-            reason=reason,
-        )
+        request = scale_request(environment, app, counts, reason)
         return applied_release(await self._change("Scale", request, pb.ApplyReply))
 
     async def undo(
@@ -281,11 +280,7 @@ class Client:
 
     async def steer(self, environment: str, app: str, wish: str) -> AppliedRelease:
         """Pause, resume, promote or finish a rollout; *changes* names the promoted services."""
-        request = pb.SteerRequest(
-            app=types_pb2.AppKey(environment=environment, app=app),
-            wish=f"STEERING_{wish.upper()}",
-        )
-        reply = await self._change("Steer", request, pb.SteerReply)
+        reply = await self._change("Steer", steer_request(environment, app, wish), pb.SteerReply)
         return AppliedRelease(
             app=app,
             release=reply.release,

@@ -1,9 +1,10 @@
 """Converts between records and the messages of the protocol."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from cli.queries import KINDS, NAMED, AppliedRelease, Project, Query, View
 from orb.equivalent_specs import KEYS_KNOWN
+from orb.errors import InvalidInput
 from orb.spec import AppSpec
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
@@ -59,8 +60,39 @@ def undo_request(
     )
 
 
+def scale_request(
+    environment: str, app: str, counts: Mapping[str, int], reason: str
+) -> pb.ScaleRequest:
+    """The request that changes numbers of replicas. Raises InvalidInput."""
+    if not counts:
+        raise InvalidInput("there is no service to scale")
+    (service, replicas), *others = counts.items()
+    key = types_pb2.ServiceKey(environment=environment, app=app, service=service)
+    request = pb.ScaleRequest(service=key, reason=reason)
+    try:
+        request.replicas = replicas
+        request.others.update(others)
+    except ValueError as error:
+        raise InvalidInput(f"a number of replicas is not valid: {error}") from None
+    return request
+
+
+def steer_request(environment: str, app: str, wish: str) -> pb.SteerRequest:
+    """The request that steers a rollout. Raises InvalidInput."""
+    check_choice(wish.lower(), ("pause", "resume", "promote", "finish"), "a way to steer")
+    key = types_pb2.AppKey(environment=environment, app=app)
+    return pb.SteerRequest(app=key, wish=f"STEERING_{wish.upper()}")
+
+
+def check_choice(word: str, choices: Collection[str], what: str) -> None:
+    """Raise InvalidInput unless the word is one of the choices."""
+    if word not in choices:
+        raise InvalidInput(f"{word!r} is not {what}", remedy=f"use one of {', '.join(choices)}")
+
+
 def get_request(query: Query) -> pb.GetRequest:
-    """The message for a query."""
+    """The message for a query. Raises InvalidInput."""
+    check_choice(query.kind, KINDS, "a kind")
     return pb.GetRequest(
         kind=f"KIND_{query.kind.upper()}",
         environment=query.environment,
@@ -76,7 +108,9 @@ def get_request(query: Query) -> pb.GetRequest:
 
 
 def views_in(reply: pb.GetReply, query: Query) -> tuple[View, ...]:
-    """The views in the answer to a query."""
+    """The views in the answer to a query. Raises InvalidInput."""
+    if query.kind == "status":
+        raise InvalidInput("the status is not a list", remedy="use `status` or `watch_status`")
     record = KINDS[query.kind]
     return tuple(to_record(message, record) for message in getattr(reply, query.kind))
 

@@ -121,12 +121,13 @@ class Scope:
 
     def run(self, work: "Callable[[Client], Coroutine[None, None, T]]") -> T:
         """Run *work* with a client of the cluster. Raises OrbError."""
+        from cli.channels import Channels
         from cli.client import Client
 
         context = self.context()
 
         async def whole() -> T:
-            client = Client(context)
+            client = Client(context, Channels(context, warn=note))
             try:
                 return await work(client)
             finally:
