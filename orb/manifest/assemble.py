@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
+from orb.manifest import files as _files
 from orb.manifest.diagnostics import Place, Problems, did_you_mean, excerpt
 from orb.manifest.dotenv import parse_dotenv
 from orb.manifest.files import Files, is_stream
@@ -19,6 +20,7 @@ from orb.manifest.short_form import expand, is_short
 from orb.manifest.values import Values
 from orb.manifest.yaml12 import parse
 
+NOTHING: Final = _files.NOTHING  # its former module, for other programs
 MODELS_MAX: Final = 100
 """Included files, counted at each inclusion; more are refused."""
 EXTENSIONS_MAX: Final = 5_000

@@ -1,7 +1,7 @@
 """Reads commands that run in the container of a service: `healthcheck`, `post_start` and
 `pre_stop`."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -33,12 +33,14 @@ class HealthSettings:
     times: Healthcheck | None = None
     """The numbers for the check of the image."""
 
-    def __iter__(self) -> Iterator[object]:
-        """The pair that the first release returned."""
-        return iter((self.check, self.is_disabled))
+
+def read_healthcheck(node: Node, context: Context) -> tuple[Healthcheck | None, bool]:
+    """`read_health` as the pair of the first release, for other programs."""
+    health = read_health(node, context)
+    return health.check, health.is_disabled
 
 
-def read_healthcheck(node: Node, context: Context) -> HealthSettings:
+def read_health(node: Node, context: Context) -> HealthSettings:
     """The health check, or the numbers for that of the image, or that there is none."""
     values = context.values
     entries = values.section(node, HEALTHCHECK, "`healthcheck`")

@@ -105,11 +105,11 @@ class Problems:
 
     found: list[Diagnostic] = field(default_factory=list)
     left_out: dict[Severity, int] = field(default_factory=dict)
-    hidden: dict[str, str] = field(default_factory=dict)
+    hidden: dict[str, str] = field(default_factory=dict, kw_only=True)
     """Values of variables, with the names that replace them in messages."""
-    declared: Declared | None = None
+    declared: Declared | None = field(default=None, kw_only=True)
     """The app and its services, once known."""
-    blanks: dict[tuple[str, int], dict[str, Place]] = field(default_factory=dict)
+    blanks: dict[tuple[str, int], dict[str, Place]] = field(default_factory=dict, kw_only=True)
     """Variables without a value, by the line that uses them."""
     _kept: dict[Severity, int] = field(default_factory=dict)
     _seen: set[Diagnostic] = field(default_factory=set)

@@ -83,12 +83,16 @@ class Volumes:
     folders: Mapping[str, str]
     """The options of a tmpfs for each folder with such files."""
 
-    def __iter__(self) -> Iterator[object]:
-        """The pair that the first release returned."""
-        return iter((self.mounts, self.grants))
+
+def read_mounts(
+    entries: Mapping[str, Entry], context: Context, service: str
+) -> tuple[tuple[Mount, ...], list[tuple[Grant, Place]]]:
+    """`read_service_volumes` as the pair of the first release, for other programs."""
+    volumes = read_service_volumes(entries, context, service)
+    return volumes.mounts, volumes.grants
 
 
-def read_mounts(entries: Mapping[str, Entry], context: Context, service: str) -> Volumes:
+def read_service_volumes(entries: Mapping[str, Entry], context: Context, service: str) -> Volumes:
     """The mounts in `volumes`, and small files and folders that are attached as configs."""
     found: list[Mount] = []
     grants: list[tuple[Grant, Place]] = []

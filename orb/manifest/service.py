@@ -11,13 +11,13 @@ from orb.container import Logging, Networking
 from orb.contents import Grant
 from orb.ids import Millis
 from orb.manifest.build import image_name, read_build
-from orb.manifest.commands import HealthSettings, read_healthcheck, read_hooks, read_user
+from orb.manifest.commands import HealthSettings, read_health, read_hooks, read_user
 from orb.manifest.context import Context
 from orb.manifest.deploy import read_mode, read_placement, read_replicas, read_restart, read_update
 from orb.manifest.diagnostics import did_you_mean, excerpt
 from orb.manifest.grants import read_grants
 from orb.manifest.kernel import read_kernel
-from orb.manifest.mounts import is_exclusive, read_mounts, read_tmpfs
+from orb.manifest.mounts import is_exclusive, read_service_volumes, read_tmpfs
 from orb.manifest.networks import read_networks
 from orb.manifest.nodes import Entry, Node
 from orb.manifest.other_keys import DEPLOY
@@ -186,7 +186,7 @@ def _parts(name: str, entries: Entries, context: Context) -> _Parts:
     ports = read_ports(entries["ports"].node, context, name) if "ports" in entries else ()
     if networking.mode == "host":
         ports = _of_the_node(ports, context, name)
-    volumes = read_mounts(entries, context, name)
+    volumes = read_service_volumes(entries, context, name)
     grants = (*read_grants(entries, context), *volumes.grants)
     grants = tuple(sorted(grants, key=lambda each: each[0].kind))
     for number, (_, place) in enumerate(grants):
@@ -229,7 +229,7 @@ def _task(
         context.reserving[name] = None
     health = HealthSettings()
     if "healthcheck" in entries:
-        health = read_healthcheck(entries["healthcheck"].node, context)
+        health = read_health(entries["healthcheck"].node, context)
     container = _container(name, entries, parts, context)
     return TaskSpec(
         container=replace(
@@ -333,11 +333,13 @@ def _stop_signal(entries: Entries, context: Context) -> str:
     text = context.values.optional(entries, "stop_signal", context.values.text)
     if not text:
         return DEFAULT_STOP_SIGNAL
-    names = {each.name: each for each in signal.Signals}
+    names = signal.Signals.__members__
     numbers = {str(int(each)): each.name for each in signal.Signals}
     word = text.upper()
     word = numbers.get(word) or (word if word.startswith("SIG") else f"SIG{word}")
-    if word in names or _REALTIME.fullmatch(word):
+    if word in names:
+        return names[word].name  # the usual name for an alias such as SIGIOT
+    if _REALTIME.fullmatch(word):
         return word
     place = entries["stop_signal"].node.place
     context.problems.error(place, f"{excerpt(text)} is not a signal", did_you_mean(word, names))

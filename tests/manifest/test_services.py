@@ -342,6 +342,9 @@ def test_dependencies_and_links(tmp_path: Path) -> None:
     [
         ("stop_signal: SIGINT", 10_000, "SIGINT"),
         ("stop_signal: int", 10_000, "SIGINT"),
+        ("stop_signal: SIGIOT", 10_000, "SIGABRT"),
+        ("stop_signal: cld", 10_000, "SIGCHLD"),
+        ("stop_signal: SIGPOLL", 10_000, "SIGIO"),
         ("stop_signal: 15", 10_000, "SIGTERM"),
         ("stop_signal: SIGRTMIN+3", 10_000, "SIGRTMIN+3"),
         ("stop_grace_period: 1m30s", 90_000, ""),
