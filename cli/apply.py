@@ -388,7 +388,7 @@ async def wait_for_release(
             what = "has other numbers of replicas" if is_other else "continues its changes"
             screen.say(f"release {number} replaced this one and {what}")
             known = continued_by(known, ended, number)
-            left = until - asyncio.get_running_loop().time()
+            left = seconds and until - asyncio.get_running_loop().time()  # 0 allows one look
             ended = await follow_until_timeout(client, known, screen, left)
         await report_result(client, ended, screen, until)
     except asyncio.CancelledError:

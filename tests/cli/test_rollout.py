@@ -281,6 +281,19 @@ def test_a_timeout_of_zero_finds_that_the_work_is_done(
     assert [orbctl(*words, "--timeout", "0s").exit_code for words in commands] == [0, 0]
 
 
+def test_a_timeout_of_zero_also_looks_at_the_release_that_continues(
+    orbctl: Orbctl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With `=` the clock is real, so the first look takes some time."""
+    monkeypatch.setattr("cli.scope.ONE_LOOK_S", 60.0)
+    cluster.releases = [
+        a_release_view(3, changes=("web: replicas 2 -> 3",)),
+        a_release_view(2, status="superseded", current=False),
+    ]
+    result = orbctl("wait", "shop", "--release", "2", "--timeout=0s")
+    assert (result.exit_code, result.stderr) == (0, "")
+
+
 def test_two_people_who_undo_at_once_do_not_bring_the_bad_release_back(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
