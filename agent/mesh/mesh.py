@@ -47,6 +47,10 @@ OUTDATED: Final = (
     "`nft` is missing, so its firewall keeps outdated rules, and containers may not reach "
     "services: install the package nftables"
 )
+SHARED_KEY: Final = (
+    "several machines have one key, as clones do: delete `mesh/key` in the agent's data folder "
+    "there, and restart the agent"
+)
 
 log = Logger("mesh")
 
@@ -268,7 +272,7 @@ class Mesh:
             known = (await self.key(), self._folder, self._clock.now() // 1000, self._commands)
             await self._port.use(lambda: wireguard.configure(card, plan, *known))
         if card and plan.way is Way.VXLAN:
-            await have_neighbours(plan.peers, card, self._commands)
+            await have_neighbours(filter(plan.has_way_to, plan.peers), card, self._commands)
         await have_routes(plan, card, self._commands)
         if card:
             await have_trust(card, self._commands)
@@ -287,7 +291,7 @@ class Mesh:
             # Networks live longer than a tunnel is missing, and cannot change their MTU.
             mtu=there.get("mtu", 0 if plan.way is Way.ROUTES else mtu_of(plan)),
             peers=tuple(
-                self._heard(_peer_state(peer, plan.way, known.get(peer.key), now), peer.address)
+                self._heard(_peer_state(peer, plan, known.get(peer.key), now), peer.address)
                 for peer in plan.peers
             ),
             failure=why,
@@ -301,9 +305,15 @@ class Mesh:
         return {}
 
 
-def _peer_state(peer: Peer, way: Way, known: wireguard.Known | None, now: int) -> PeerState:
-    endpoint = str(peer.endpoint) if way is Way.ROUTES else wireguard.endpoint(peer)
-    said = PeerState(name=peer.name, endpoint=endpoint)
+def _obstacle_to(peer: Peer, plan: Plan) -> str:
+    if not plan.has_way_to(peer):
+        return f"`mesh = {plan.way}` needs IPv4: set such an `address` for the agent there"
+    return SHARED_KEY if plan.way is Way.WIREGUARD and not peer.key else ""
+
+
+def _peer_state(peer: Peer, plan: Plan, known: wireguard.Known | None, now: int) -> PeerState:
+    endpoint = str(peer.endpoint) if plan.way is Way.ROUTES else wireguard.endpoint(peer)
+    said = PeerState(name=peer.name, endpoint=endpoint, obstacle=_obstacle_to(peer, plan))
     if known is None:
         return said
     return replace(

@@ -47,7 +47,8 @@ class Peer:
     """The address at which this machine reaches the peer."""
     port: int = PORT
     key: str = ""
-    """Its public key, as `wg` writes it. Only WireGuard needs one."""
+    """Its public key, as `wg` writes it. Only WireGuard needs one, and does not reach a peer
+    without it."""
     address: IPv4Address
     """Its own address in the ranges of the cluster."""
     blocks: tuple[IPv4Network, ...]
@@ -153,6 +154,10 @@ class Plan:
     def has_tunnel(self) -> bool:
         """Whether packets leave this machine through a network interface of the cluster."""
         return self.way is not Way.ROUTES and bool(self.peers)
+
+    def has_way_to(self, peer: Peer) -> bool:
+        """Whether packets can travel to the peer's endpoint: only WireGuard uses IPv6."""
+        return self.way is Way.WIREGUARD or isinstance(peer.endpoint, IPv4Address)
 
     def joined_here(self) -> dict[IPv4Address, tuple[IPv4Address, ...]]:
         """The addresses of each container on this machine that is on several networks, by each of

@@ -154,12 +154,13 @@ def routes(plan: Plan, card: str) -> Iterator[Route]:
     """The routes of a plan. *card* is the tunnel's interface; empty: there is none."""
     # Addresses that no network has are unreachable: they must not go to the internet or in circles.
     # A block from an older range is a range itself, and the kernel keeps only one route to it.
-    routed = {block for peer in plan.peers for block in peer.blocks}
+    peers = list(filter(plan.has_way_to, plan.peers))
+    routed = {block for peer in peers for block in peer.blocks}
     for one in plan.ranges:
         if one not in routed:
             # A network may fill a block of this machine: the route to its bridge must come first.
             yield Route(str(one), UNREACHABLE, metric=1 if one in plan.blocks else 0)
-    for peer in plan.peers:
+    for peer in peers:
         gateway = {Way.WIREGUARD: "", Way.ROUTES: str(peer.endpoint), Way.VXLAN: str(peer.address)}
         for block in peer.blocks:
             yield Route(str(block), "unicast", card, gateway[plan.way], str(plan.address))
@@ -241,8 +242,6 @@ async def have_neighbours(peers: Iterable[Peer], card: str, commands: Commands) 
     """Tell the VXLAN the address of each machine. Raises MeshFailure."""
     neighbours, endpoints = {}, {}
     for peer in peers:
-        if peer.endpoint.version == 6:
-            raise MeshFailure(f"VXLAN reaches {peer.name} by IPv4 only, not at {peer.endpoint}")
         neighbours[str(peer.address)] = hardware_address(peer.address)
         endpoints[hardware_address(peer.address)] = str(peer.endpoint)
     shown = json.loads(await commands.run("ip", "-j", "-4", "neigh", "show", "dev", card))

@@ -26,6 +26,8 @@ class PeerState:
     """Whether its containers are reached through the container network; None: not known yet."""
     is_blocked: bool = False
     """It answers itself, but drops packets to its containers."""
+    obstacle: str = ""
+    """Why no packet is sent to it, with the remedy; empty: packets are sent."""
     received_bytes: int = 0
     sent_bytes: int = 0
 
@@ -68,11 +70,13 @@ class MeshState:
         if not silent:
             return
         blocked = [peer for peer in silent if peer.is_blocked]
-        silent = blocked or silent
+        silent = blocked or [peer for peer in silent if peer.obstacle] or silent
         named = ", ".join(f"{peer.name} ({peer.endpoint})" for peer in silent[:NAMED_MAX])
         more = f" and {len(silent) - NAMED_MAX} more" if len(silent) > NAMED_MAX else ""
         if blocked:
             remedy = "the engine or a firewall there drops packets to containers"
+        elif silent[0].obstacle:
+            remedy = silent[0].obstacle
         elif all(peer.is_connected for peer in silent):
             # The last handshake may be from before the port was closed.
             remedy = f"keep the UDP port open, and let them answer pings of {self.mtu} bytes"

@@ -3,8 +3,9 @@
 The messages name the other nodes, with the networks that this node shares with them.
 """
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv4Network, collapse_addresses, ip_address
 from itertools import chain
 from typing import Final
@@ -201,7 +202,7 @@ def plan_of(ground: Ground, table: MeshTable, routes: Table | None) -> Plan:
     on_machine = {name: tuple(node.blocks) for name, node in beside.items() if node.blocks}
     on_machine[ground.name] = tuple(ground.blocks)
     blocks = _networks(block for name in sorted(on_machine) for block in on_machine[name])
-    peers = () if ground.is_alone else tuple(_peers(others, ground.way))
+    peers = () if ground.is_alone else _without_shared_keys(tuple(_peers(others, ground.way)))
     zones = tuple(_zones(ground.zones, table))
     reached = Reached(ground.leading, frozenset(map(str, blocks)) | ground.leading.direct)
     ranges = _ranges(table.ranges, [*blocks, *(block for one in peers for block in one.blocks)])
@@ -296,6 +297,17 @@ def _peers(nodes: Iterable[pb.MeshNode], way: Way) -> Iterator[Peer]:
             blocks=blocks,
             is_lost=all(node.lost for node in found),
         )
+
+
+def _without_shared_keys(peers: Sequence[Peer]) -> tuple[Peer, ...]:
+    """WireGuard cannot tell machines with one key apart, so proxies forward to them. One keeps the
+    key if the others are lost."""
+    times = Counter(peer.key for peer in peers)
+    live = Counter(peer.key for peer in peers if not peer.is_lost)
+    return tuple(
+        replace(peer, key="") if (times if peer.is_lost else live)[peer.key] > 1 else peer
+        for peer in peers
+    )
 
 
 def _zones(here: Iterable[Zone], table: MeshTable) -> Iterator[PlannedZone]:

@@ -2,16 +2,18 @@
 
 import json
 from dataclasses import replace
-from ipaddress import IPv4Network
+from ipaddress import IPv4Network, IPv6Address
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from agent.mesh.mesh import SHARED_KEY
 from agent.mesh.plan import Way
 from agent.mesh.routes import PROTOCOL
-from tests.agent.mesh.builders import RANGE, shop_task
-from tests.agent.mesh.cluster import a_cluster
-from tests.agent.mesh.lab import needs_root
+from tests.agent.mesh.builders import RANGE, a_peer, shop_task
+from tests.agent.mesh.cluster import Cluster, a_cluster
+from tests.agent.mesh.lab import eventually, machines, needs_root
 
 pytestmark = pytest.mark.slow
 
@@ -99,3 +101,35 @@ def test_routes_follow_older_blocks_that_are_merged_and_split(tmp_path: Path, wa
         assert put(mine) == [f"unreachable {mine}"]
         assert put(both, theirs) == [f"unreachable {both}", f"unicast {theirs}"]
         assert put(mine) == [f"unreachable {mine}"]
+
+
+@pytest.mark.parametrize(
+    ("way", "changes", "remedy"),
+    [
+        *(
+            (
+                way,
+                {"endpoint": IPv6Address("2001:db8::3")},
+                f"`mesh = {way}` needs IPv4: set such an `address` for the agent there",
+            )
+            for way in (Way.VXLAN, Way.ROUTES)
+        ),
+        (Way.WIREGUARD, {}, SHARED_KEY),
+    ],
+    ids=["vxlan", "routes", "wireguard"],
+)
+def test_a_machine_that_cannot_be_reached_does_not_separate_the_others(
+    tmp_path: Path, way: Way, changes: dict[str, Any], remedy: str
+) -> None:
+    needs_root()
+    with machines(2, tmp_path) as found:
+        cluster = Cluster(found)
+        cluster.peers.insert(0, a_peer(3, **changes))
+        cluster.begin(way=way)
+        assert cluster.ask("shop1", shop_task(2)) == ["shop2 10.234.1.34"]
+
+        eventually(lambda: cluster.agents[1].call("state").trouble)
+        trouble = cluster.agents[1].call("state").trouble
+
+    assert trouble.startswith("no answer from n3 (")
+    assert trouble.endswith(f"so proxies forward to their containers: {remedy}")

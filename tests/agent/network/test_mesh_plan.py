@@ -309,3 +309,21 @@ def test_neighbouring_blocks_of_a_former_network_are_one_range() -> None:
     ranges = plan_of(ground(), table, ROUTES).ranges
 
     assert tuple(map(str, ranges)) == ("10.9.0.0/16", "10.8.0.0/20", "10.8.16.64/26")
+
+
+def test_machines_with_one_key_lose_it_and_do_not_hold_up_the_plans_of_others() -> None:
+    """As a clone that got another name, but has kept the folder with the key."""
+    shared, own = "A" * 43 + "=", "B" * 42 + "A="
+    nodes = [a_node(f"n{number}", f"10.9.{number}.0/26", f"m{number}") for number in (3, 4, 5)]
+    for node, key in zip(nodes, (shared, own, shared), strict=True):
+        node.part.key = key
+
+    def keys() -> list[str]:
+        plan = plan_of(replace(ground(), way=Way.WIREGUARD), a_mesh(*nodes), ROUTES)
+        return [peer.key for peer in plan.peers]
+
+    assert keys() == ["", own, ""]
+    nodes[0].lost = True
+    assert keys() == ["", own, shared]
+    nodes[2].lost = True
+    assert keys() == ["", own, ""]
