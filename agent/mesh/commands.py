@@ -53,7 +53,8 @@ class SystemCommands:
             process = await asyncio.create_subprocess_exec(
                 *(program, *words[1:]),
                 cwd="/",
-                env={**os.environ, "LC_ALL": "C"},
+                # With a level, the daemon of `wireguard-go` would keep these pipes open.
+                env={**os.environ, "LC_ALL": "C", "LOG_LEVEL": ""},
                 stdin=asyncio.subprocess.PIPE,
                 stdout=asyncio.subprocess.PIPE,
                 stderr=asyncio.subprocess.PIPE,
