@@ -194,13 +194,16 @@ class Mesh:
 
     async def _look(self, plan: Plan, changed: Changed) -> None:
         """Check for changes. A container that starts or ends changes a dozen interfaces: then only
-        the bridges are checked, unless a complete check is due."""
+        the bridges are checked, unless a complete check is due. So are plain routes: the kernel
+        deletes them if their interface goes down or loses its address."""
         card, is_due = self.state.card, self._clock.monotonic() - self._checked_at >= LOOK_SECONDS
         if changed is Changed.CARDS and self._is_whole(plan) and not is_due:
             there = await shown(card, self._commands) if card else {}
             if not card or "UP" in there.get("flags", ()):
                 with contextlib.suppress(MeshFailure):  # the next check is a complete one
                     await have_bridges(plan, self._commands)
+                    if plan.way is Way.ROUTES and plan.peers:
+                        await have_routes(plan, "", self._commands)
                 return
         await self._have(plan, changed)
 

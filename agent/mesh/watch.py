@@ -18,9 +18,9 @@ BYTES_MAX: Final = 65_536
 
 _ROUTE, _NETFILTER = 0, 12
 """Netlink families, from Linux' `netlink.h`."""
-_LINKS, _FIREWALL = 0x1, 0x40
+_LINKS, _ADDRESSES, _FIREWALL = 0x1, 0x10, 0x40
 """Netlink groups. Routes are left out: a router changes thousands an hour."""
-_FAMILIES: Final = ((_ROUTE, _LINKS), (_NETFILTER, _FIREWALL))
+_FAMILIES: Final = ((_ROUTE, _LINKS | _ADDRESSES), (_NETFILTER, _FIREWALL))
 _WRITER: Final = slice(12, 16)
 """The part of a message that holds the process that made the change."""
 _OTHERS: Final = (b"DOCKER-USER", b"DOCKER-ISOLATION", b"firewalld")
@@ -53,7 +53,7 @@ class Changed(Flag):
 
     NOTHING = 0
     CARDS = auto()
-    """A network interface was added, removed or changed."""
+    """A network interface or its IPv4 address was added, removed or changed."""
     TABLE = auto()
     """The firewall table of the cluster."""
     ENGINE = auto()

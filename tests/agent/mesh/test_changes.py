@@ -1,6 +1,7 @@
 """The network follows a machine that gets another address."""
 
 import json
+import time
 from dataclasses import replace
 from ipaddress import IPv4Network, IPv6Address
 from pathlib import Path
@@ -8,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from agent.mesh.mesh import SHARED_KEY
+from agent.mesh.mesh import LOOK_SECONDS, SHARED_KEY
 from agent.mesh.plan import Way
 from agent.mesh.routes import PROTOCOL
-from tests.agent.mesh.builders import RANGE, a_peer, shop_task
+from tests.agent.mesh.builders import RANGE, a_peer, a_plan, shop_task
 from tests.agent.mesh.cluster import Cluster, a_cluster
-from tests.agent.mesh.lab import eventually, machines, needs_root
+from tests.agent.mesh.lab import Agent, eventually, machines, needs_root
 
 pytestmark = pytest.mark.slow
 
@@ -133,3 +134,25 @@ def test_a_machine_that_cannot_be_reached_does_not_separate_the_others(
 
     assert trouble.startswith("no answer from n3 (")
     assert trouble.endswith(f"so proxies forward to their containers: {remedy}")
+
+
+@pytest.mark.parametrize(
+    ("away", "back"),
+    [
+        ("link set eth0 down", "link set eth0 up"),
+        ("addr flush dev eth0", "addr add 192.0.2.1/24 dev eth0"),
+    ],
+)
+def test_plain_routes_come_back_with_their_link(tmp_path: Path, away: str, back: str) -> None:
+    """The kernel deletes them without a message. The next complete check would be too late."""
+    needs_root()
+    with machines(1, tmp_path) as (machine,):
+        agent = Agent(machine)
+        agent.put(a_plan(1, [a_peer(2)], way=Way.ROUTES))
+        checked_at = time.monotonic()
+        for _ in range(3):  # a complete check follows the plan
+            machine.run("ip", *away.split())
+            machine.run("ip", *back.split())
+            eventually(lambda: machine.run("ip", "route", "show", "10.234.2.0/24"))
+
+        assert time.monotonic() - checked_at < LOOK_SECONDS - 5
