@@ -1,6 +1,8 @@
 """The configuration of `orb-server`: the one table of its options."""
 
 import base64
+import os
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -48,6 +50,9 @@ ABOUT: Final = (
     "A server of an Orb cluster. `orb-server recover …` makes a stopped server the only "
     "one of its cluster, after most of the others are lost for good."
 )
+MOUNTS: Final = Path("/proc/self/mountinfo")
+_PRIVATE_TMP: Final = re.compile(rb"/systemd-private-\w+-orb-server\S*/tmp ")
+"""What systemd mounts at /tmp and /var/tmp for the unit of a server (`PrivateTmp`)."""
 
 
 def _parse(name: str, text: str) -> ServerAddress:
@@ -217,6 +222,23 @@ def _check(config: ServerConfig) -> None:
     if config.in_memory and config.join:
         raise InvalidInput("`in-memory` and `join` exclude each other")
     _check_places(config)
+    if not config.in_memory and _is_deleted_at_stop(config.data):
+        raise InvalidInput(
+            f"`data` is {config.data}, which systemd deletes whenever this server stops",
+            remedy="name a folder outside of /tmp and /var/tmp",
+        )
+
+
+def _is_deleted_at_stop(folder: Path) -> bool:
+    """Whether the innermost mount with this folder is a temporary one of the server's unit."""
+    try:
+        lines = MOUNTS.read_bytes().split(b"\n")
+    except OSError:
+        return False
+    mounts = {os.fsdecode(line.split(b" ")[4]): line for line in lines if line}
+    real = Path(os.path.realpath(folder))
+    found = (mounts[str(each)] for each in (real, *real.parents) if str(each) in mounts)
+    return bool(_PRIVATE_TMP.search(next(found, b"")))
 
 
 def _check_places(config: ServerConfig) -> None:

@@ -1,5 +1,7 @@
 """What orb-server is told, and what it makes of it."""
 
+from pathlib import Path
+
 import pytest
 
 from controlplane.config import read_config
@@ -84,3 +86,41 @@ def test_metrics_are_for_this_machine_unless_people_say_otherwise() -> None:
     assert listener() == Address("127.0.0.1", 7402)
     assert listener("--metrics-listen=0.0.0.0:80") == Address("0.0.0.0", 80)  # noqa: S104 - only read
     assert listener("--metrics-listen=off") is None
+
+
+def with_private_tmp(monkeypatch: pytest.MonkeyPatch, folder: Path, unit: str) -> None:
+    """Let `private` in *folder* be the /var/tmp of a unit, with a disk in it and a link to it."""
+    (folder / "link").symlink_to("private")
+    (folder / "mounts").write_text(
+        "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n"
+        f"2 1 8:1 /var/tmp/systemd-private-bbb850ff-{unit}.service-pjLu6Q/tmp {folder}/private "
+        "rw - ext4 /dev/sda1 rw\n"
+        f"3 2 8:2 / {folder}/private/disk rw - ext4 /dev/sda2 rw\n"
+    )
+    monkeypatch.setattr("controlplane.config.MOUNTS", folder / "mounts")
+
+
+@pytest.mark.parametrize("data", ["private", "private/orb/server", "link/orb"])
+def test_a_data_folder_that_systemd_deletes_at_each_stop_is_refused(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, data: str
+) -> None:
+    with_private_tmp(monkeypatch, tmp_path, "orb-server")
+    with pytest.raises(InvalidInput, match="systemd deletes whenever this server stops"):
+        read_config(["--name=s1", f"--data={tmp_path / data}"], {})
+
+
+@pytest.mark.parametrize(
+    ("unit", "data", "more"),
+    [
+        ("orb-server", "private2", []),
+        ("orb-server", "private/disk/orb", []),
+        ("orb-server", "private/orb", ["--in-memory"]),
+        ("ci-runner", "private/orb", []),
+    ],
+)
+def test_other_data_folders_may_be_used_beside_a_temporary_one(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, unit: str, data: str, more: list[str]
+) -> None:
+    with_private_tmp(monkeypatch, tmp_path, unit)
+    config = read_config(["--name=s1", f"--data={tmp_path / data}", *more], {})
+    assert config.data == tmp_path / data
