@@ -1,6 +1,7 @@
 """Tracks this engine's networks that are part of the cluster's container network, and their
 containers, for the other nodes."""
 
+import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -21,6 +22,9 @@ LABEL_NODE: Final = "orb.node"
 """The node of such a network. Nodes that share an engine have networks of their own, so that each
 container gets an address from a block of its node."""
 BRIDGE_NAME: Final = "com.docker.network.bridge.name"
+MTU: Final = "com.docker.network.driver.mtu"
+IPV6_MTU_MIN: Final = 1280
+"""RFC 8200: an interface with a smaller MTU has no IPv6, so its container does not start."""
 IN_NFTABLES: Final = (
     "the Docker Engine keeps its rules in nftables, where it drops packets between networks: set "
     "`firewall-backend` to `iptables` in daemon.json"
@@ -216,4 +220,13 @@ def options_in_zone(spec: NetworkSpec, mtu: int) -> dict[str, str]:
         "com.docker.network.bridge.gateway_mode_ipv4": "nat-unprotected",
         "com.docker.network.bridge.enable_ip_masquerade": "false",
     }
-    return {**options, **({"com.docker.network.driver.mtu": str(mtu)} if mtu else {})}
+    return {**options, **({MTU: str(_mtu_for(spec, mtu))} if mtu else {})}
+
+
+def _mtu_for(spec: NetworkSpec, tunnel: int) -> int:
+    """That of the tunnel, or a smaller one of the manifest: the way to the outside may need it."""
+    largest = max(tunnel, IPV6_MTU_MIN) if spec.enable_ipv6 else tunnel
+    with contextlib.suppress(ValueError):
+        if 0 < (asked := int(spec.driver_opts.get(MTU, "0"))) < largest:
+            return asked
+    return largest
