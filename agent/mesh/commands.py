@@ -1,10 +1,11 @@
 """Runs the machine's network programs: `ip`, `nft`, `wg` and others."""
 
 import asyncio
+import json
 import os
 import shutil
 from collections import deque
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 from agent.runtime.programs import kill_program
 
@@ -76,6 +77,11 @@ class SystemCommands:
 
     def _path(self, program: str) -> str | None:
         return shutil.which(program, path=f"{os.environ.get('PATH', '')}:{PATHS}")
+
+
+def parsed(said: str) -> Any:
+    """The JSON of `ip` or `bridge`, which do not escape control characters in names and aliases."""
+    return json.loads(said, strict=False)
 
 
 def _reason(said: bytes, complaint: bytes) -> str:

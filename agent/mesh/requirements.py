@@ -4,13 +4,12 @@
 """
 
 import contextlib
-import json
 from collections.abc import Iterator
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Final
 
-from agent.mesh.commands import Commands, MeshFailure
+from agent.mesh.commands import Commands, MeshFailure, parsed
 from agent.mesh.plan import Plan, Way
 
 PROBE: Final = "orbmesh-probe"
@@ -109,7 +108,7 @@ async def have_bridges(plan: Plan, commands: Commands, system: Path = SYSTEM) ->
                 path.write_text(LOOSE)
     # A bridge never sends a packet back through the port it came from, unless the port is in
     # hairpin mode. A container may call its own service, so it needs that.
-    ports = json.loads(await commands.run("bridge", "-j", "-d", "link", "show"))
+    ports = parsed(await commands.run("bridge", "-j", "-d", "link", "show"))
     closed = [one for one in ports if one.get("hairpin") is False and one.get("master") in ours]
     lines = [f"link set dev {one['ifname']} hairpin on\n" for one in closed]
     if lines:  # a container may end meanwhile: the others still get their settings
@@ -119,7 +118,7 @@ async def have_bridges(plan: Plan, commands: Commands, system: Path = SYSTEM) ->
 def _bridges(plan: Plan, shown: str) -> Iterator[tuple[str, bool]]:
     """The interfaces with an address in the blocks of this machine, and whether the firewall sees
     all their packets."""
-    for card in json.loads(shown):
+    for card in parsed(shown):
         found = [IPv4Address(each["local"]) for each in card.get("addr_info", ())]
         is_bridge = card["ifname"] != LOOPBACK
         if is_bridge and any(address in block for address in found for block in plan.blocks):

@@ -4,7 +4,6 @@ Both are derived from the plan and compared with the current state.
 """
 
 import contextlib
-import json
 import socket
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -12,10 +11,11 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address
 from typing import Any, Final
 
 from agent.mesh import wireguard
-from agent.mesh.commands import Commands, MeshFailure
+from agent.mesh.commands import Commands, MeshFailure, parsed
 from agent.mesh.plan import MTU_MIN, Peer, Plan, Way
 from agent.mesh.port import Port, taking
 from agent.mesh.table import card_name
+from orb.address_blocks import blocks_with
 
 KINDS: Final = {Way.WIREGUARD: ("wireguard", "tun"), Way.VXLAN: ("vxlan",), Way.ROUTES: ()}
 """The interface types of each way, as `ip` names them. A `tun` belongs to `wireguard-go`."""
@@ -71,7 +71,7 @@ async def have_card(plan: Plan, port: Port, commands: Commands) -> str:
 async def shown(card: str, commands: Commands) -> Mapping[str, Any]:
     """What `ip` reports of an interface; empty: it does not exist."""
     with contextlib.suppress(MeshFailure):
-        said = json.loads(await commands.run("ip", "-j", "-d", "link", "show", card))
+        said = parsed(await commands.run("ip", "-j", "-d", "link", "show", card))
         return dict(said[0])
     return {}
 
@@ -93,7 +93,7 @@ async def _make_vxlan(plan: Plan, card: str, commands: Commands) -> None:
 
 async def have_address(plan: Plan, commands: Commands) -> None:
     """Give the machine its own address in the ranges, and remove any other one there."""
-    found = json.loads(await commands.run("ip", "-j", "-4", "addr", "show", "dev", LOOPBACK))
+    found = parsed(await commands.run("ip", "-j", "-4", "addr", "show", "dev", LOOPBACK))
     there = {IPv4Address(each["local"]) for one in found for each in one.get("addr_info", ())}
     if plan.address not in there:
         await commands.run("ip", "addr", "add", f"{plan.address}/32", "dev", LOOPBACK)
@@ -106,7 +106,11 @@ def mtu_of(plan: Plan) -> int:
     """The largest packet size that reaches all peers without fragmentation."""
     if plan.mtu:
         return plan.mtu
-    way = min((_mtu_to(peer.endpoint) for peer in plan.peers), default=MTU_USUAL)
+    # The path to an endpoint in a block is the tunnel itself, which would shrink at each check.
+    blocks = {str(block) for peer in plan.peers for block in peer.blocks}
+    endpoints = (peer.endpoint for peer in plan.peers if plan.has_way_to(peer))
+    outside = (at for at in endpoints if at.version == 6 or blocks.isdisjoint(blocks_with(str(at))))
+    way = min(map(_mtu_to, outside), default=MTU_USUAL)
     return max(MTU_MIN, way - OVERHEAD[plan.way])
 
 
@@ -169,7 +173,7 @@ def routes(plan: Plan, card: str) -> Iterator[Route]:
 async def have_routes(plan: Plan, card: str, commands: Commands) -> None:
     """Apply the routes of the plan, and remove all others of ours in its ranges. Raises
     MeshFailure."""
-    shown = json.loads(await commands.run(*_SHOW, "proto", PROTOCOL))
+    shown = parsed(await commands.run(*_SHOW, "proto", PROTOCOL))
     found = (_shown(each, card) for each in shown)
     there = {route for route in found if _is_in(route, plan.ranges)}
     wanted = dict.fromkeys(routes(plan, card))
@@ -193,7 +197,7 @@ async def have_service_route(plan: Plan, commands: Commands) -> None:
     """Make the machine accept packets for services: those that the firewall does not send to a task
     go to its proxy, or are refused. Raises MeshFailure."""
     services = str(plan.service_range)
-    if not json.loads(await commands.run(*_SHOW, "table", "local", services)):
+    if not parsed(await commands.run(*_SHOW, "table", "local", services)):
         local = ("local", services, "dev", "lo", "table", "local", "proto", PROTOCOL)
         await commands.run("ip", "-4", "route", "replace", *local)
 
@@ -202,7 +206,7 @@ async def drop_routes(
     networks: Sequence[IPv4Network], commands: Commands, *, but: Sequence[IPv4Network] = ()
 ) -> None:
     """Remove our routes into *networks*, except those into *but*. Raises MeshFailure."""
-    shown = json.loads(await commands.run(*_SHOW, "proto", PROTOCOL))
+    shown = parsed(await commands.run(*_SHOW, "proto", PROTOCOL))
     there = (_shown(each, each.get("dev", "")) for each in shown)
     old = (one for one in there if _is_in(one, networks) and not _is_in(one, but))
     lines = [f"route del {' '.join(one.words())}\n" for one in old]
@@ -244,9 +248,9 @@ async def have_neighbours(peers: Iterable[Peer], card: str, commands: Commands) 
     for peer in peers:
         neighbours[str(peer.address)] = hardware_address(peer.address)
         endpoints[hardware_address(peer.address)] = str(peer.endpoint)
-    shown = json.loads(await commands.run("ip", "-j", "-4", "neigh", "show", "dev", card))
+    shown = parsed(await commands.run("ip", "-j", "-4", "neigh", "show", "dev", card))
     known = {each["dst"]: each.get("lladdr", "") for each in shown}
-    shown = json.loads(await commands.run("bridge", "-j", "fdb", "show", "dev", card))
+    shown = parsed(await commands.run("bridge", "-j", "fdb", "show", "dev", card))
     found = {each["mac"]: each.get("dst", "") for each in shown if each.get("dst")}
     for mac in sorted(found.keys() - endpoints.keys()):
         await commands.run("bridge", "fdb", "del", mac, "dev", card, "dst", found[mac], "self")

@@ -81,7 +81,9 @@ class MeshState:
             # The last handshake may be from before the port was closed.
             remedy = f"keep the UDP port open, and let them answer pings of {self.mtu} bytes"
         elif self.way is Way.ROUTES:
-            remedy = "plain routes need all nodes on one link"
+            remedy = "plain routes need all nodes on one link, with one MTU"
+        elif self.way is Way.VXLAN:  # no handshake tells whether small packets pass
+            remedy = "open the UDP port between the nodes, and give them one MTU"
         else:
             remedy = "open the UDP port between the nodes"
         yield f"no answer from {named}{more}, so proxies forward to their containers: {remedy}"

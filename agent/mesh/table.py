@@ -90,7 +90,7 @@ def table_of(plan: Plan, before: Mapping[IPv4Address, int] | None = None) -> Tab
     # A container on several networks sends everything through its default route.
     several = {at: zones.of(each) for each in plan.joined for at in each} | dict(plan.mixed)
     holders = {
-        **_fixed_sets(plan),
+        **_fixed_sets(plan, zones),
         "direct": _set(ADDRESSES, tasks),
         "proxied": _set(
             PORTS,
@@ -123,8 +123,10 @@ def table_of(plan: Plan, before: Mapping[IPv4Address, int] | None = None) -> Tab
     return Table(table_name(plan.cluster), holders, chains, filled)
 
 
-def _fixed_sets(plan: Plan) -> dict[str, Holder]:
-    machines = [plan.address, *(peer.address for peer in plan.peers)]
+def _fixed_sets(plan: Plan, zones: "_Zones") -> dict[str, Holder]:
+    addresses = (plan.address, *(peer.address for peer in plan.peers))
+    # A node that has lost its first block may have a subnet there. `nft` refuses what overlaps.
+    machines = [address for address in addresses if zones.at(address) is None]
     subnets = [subnet for zone in plan.zones for subnet in zone.subnets]
     closed = (zone for zone in plan.zones if zone.is_internal)
     internal = [one for zone in closed for one in zone.subnets if one not in zone.open_subnets]

@@ -3,14 +3,14 @@
 import json
 import time
 from dataclasses import replace
-from ipaddress import IPv4Network, IPv6Address
+from ipaddress import IPv4Address, IPv4Network, IPv6Address
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from agent.mesh.mesh import LOOK_SECONDS, SHARED_KEY
-from agent.mesh.plan import Way
+from agent.mesh.plan import Way, Zone
 from agent.mesh.routes import PROTOCOL
 from tests.agent.mesh.builders import RANGE, a_peer, a_plan, shop_task
 from tests.agent.mesh.cluster import Cluster, a_cluster
@@ -156,3 +156,32 @@ def test_plain_routes_come_back_with_their_link(tmp_path: Path, away: str, back:
             eventually(lambda: machine.run("ip", "route", "show", "10.234.2.0/24"))
 
         assert time.monotonic() - checked_at < LOOK_SECONDS - 5
+
+
+def test_a_subnet_with_the_address_of_its_machine_does_not_stop_the_firewalls(
+    tmp_path: Path,
+) -> None:
+    """As when a node has joined again without its first block."""
+    needs_root()
+    zone = Zone(name="shop", subnets=(IPv4Network("10.234.1.32/27"), IPv4Network("10.234.2.0/26")))
+    with a_cluster(2, tmp_path, zones=(zone,)) as cluster:
+        assert [agent.call("state").failure for agent in cluster.agents.values()] == ["", ""]
+        assert cluster.ask("shop1", shop_task(2)) == ["shop2 10.234.1.34"]
+
+
+def test_an_endpoint_in_a_block_does_not_shrink_the_tunnel(tmp_path: Path) -> None:
+    needs_root()
+    with machines(1, tmp_path) as found:
+        cluster = Cluster(found)
+        cluster.peers.append(a_peer(2))
+        cluster.put(way=Way.VXLAN)
+        cluster.peers.append(a_peer(3, endpoint=IPv4Address("10.234.2.200")))
+        assert [state.mtu for state in cluster.put(way=Way.VXLAN)] == [1430]
+
+
+def test_control_characters_in_aliases_of_interfaces_do_no_harm(tmp_path: Path) -> None:
+    needs_root()
+    with machines(1, tmp_path) as found:
+        for card in ("lo", "eth0"):
+            found[0].run("ip", "link", "set", card, "alias", "\x1b[1muplink")
+        assert [(state.version, state.failure) for state in Cluster(found).put()] == [(1, "")]

@@ -99,7 +99,12 @@ def test_peers_that_do_not_answer_are_named() -> None:
         "answer pings of 1420 bytes"
     )
     assert trouble(Way.ROUTES, closed) == (
-        f"no answer from n4 (192.0.2.4:51820), {forwarded}: plain routes need all nodes on one link"
+        f"no answer from n4 (192.0.2.4:51820), {forwarded}: "
+        "plain routes need all nodes on one link, with one MTU"
+    )
+    assert trouble(Way.VXLAN, closed) == (
+        f"no answer from n4 (192.0.2.4:51820), {forwarded}: "
+        "open the UDP port between the nodes, and give them one MTU"
     )
     assert trouble(Way.WIREGUARD, closed, replace(deaf, is_blocked=True)) == (
         f"no answer from n5 (192.0.2.5:51820), {forwarded}: "
