@@ -951,3 +951,25 @@ def test_a_command_does_not_inherit_the_signals_that_the_agent_ignores(tmp_path:
 @pytest.mark.parametrize(("name", "number"), [("SIGRTMIN+3", 37), ("SIGRTMAX-2", 62)])
 def test_a_real_time_signal_counts_from_either_end(name: str, number: int) -> None:
     assert signal_number(name) == number
+
+
+def test_other_work_goes_on_between_tasks_that_have_ended(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The search for what a task has left reads all processes of the machine."""
+    steps: list[str] = []
+
+    def search(_: Folder) -> None:
+        steps.append("search")
+        asyncio.get_running_loop().call_soon(steps.append, "other work")
+
+    async def story(runtime: ProcessRuntime) -> None:
+        for task in ("1", "2"):
+            (tmp_path / "tasks" / task).mkdir(parents=True)
+            (tmp_path / "tasks" / task / "state.json").touch()
+        with monkeypatch.context() as patch:
+            patch.setattr(Folder, "kill_leftovers", search)
+            await runtime.list()
+        assert steps == ["search", "other work"] * 2
+
+    with_runtime(tmp_path, story)

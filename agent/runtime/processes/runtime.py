@@ -170,9 +170,10 @@ class ProcessRuntime:
         """All tasks that have a folder here."""
         here = []
         for folder in folders(self._place.data / "tasks"):
-            running = self._ended.get(folder.task) or self._look(folder)
-            if running is not None:
+            if running := self._ended.get(folder.task) or self._look(folder):
                 here.append(running)
+                if not running.running:  # `_look` may have read all of /proc
+                    await asyncio.sleep(0)
         return here
 
     async def changes(self) -> AsyncIterator[None]:
