@@ -4,7 +4,7 @@ import datetime as dt
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Final
+from typing import Final, NamedTuple
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from orb.errors import InvalidInput
@@ -32,6 +32,14 @@ _FIELDS: Final[tuple[tuple[str, int, int, tuple[str, ...]], ...]] = (
 )
 
 
+class Match(NamedTuple):
+    """A matching time. Later ones compare as greater."""
+
+    at: Millis
+    offset: dt.timedelta
+    """The written time minus that on the clock; negative if the clock has skipped it."""
+
+
 @dataclass(frozen=True, slots=True)
 class Cron:
     """The matching times. If days of the month and of the week are given, either is sufficient, as
@@ -49,13 +57,18 @@ class Cron:
     def last(self, now: Millis) -> Millis | None:
         """The newest matching time that is not after *now*; None: there was none in the last
         years."""
+        found = self.last_match(now)
+        return None if found is None else found.at
+
+    def last_match(self, now: Millis) -> Match | None:
+        """Like `last`, but also orders the times that a change of the clock has skipped."""
         local = dt.datetime.fromtimestamp(now / 1000, self.zone)
         for back in range(DAYS_MAX):
             day = local.date() - dt.timedelta(days=back)
             if self._is_on(day):
-                times = (int(at.timestamp() * 1000) for at in self._times(day))
-                if (found := max((at for at in times if at <= now), default=None)) is not None:
-                    return Millis(found)
+                for found in map(_match, self._latest_first(day)):
+                    if found.at <= now:
+                        return found
         return None
 
     def _is_on(self, day: dt.date) -> bool:
@@ -63,10 +76,19 @@ class Cron:
         is_right = in_month or in_week if self.either_day else in_month and in_week
         return day.month in self.months and is_right
 
-    def _times(self, day: dt.date) -> Iterator[dt.datetime]:
-        for hour in self.hours:
-            for minute in self.minutes:
+    def _latest_first(self, day: dt.date) -> Iterator[dt.datetime]:
+        for hour in sorted(self.hours, reverse=True):
+            for minute in sorted(self.minutes, reverse=True):
                 yield dt.datetime(day.year, day.month, day.day, hour, minute, tzinfo=self.zone)
+
+
+def _match(written: dt.datetime) -> Match:
+    """A time that the clock skips matches when the clock jumps, as in cron. One that it repeats
+    matches the first time."""
+    local = written
+    while local.timestamp() > local.replace(fold=1).timestamp():  # only true of skipped times
+        local += dt.timedelta(minutes=1)
+    return Match(Millis(int(local.timestamp() * 1000)), written - local)
 
 
 @lru_cache(maxsize=1_024)

@@ -42,12 +42,13 @@ class Backlog:
 def bounds_at(autoscale: Autoscale, now: Millis) -> tuple[int, int]:
     """The minimum and maximum of replicas, by the schedule's last start or else the defaults."""
     try:
-        times = [(cron.parse(one.cron, one.timezone).last(now), one) for one in autoscale.schedule]
+        crons = [(cron.parse(one.cron, one.timezone), one) for one in autoscale.schedule]
     except InvalidInput as error:  # the server that checked it knew the time zone
         _log.warning(
             "a schedule cannot be evaluated here: its limits have no effect", why=error.message
         )
         return autoscale.least, autoscale.most
+    times = [(when.last_match(now), one) for when, one in crons]
     begun = [(at, place, one) for place, (at, one) in enumerate(times) if at is not None]
     newest: Bounds | None = max(begun)[2] if begun else None
     if newest is None:
