@@ -181,6 +181,7 @@ class Workloads:
         for key in view.waiting:
             if key in self._records:
                 self.known[key] = self._records[key].workload
+                self.known[key].idle_since_s = None  # a client that gives up is never counted
 
     def _know_services(self, state: State, now: Millis) -> None:
         """Create records for services that autoscale, and drop others. Their samples of CPU and

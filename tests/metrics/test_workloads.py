@@ -384,6 +384,19 @@ def test_a_replica_that_people_wait_for_is_not_idle_however_long_it_takes() -> N
     assert world.decided() == []
 
 
+def test_a_request_that_gave_up_waiting_for_a_slow_start_counts_as_use() -> None:
+    world = World(SLEEPS, replicas=1)
+    world.serve(100, each=0)
+    world.waiting = {WEB: world.now}
+    world.serve(4, each=0)
+    world.waiting = {}
+
+    world.serve(110, each=0)
+    assert world.decided() == []
+    world.serve(20, each=0)
+    assert world.decided() == [ChooseReplicas(service=WEB, old=1, new=0, metric=IDLE)]
+
+
 @pytest.mark.parametrize(
     "ports",
     [
