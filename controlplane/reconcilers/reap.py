@@ -16,6 +16,7 @@ from controlplane.state.commands import ReapReplicas, ReapTasks
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import good_revisions, left_by_rollback, retained_revision
 from controlplane.state.replicas import BEGINS_ANEW_RULES
+from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Task
 from orb.ids import ReplicaKey, TaskId
 from orb.lifecycle import ReleaseStatus
@@ -118,16 +119,18 @@ def _awaits_load_with_data(survey: Survey, place: Place) -> bool:
 
 
 def _may_return_as_it_was(survey: Survey, place: Place) -> bool:
-    """Whether a drain has stopped the task of a global service whose newest revision needs more and
-    is still rolling out. The older revision returns with the node: the newest may not fit."""
+    """Whether a drain has stopped the task of a global service whose newest revision is a canary,
+    or needs more and is still rolling out. The older revision returns with the node: the newest may
+    be bad, or not fit."""
     service, home = place.service, place.replica.home
     if not service.spec.is_global or home is None:
         return False
-    if survey.status_for(service) is not ReleaseStatus.ROLLING:
+    is_canary = is_in_steps(service)
+    if not is_canary and survey.status_for(service) is not ReleaseStatus.ROLLING:
         return False
     stays = survey.retained_revision(service)
     old = [survey.state.spec_of(task) for task in place.ended if task.revision == stays]
-    if not old or needs_no_more(service.spec.task, old[-1]):
+    if not old or (not is_canary and needs_no_more(service.spec.task, old[-1])):
         return False
     return survey.suitability.suits(service.spec.task.placement, home)
 

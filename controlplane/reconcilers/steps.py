@@ -70,7 +70,8 @@ def _why_over(survey: Survey, service: Service) -> str:
     if rollout.approved > rollout.step:
         return "by a person"
     if not size(survey, service):
-        return "it has no replicas"
+        is_awaited = spec.approve or survey.now < rollout.reached_at + spec.bake_ms
+        return "" if is_awaited and _may_get_replicas(survey, service) else "it has no replicas"
     is_alone, is_last = not _has_old(survey, service), is_at_last_step(service)
     may_skip = rollout.approved if spec.approve else not is_last
     if is_alone and may_skip and not (is_last and _moves_sidecars(survey, service)):
@@ -78,6 +79,16 @@ def _why_over(survey: Survey, service: Service) -> str:
     if spec.approve:
         return ""
     return _why_observed(survey, service, spec, rollout.reached_at)
+
+
+def _may_get_replicas(survey: Survey, service: Service) -> bool:
+    """Whether a service without replicas is only interrupted: all its nodes are silent or drained,
+    or it was scaled to 0 while it waited for an approval."""
+    if service.spec.is_global:
+        placement = service.spec.task.placement
+        return any(survey.suitability.suits(placement, name) for name in survey.state.nodes)
+    needs_approval = service.spec.rollout is not None and service.spec.rollout.approve
+    return needs_approval and service.release != service.revision
 
 
 def _moves_sidecars(survey: Survey, service: Service) -> bool:

@@ -1,0 +1,87 @@
+"""A canary is not accepted just because its service has no replica for a while."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.commands import RemoveNode, ScaleService, Steering
+from orb.ids import NodeName
+from orb.lifecycle import Availability
+from orb.spec import Mode
+from orb.traffic import RolloutSpec
+from tests.reconcilers.settling import Toy
+from tests.reconcilers.test_steps import CANARY, WEB, S, a_toy, shares, steer, versions, web
+
+ASKED = replace(CANARY, approve=True)
+
+
+def at_first_step(rollout: RolloutSpec, mode: Mode = Mode.GLOBAL) -> Toy:
+    toy = a_toy(web(rollout=rollout, mode=mode))
+    toy.apply_app(web("app:v2", rollout=rollout, mode=mode))
+    toy.run(5)
+    assert shares(toy) == {1: 80, 2: 20}
+    return toy
+
+
+def set_all(toy: Toy, availability: Availability) -> None:
+    for node in list(toy.state.nodes):
+        toy.set_availability(node, availability)
+
+
+@pytest.mark.parametrize("rollout", [CANARY, ASKED])
+def test_a_global_canary_outlasts_a_short_silence_of_all_its_nodes(rollout: RolloutSpec) -> None:
+    toy = at_first_step(rollout)
+    toy.silent[:] = toy.state.nodes
+    toy.run(6)
+    toy.silent.clear()
+    toy.run(4)
+    assert shares(toy) == {1: 80, 2: 20}
+
+
+@pytest.mark.parametrize("away", [Availability.CORDONED, Availability.DRAINING])
+def test_a_global_canary_waits_for_approval_while_no_node_takes_it(away: Availability) -> None:
+    toy = at_first_step(ASKED)
+    steer(toy, Steering.PROMOTE)
+    toy.run(5)
+    set_all(toy, away)
+    toy.run(120, 5_000)
+    set_all(toy, Availability.ACTIVE)
+    toy.run(10)
+    assert (shares(toy), versions(toy)) == ({1: 50, 2: 50}, {1: 3, 2: 2})
+
+
+def test_a_paused_global_canary_does_not_spread_by_a_drain() -> None:
+    toy = at_first_step(CANARY)
+    steer(toy, Steering.PAUSE)
+    set_all(toy, Availability.DRAINING)
+    toy.run(20)
+    toy.silent.append("n3")
+    toy.run(20)
+    toy.do(RemoveNode(node=NodeName("n3")))
+    set_all(toy, Availability.ACTIVE)
+    toy.run(10)
+    assert versions(toy) == {1: 2}
+
+
+def test_without_approval_such_nodes_delay_each_step_only_by_its_bake_time() -> None:
+    toy = at_first_step(CANARY)
+    set_all(toy, Availability.DRAINING)
+    toy.run(120, 5_000)
+    assert toy.release() == (2, S.DONE, "")
+
+
+def test_scaling_to_zero_and_back_approves_nothing() -> None:
+    toy = at_first_step(ASKED, Mode.REPLICATED)
+    toy.do(ScaleService(service=WEB, replicas=0))
+    toy.run(120, 5_000)
+    assert toy.living() == []
+    toy.do(ScaleService(service=WEB, replicas=5))
+    toy.run(10)
+    assert (shares(toy), versions(toy)) == ({1: 80, 2: 20}, {1: 5, 2: 1})
+
+
+def test_a_version_that_is_released_without_replicas_needs_no_approval() -> None:
+    toy = a_toy(web(rollout=ASKED))
+    toy.apply_app(web("app:v2", replicas=0, rollout=ASKED))
+    toy.run(5)
+    assert toy.release() == (2, S.DONE, "")
