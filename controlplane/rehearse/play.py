@@ -101,6 +101,10 @@ def play(state: State, command: Single, app: AppKey, now: Millis) -> Course:
         passes += 1
         did, course.pending = _pass(copy, scheduler, now, lambda: _watch(course, served))
         did |= _promote(course, now)
+        if not did and (work := _running_work(course)):
+            ending = {task.replica: None for task in work}
+            served[:] = [key for key in served if key not in ending]
+            did = _apply_all(copy, [_success(task) for task in work], now)
         if did:
             idle, leap = 0, LEAP_MS
         else:
@@ -165,6 +169,24 @@ def _report(state: State, task: Task) -> Report | None:
     if service is not None and (service.spec.is_job or _must_complete(state, service)):
         return Report(task=task.id, state=TaskState.STOPPED, exit_code=0, container_id="rehearsed")
     return Report(task=task.id, state=TaskState.RUNNING, ready=True, container_id="rehearsed")
+
+
+def _running_work(course: Course) -> list[Task]:
+    """The awaited migrations of the app that ran before the change, and that it lets run."""
+    state = course.after
+    return [
+        task
+        for service in _services(state, course.app)
+        if _must_complete(state, service)
+        for replica in state.replicas_in(service.key)
+        for task in state.tasks_in(replica.key)
+        if task.wanted and task.state is TaskState.RUNNING and task.revision == service.revision
+    ]
+
+
+def _success(task: Task) -> ReportTasks:
+    report = Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+    return ReportTasks(node=NodeName(task.node or ""), reports=(report,))
 
 
 def _must_complete(state: State, service: Service) -> bool:
