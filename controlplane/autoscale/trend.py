@@ -128,7 +128,7 @@ class Trend:
         (_, oldest), (_, middle), (_, newest) = self._samples[-3:]
         found = (oldest - 2 * middle + newest) ** 2 / _SECOND_DIFFERENCE
         if not self._noise:
-            return found
+            return least or found  # after a series of zeros, the first load is a jump, not noise
         return self._noise + _NOISE_MEMORY * (min(found, _JUMP * self._noise) - self._noise)
 
     def _longest(self) -> Line:
