@@ -9,7 +9,7 @@ from controlplane.api.traffic import troubles_of_node
 from controlplane.reconcilers.blocks import routes_all
 from controlplane.reconcilers.drain import is_awaited, why_it_is_kept
 from controlplane.reconcilers.replica_tasks import is_over, place_of
-from controlplane.scheduler.process_volumes import PROCESSES
+from controlplane.scheduler.process_nodes import PROCESSES
 from controlplane.state import homes
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.tables import Node, State, Task

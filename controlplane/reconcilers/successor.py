@@ -28,7 +28,7 @@ from controlplane.reconcilers.split_data import (
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import tasks_joining
 from controlplane.scheduler.own_data import is_spared
-from controlplane.scheduler.process_volumes import missing_on, remote_volumes
+from controlplane.scheduler.process_nodes import lacks_engine, missing_on, remote_volumes
 from controlplane.state import bound_paths, colocation
 from controlplane.state.cordons import keeps_data_users, takes
 from controlplane.state.former_revisions import is_outgoing
@@ -245,6 +245,8 @@ class Successor:
         """Why the node could not run the task even without others; empty if it could."""
         if not self.survey.suitability.suits(self.spec.placement, node.name):
             return f"{node.name} does not satisfy its constraints or platform"
+        if lacks_engine(node, self.spec):
+            return f"{node.name} runs processes, and the service has no command"
         volume = missing_on(node, remote_volumes(self.key.owner, self.spec))
         return volume and f"{node.name} runs processes, and has no folder for the volume {volume}"
 

@@ -13,6 +13,7 @@ from controlplane.reconcilers.returning import has_finished_with, replaces_besid
 from controlplane.reconcilers.sweep import SweepResult, sweep
 from controlplane.reconcilers.task_survey import TaskSurvey
 from controlplane.scheduler.named_homes import NamedHomes
+from controlplane.scheduler.process_nodes import lacks_engine
 from controlplane.state import homes
 from controlplane.state.cordons import takes
 from controlplane.state.former_revisions import (
@@ -186,10 +187,11 @@ class Survey(TaskSurvey):
 
     def has_other_node(self, service: Service, than: Sequence[NodeName]) -> bool:
         """Whether another node takes new tasks and suits the service; ignores free resources."""
-        placement = service.spec.task.placement
+        spec = service.spec.task
         return any(
-            node.schedulable and name not in than and self.suitability.suits(placement, name)
+            self.suitability.suits(spec.placement, name) and not lacks_engine(node, spec)
             for name, node in self.state.nodes.items()
+            if node.schedulable and name not in than
         )
 
     def lacks_node(self, place: Place) -> bool:

@@ -13,9 +13,10 @@ from typing import Final
 import numpy as np
 
 from controlplane.scheduler.amounts import Ints, Mask, amount, listed
+from controlplane.scheduler.engine_filter import has_engine, provide_engine, why_no_engine
 from controlplane.scheduler.own_data import has_one_copy_per_node, related
 from controlplane.scheduler.placement_request import PlacementRequest
-from controlplane.scheduler.process_volumes import missing_on
+from controlplane.scheduler.process_nodes import missing_on
 from controlplane.scheduler.room import Room
 from controlplane.scheduler.spread import value_of
 from controlplane.state.indexes import spec_key
@@ -332,6 +333,7 @@ def _please_companion(room: Room, request: PlacementRequest, row: int) -> str:
 STATE: Final = Filter(_is_open, _why_closed, _open_it)
 PLATFORM: Final = Filter(_same_platform, _why_platform, _change_platform)
 CONSTRAINTS: Final = Filter(_satisfies, _why_constraint, _meet_constraint)
+ENGINE: Final = Filter(has_engine, why_no_engine, provide_engine)
 VOLUMES: Final = Filter(_has_volumes, _why_no_volume, _provide_volume)
 AVOIDED: Final = Filter(_is_not_avoided, _why_avoided, _stop_avoiding)
 PER_NODE: Final = Filter(_has_few, _why_many, _allow_more)
@@ -341,7 +343,7 @@ RESOURCES: Final = Filter(_has_room, _why_short, _add_resources)
 
 FIXED: Final = (STATE, PLATFORM, CONSTRAINTS)
 """Rules whose results never change within a pass."""
-CHANGING: Final = (VOLUMES, AVOIDED, PER_NODE, PORTS, COMPANIONS)
+CHANGING: Final = (ENGINE, VOLUMES, AVOIDED, PER_NODE, PORTS, COMPANIONS)
 """Rules that are checked for every placement, and which preemption cannot satisfy."""
 FILTERS: Final = (*FIXED, *CHANGING, RESOURCES)
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
 from controlplane.scheduler.awaited_paths import AwaitedPath
-from controlplane.scheduler.process_volumes import remote_volumes
+from controlplane.scheduler.process_nodes import needs_image, remote_volumes
 from controlplane.scheduler.spread import spread_over
 from controlplane.state.homes import tracked_volumes
 from controlplane.state.tables import SpecKey
@@ -48,6 +48,8 @@ class Demand:
     """Full names of its tracked volumes; nodes that have all of them are preferred."""
     remote_volumes: tuple[str, ...]
     """Those of file servers and plugins, which nodes that run processes must already have."""
+    needs_image: bool
+    """Whether it cannot run as a process."""
 
 
 @dataclass(slots=True, eq=False)
@@ -197,6 +199,7 @@ class Demands:
             placement.spread,
             tracked_volumes(service, spec) if spec.container.mounts else (),
             remote_volumes(service, spec) if spec.container.mounts else (),
+            needs_image(spec),
         )
         demand = self._by_shape.get(shape)
         if demand is None:
@@ -222,6 +225,7 @@ def _demand(
         spread=spread_over(placement),
         volumes=tracked_volumes(service, spec),
         remote_volumes=remote_volumes(service, spec),
+        needs_image=needs_image(spec),
     )
 
 

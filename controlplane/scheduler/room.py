@@ -9,6 +9,7 @@ import numpy as np
 from controlplane.scheduler.amounts import Amounts, Ints, Mask
 from controlplane.scheduler.candidates import EMPTINESS_UNIT, Candidates
 from controlplane.scheduler.placement_request import Demand, Demands, HostPort, PlacementRequest
+from controlplane.scheduler.process_nodes import PROCESSES
 from controlplane.state.indexes import spec_key
 from controlplane.state.tables import State
 from orb.ids import ReplicaKey, ServiceKey
@@ -57,6 +58,13 @@ class Room:
         self._searched: dict[str, list[int]] = {}
         self._ports: dict[HostPort, list[int]] | None = None
         self._fit = self.fit_of(np.arange(len(candidates.names)), self.free.table)
+
+    @cached_property
+    def mixed_engines(self) -> Mask | None:
+        """The rows with an engine; None if all have one, or none."""
+        nodes = self.candidates.nodes
+        mask: Mask = np.array([node.facts.runtime != PROCESSES for node in nodes], np.bool_)
+        return mask if mask.any() and not mask.all() else None
 
     # --- keys -------------------------------------------------------------------------------
     def fit_of(self, rows: Ints, free: Ints) -> Ints:

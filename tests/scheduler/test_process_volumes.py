@@ -7,7 +7,7 @@ import pytest
 from controlplane.scheduler import schedule
 from controlplane.state.commands import AssignTasks
 from controlplane.state.tables import Node
-from orb.spec import Mount, VolumeSpec
+from orb.spec import Mount, ServiceSpec, VolumeSpec
 from tests.factories import NOW, a_node, a_service, a_service_spec, a_state_with, a_task, a_volume
 from tests.scheduler.test_explain import why_pending
 
@@ -20,8 +20,13 @@ def running(runtime: str, name: str, *volumes: str) -> Node:
     return replace(node, facts=replace(node.facts, runtime=runtime))
 
 
+def with_command(spec: ServiceSpec) -> ServiceSpec:
+    container = replace(spec.task.container, command=("serve",))
+    return replace(spec, task=replace(spec.task, container=container))
+
+
 def used_nodes(mount: Mount, *nodes: Node) -> set[str]:
-    service = a_service("web", spec=a_service_spec(replicas=3, mounts=(mount,)))
+    service = a_service("web", spec=with_command(a_service_spec(replicas=3, mounts=(mount,))))
     tasks = (a_task(number, f"web/{number}") for number in (1, 2, 3))
     commands = schedule(a_state_with(*nodes, service, *tasks), NOW).commands
     return {node for each in commands if isinstance(each, AssignTasks) for node in each.nodes}

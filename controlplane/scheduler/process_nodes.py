@@ -1,6 +1,6 @@
-"""Volumes of file servers and plugins on nodes that run processes.
+"""What nodes that run processes lack: images, and volumes of file servers and plugins.
 
-Such a node mounts nothing, so it only has the volume if it reports a folder of that name. On any
+Such a node mounts nothing, so it only has a volume if it reports a folder of that name. On any
 other one, a task would start without its data.
 """
 
@@ -13,6 +13,16 @@ from orb.spec import MountKind, TaskSpec
 
 PROCESSES: Final = "process"
 """The runtime that mounts nothing."""
+
+
+def needs_image(spec: TaskSpec) -> bool:
+    """Whether the task only has the command of its image, so that it cannot run as a process."""
+    return not (spec.container.entrypoint or spec.container.command)
+
+
+def lacks_engine(node: Node, spec: TaskSpec) -> bool:
+    """Whether the node runs processes, and the task needs its image."""
+    return node.facts.runtime == PROCESSES and needs_image(spec)
 
 
 def remote_volumes(service: ServiceKey, spec: TaskSpec) -> tuple[str, ...]:
