@@ -73,13 +73,14 @@ def dependencies(survey: Survey) -> Iterator[OpenService | StopTasks]:
 
 def _late_users(survey: Survey) -> dict[tuple[str, int], list[TaskId]]:
     """Old tasks that wait for a node, and whose data another service gets: they must not start any
-    more. By reason and by the revision that replaces them."""
+    more, nor in a paused exchange that has begun. By reason and by the revision that follows."""
     found: dict[tuple[str, int], list[TaskId]] = {}
     for task in map(survey.state.tasks.__getitem__, survey.state.unplaced):
         service = survey.state.services.get(task.replica.owner)
         if service is None or not task.wanted or task.revision == service.revision:
             continue
-        if _loses_data(survey, service, task.revision):
+        goes_on = service.is_open and survey.after_exchange(service) == service.revision
+        if goes_on or _loses_data(survey, service, task.revision):
             successor = service.revision if survey.state.rules >= PROVEN_FIRST_RULES else 0
             key = f"update to release {service.revision}", successor
             found.setdefault(key, []).append(task.id)

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import chain
+from typing import Final
 
 from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.fitting import objections, why_it_finds_no_data
@@ -11,7 +13,11 @@ from controlplane.reconcilers.successor import Planned, Successor, tasks_of
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation, releases
 from controlplane.state.former_revisions import is_outgoing
-from orb.ids import NodeName, ReplicaKey, ServiceKey
+from controlplane.state.tables import State
+from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey
+
+RESTART_MS: Final = Millis(60_000)
+"""How long a waiting exchange lets a replica and its sidecars come back after a crash."""
 
 
 def why_exchange_waits(survey: Survey, ring: Services) -> str | None:
@@ -23,7 +29,9 @@ def why_exchange_waits(survey: Survey, ring: Services) -> str | None:
     stopping = [place for place in kept if _runs_with_left_data(survey, place)]
     if down := [place for key in ring for place in _to_repair(survey, key)]:
         why = _why_no_repair(survey, down, stopping, [*kept, *down, *_changing(survey)])
-        return f"waits for a node: {why}" if why else None
+        return f"waits for a node: {why}" if why else _why_restart_comes_first(survey, ring)
+    for why in _waiting_in_a_circle(survey, ring, stopping):
+        return f"waits for a node: {why}"
     if not any(_objections(survey, stopping, kept)):
         return None
     going = [*kept, *_changing(survey)]  # these may wait for the exchange in turn
@@ -46,6 +54,39 @@ def _objections(survey: Survey, stopping: Sequence[Place], going: Sequence[Place
         others = tuple(one for one in there if one.replica != place.replica.key)
         if why := replace(new, planned=others).objection:
             yield why
+
+
+def _waiting_in_a_circle(
+    survey: Survey, ring: Services, stopping: Sequence[Place]
+) -> Iterator[str]:
+    """Why no node takes a new task while the services keep theirs that depend on it. These only
+    stop first if they give data to the others, or end with a container that they join."""
+    state, moves = survey.state, survey.data_moves
+    givers = {key for one in ring.values() for key in moves.former_users(one)}
+    giving = [place for place in stopping if place.service.key in givers]
+    for key in dict.fromkeys(place.service.key for place in giving):
+        later = _depending_on(state, key) - givers
+        places = (place for one in later for place in survey.kept.get(one, ()))
+        stay = tasks_of(one for one in places if not colocation.leaders(state, one.replica.key))
+        going = tasks_of(chain(giving, _changing(survey))) if stay else {}
+        gone = {task: None for task in going if task not in stay}
+        for place in (one for one in giving if stay and one.service.key == key):
+            if why := Successor(survey, place, place.service.revision, gone).objection:
+                yield why
+
+
+def _depending_on(state: State, key: ServiceKey) -> set[ServiceKey]:
+    """The services whose updates wait for that of this one, directly or not."""
+    keys = (ServiceKey(*key.owner, name) for name in state.services_of_app[key.owner])
+    waiting = [state.services[one] for one in keys if not state.services[one].is_open]
+    names = {key.service}
+    while more := {
+        one.key.service
+        for one in waiting
+        if one.key.service not in names and any(d.service in names for d in one.spec.depends_on)
+    }:
+        names |= more
+    return {ServiceKey(*key.owner, name) for name in names} - {key}
 
 
 def _tied_to(survey: Survey, places: Sequence[Place]) -> Iterator[Place]:
@@ -103,6 +144,22 @@ def _why_no_repair(
     out = [place for place in down if serving and place.service.key not in serving]
     whys = list(objections(survey, out, going, is_repair=True))
     return whys[0] if out and len(whys) == len(out) else ""
+
+
+def _why_restart_comes_first(survey: Survey, ring: Services) -> str | None:
+    """The reason to wait if a replica has just crashed for the first time while the exchange was
+    waiting. One crash needs no repair, and the exchange may still be impossible."""
+    places = [place for key in ring for place in survey.kept.get(key, ())]
+    tasks = ((one, task) for one in places for task in (*one.stopping, *one.ended))
+    if any(task.successor == one.service.revision for one, task in tasks):
+        return None  # it has begun
+    for place in places:
+        crashes = [at for at in place.replica.failures if at > place.service.since]
+        is_first = len(crashes) == 1 and 0 <= survey.now - crashes[0] < RESTART_MS
+        has_served = any(task.served_since and task.since in crashes for task in place.ended)
+        if is_first and has_served and not _is_return(survey, place.service.key):
+            return f"waits for {place.replica.key.name}, which starts again"
+    return None
 
 
 def _is_return(survey: Survey, key: ServiceKey) -> bool:

@@ -1,7 +1,8 @@
 """Services that exchange data in a paused release: all return to their old versions, or none does.
 
 One alone cannot return while another one has its data. So all keep the new version as long as a
-task of it has data that another service had before, or has been updated with it.
+task of it has data that another service had before, or has been updated with it. Also if
+one has stopped for its update, and a new task of another one serves in its place.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -15,9 +16,10 @@ from controlplane.state.former_revisions import (
     retained_revision,
     volumes_of,
 )
-from controlplane.state.tables import Service, State
+from controlplane.state.tables import Service, State, Task
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
+from orb.resources import Resources
 
 
 class _Change(NamedTuple):
@@ -42,6 +44,7 @@ def exchanges(state: State, app: AppKey) -> Mapping[ServiceKey, int]:
             group = _group(changes, first)
             if len(group) > 1:
                 keeps_new = any(_has_begun(state, group, each) for each in group)
+                keeps_new = keeps_new or _has_taken_a_place(state, group)
                 for each in group:
                     found[each.service.key] = each.service.revision if keeps_new else each.old
     return found
@@ -80,3 +83,28 @@ def _has_begun(state: State, group: Sequence[_Change], one: _Change) -> bool:
         return True
     tasks = (task for key in keys for task in state.tasks_in(key))
     return any(task.revision == one.service.revision and not task.ended for task in tasks)
+
+
+def _has_taken_a_place(state: State, group: Sequence[_Change]) -> bool:
+    """Whether a replica has stopped for its update, and ready new tasks of the others have the room
+    that its old version needs."""
+    newest = {each.service.key: each.service.revision for each in group}
+    for task in (task for each in group for task in _stopped_for_update(state, each.service)):
+        if task.node is None or task.node not in state.nodes:
+            continue
+        free = state.nodes[task.node].facts.capacity - state.reserved[task.node]
+        others = (t for t in state.tasks_at(task.node) if t.replica.owner != task.replica.owner)
+        new = (t for t in others if t.ready and t.revision == newest.get(t.replica.owner))
+        taken = sum((state.spec_of(one).reservations for one in new), Resources())
+        needs = state.spec_of(task).reservations
+        if not needs.fits(free) and needs.fits(free + taken):
+            return True
+    return False
+
+
+def _stopped_for_update(state: State, service: Service) -> Iterator[Task]:
+    """The last task with a node of each replica, if it has ended for the newest revision."""
+    for replica in state.replicas_in(service.key):
+        last = next((task for task in reversed(state.tasks_in(replica.key)) if task.node), None)
+        if last is not None and last.ended and last.successor == service.revision:
+            yield last

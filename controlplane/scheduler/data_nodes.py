@@ -164,3 +164,15 @@ def _stays(state: State, task: Task) -> bool:
 def _is_drained(state: State, task: Task) -> bool:
     node = None if task.node is None else state.nodes.get(task.node)
     return node is not None and node.availability is Availability.DRAINING
+
+
+def may_come_beside(state: State, key: ReplicaKey, joined: Task) -> bool:
+    """Whether data lets the next task of a sidecar be on the node of a task that it joins. One that
+    has stopped for its update waits for the new task of that service, whose data may be elsewhere.
+    """
+    service, tasks = state.services[key.owner], state.tasks_in(key)
+    is_old = joined.revision != state.services[joined.replica.owner].revision
+    has_stopped = bool(tasks) and tasks[-1].successor == service.revision
+    follows = is_old and has_stopped and not service.is_open
+    home = data_node(state, key) or (homes.data_home(state, joined.replica) if follows else None)
+    return home in {None, joined.node}

@@ -16,7 +16,7 @@ from controlplane.scheduler.affinity import (
     last_served,
     request_of_next_task,
 )
-from controlplane.scheduler.data_nodes import closest_data_node, data_node
+from controlplane.scheduler.data_nodes import closest_data_node, data_node, may_come_beside
 from controlplane.scheduler.filters import admitted, meets_placement
 from controlplane.scheduler.named_homes import arrivals
 from controlplane.scheduler.own_data import is_spared
@@ -363,7 +363,7 @@ def _where_it_comes(
         placed = [t for t in state.tasks_in(leader) if t.wanted and t.node is not None]
         for task in placed:
             is_missing = task.id not in mine and task.node not in leaving
-            if task.node is not None and is_missing and data_node(state, key) in {None, task.node}:
+            if task.node is not None and is_missing and may_come_beside(state, key, task):
                 yield task.node
         if not placed and key.number <= service.spec.replicas:
             yield from _where_it_comes(state, ties, leader, of_units)
