@@ -23,6 +23,15 @@ RESTART_MS: Final = Millis(60_000)
 def why_exchange_waits(survey: Survey, ring: Services) -> str | None:
     """Why the services may not begin to exchange data: one of them would find its new data on
     several nodes, or no node after it has stopped."""
+    first = next(iter(ring), None)  # the same for all services of the exchange
+    if first is None:
+        return None
+    if first not in survey.exchange_objections:
+        survey.exchange_objections[first] = _why_it_waits(survey, ring)
+    return survey.exchange_objections[first]
+
+
+def _why_it_waits(survey: Survey, ring: Services) -> str | None:
     kept = [place for key in ring for place in survey.kept.get(key, ()) if place.wanted]
     for why in filter(None, (why_it_finds_no_data(survey, place) for place in kept)):
         return f"waits for its data: {why}"

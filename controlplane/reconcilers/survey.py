@@ -54,6 +54,8 @@ class Survey(TaskSurvey):
     """Caches, by the first service of an exchange of data, whether one waits for other services."""
     exchange_in_use: dict[ServiceKey, str | None] = field(default_factory=dict)
     """Caches by the same key which of that data is still in use."""
+    exchange_objections: dict[ServiceKey, str | None] = field(default_factory=dict)
+    """Caches by the same key why the exchange may not begin."""
     old_data_in_use: dict[SpecKey, bool] = field(default_factory=dict)
     """Caches which older revisions have data that an old version of another service uses."""
     lasted: dict[SpecKey, bool] = field(default_factory=dict)
