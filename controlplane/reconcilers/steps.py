@@ -88,7 +88,9 @@ def _may_get_replicas(survey: Survey, service: Service) -> bool:
         placement = service.spec.task.placement
         return any(survey.suitability.suits(placement, name) for name in survey.state.nodes)
     needs_approval = service.spec.rollout is not None and service.spec.rollout.approve
-    return needs_approval and service.release != service.revision
+    choice = service.choice  # a service that autoscales is scaled without a release
+    is_chosen = choice is not None and choice.at >= service.since
+    return needs_approval and (is_chosen or service.release != service.revision)
 
 
 def _moves_sidecars(survey: Survey, service: Service) -> bool:

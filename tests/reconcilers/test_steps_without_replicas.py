@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import RemoveNode, ScaleService, Steering
+from orb.autoscale import Autoscale
 from orb.ids import NodeName
 from orb.lifecycle import Availability
 from orb.spec import Mode
@@ -85,3 +86,16 @@ def test_a_version_that_is_released_without_replicas_needs_no_approval() -> None
     toy.apply_app(web("app:v2", replicas=0, rollout=ASKED))
     toy.run(5)
     assert toy.release() == (2, S.DONE, "")
+
+
+def test_scaling_an_autoscaling_service_to_zero_and_back_approves_nothing() -> None:
+    sleeps = Autoscale(least=0, most=5, requests=10.0)
+    toy = a_toy(replace(web(rollout=ASKED), autoscale=sleeps))
+    toy.apply_app(replace(web("app:v2", rollout=ASKED), autoscale=sleeps))
+    toy.run(5)
+    toy.do(ScaleService(service=WEB, replicas=0))
+    toy.run(120, 5_000)
+    assert toy.living() == []
+    toy.do(ScaleService(service=WEB, replicas=1))
+    toy.run(10)
+    assert (shares(toy), versions(toy)) == ({1: 80, 2: 20}, {1: 1, 2: 1})
