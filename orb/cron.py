@@ -1,5 +1,6 @@
 """Recurring times in cron's format: `0 8 * * 1-5`, in the local time of a zone."""
 
+import calendar
 import datetime as dt
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -12,6 +13,9 @@ from orb.ids import Millis
 
 DAYS_MAX: Final = 8 * 366
 """The search for the last time goes back this far: 29 February recurs within eight years."""
+_LEAP_YEAR: Final = 2000
+_STEP_DIGITS_MAX: Final = 4_300
+"""Python converts no longer numbers."""
 _SHORT: Final = {
     "@hourly": "0 * * * *",
     "@daily": "0 0 * * *",
@@ -53,6 +57,12 @@ class Cron:
     """From 0 (Sunday) to 6."""
     either_day: bool
     zone: dt.tzinfo
+
+    @property
+    def never_occurs(self) -> bool:
+        """Whether none of its months has one of its days, even in a leap year."""
+        longest = max(calendar.monthrange(_LEAP_YEAR, month)[1] for month in self.months)
+        return not self.either_day and min(self.days) > longest
 
     def last(self, now: Millis) -> Millis | None:
         """The newest matching time that is not after *now*; None: there was none in the last
@@ -134,7 +144,8 @@ def _field(text: str, what: str, least: int, most: int, names: tuple[str, ...]) 
         high = most if is_any or (slash and not dash) else low
         if dash:
             high = _number(last, what, least, most, names)
-        if low > high or (slash and not (step.isascii() and step.isdigit() and int(step))):
+        is_number = step.isascii() and step.isdigit() and len(step) <= _STEP_DIGITS_MAX
+        if low > high or (slash and not (is_number and int(step))):
             raise InvalidInput(f"{part[:40]!r} is not a valid {what} in a cron time")
         found.update(range(low, high + 1, int(step) if slash else 1))
     return frozenset(found)

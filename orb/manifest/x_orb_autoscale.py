@@ -137,7 +137,9 @@ def _schedule(entries: Entries, context: Context) -> tuple[Bounds, ...]:
         cron = context.values.optional(inner, "cron", context.values.text) or ""
         timezone = context.values.optional(inner, "timezone", context.values.text) or ""
         try:
-            parse(cron, timezone)
+            if parse(cron, timezone).never_occurs:
+                message = f"{cron[:80]!r} never occurs, so this item of `schedule` has no effect"
+                context.problems.warn(item.place, message, "Name a day that the month has.")
         except InvalidInput as error:
             context.problems.error(item.place, error.message, error.remedy)
         found.append(Bounds(cron=cron, timezone=timezone, least=least, most=most))

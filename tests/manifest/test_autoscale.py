@@ -42,6 +42,23 @@ def test_every_key_is_understood_and_written_back(tmp_path: Path) -> None:
     assert loaded(tmp_path, render(app)).app == app
 
 
+@pytest.mark.parametrize(
+    ("cron", "count"),
+    [
+        ("0 0 30 2 *", 1),
+        ("0 0 31 apr,jun */2", 1),
+        ("0 0 29 2 *", 0),
+        ("0 0 31 2,3 *", 0),
+        ("0 0 31 2 mon", 0),
+    ],
+)
+def test_a_time_that_never_occurs_is_warned_of(tmp_path: Path, cron: str, count: int) -> None:
+    autoscale = f"{{max: 5, schedule: {{cron: '{cron}', min: 2}}}}"
+    text = f"services: {{web: {{image: i, x-orb: {{autoscale: {autoscale}}}}}}}"
+    said = [one.message for one in loaded(tmp_path, text).warnings]
+    assert said == [f"{cron!r} never occurs, so this item of `schedule` has no effect"] * count
+
+
 def test_a_service_that_autoscales_never_finishes(tmp_path: Path) -> None:
     """A worker that ends when its queue is empty was not started for the next messages."""
     assert service_of(tmp_path, "user: me").may_finish

@@ -44,6 +44,7 @@ def test_times_are_those_of_the_zone_in_summer_and_winter() -> None:
         ("0 25 * * *", "", "'25' is not a valid hour: use 0 to 23"),
         ("0 8 * * 5-1", "", "'5-1' is not a valid day of the week"),
         ("*/0 * * * *", "", "'*/0' is not a valid minute"),
+        pytest.param(f"*/{'1' * 5_000} * * * *", "", "is not a valid minute", id="long step"),
         ("0 8 * * *", "Europe/Atlantis", "is not a time zone known to this machine"),
     ],
 )
