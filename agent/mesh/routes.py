@@ -108,9 +108,9 @@ def mtu_of(plan: Plan) -> int:
         return plan.mtu
     # The path to an endpoint in a block is the tunnel itself, which would shrink at each check.
     blocks = {str(block) for peer in plan.peers for block in peer.blocks}
-    endpoints = (peer.endpoint for peer in plan.peers if plan.has_way_to(peer))
+    endpoints = sorted((peer.endpoint for peer in plan.peers if plan.has_way_to(peer)), key=_mtu_to)
     outside = (at for at in endpoints if at.version == 6 or blocks.isdisjoint(blocks_with(str(at))))
-    way = min(map(_mtu_to, outside), default=MTU_USUAL)
+    way = next(map(_mtu_to, outside), MTU_USUAL)  # the search in blocks is slow, and ends here
     return max(MTU_MIN, way - OVERHEAD[plan.way])
 
 
