@@ -114,7 +114,7 @@ def takes_all(survey: Survey, members: Sequence[ReplicaKey], node: Node) -> bool
     others = (t for t in state.tasks_at(node.name) if t.wanted and t.replica not in members)
     taken = {port for task in others for port in host_ports(state.spec_of(task))}
     return all(
-        all(survey.suitability.suits(spec.placement, node.name) for spec in specs)
+        all(survey.could_run(spec, node) for spec in specs)
         and all(taken.isdisjoint(host_ports(spec)) for spec in specs)
         and sum((spec.reservations for spec in specs), Resources()).fits(free)
         for specs in (newest, present)

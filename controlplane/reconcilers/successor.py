@@ -26,7 +26,7 @@ from controlplane.reconcilers.split_data import (
     why_it_cannot_leave,
 )
 from controlplane.reconcilers.survey import Survey
-from controlplane.scheduler.affinity import tasks_joining
+from controlplane.scheduler.affinity import has_served, tasks_joining
 from controlplane.scheduler.own_data import is_spared
 from controlplane.scheduler.process_nodes import lacks_engine, missing_on, remote_volumes
 from controlplane.state import bound_paths, colocation
@@ -218,7 +218,7 @@ class Successor:
             return f"{node.name} takes no tasks now"
         if not may_wait and node.facts.disk_full:
             return f"the disk of {node.name} is full"
-        if why := self.why_unsuitable(node):
+        if why := self.why_unsuitable(node) or self.why_no_sidecar_follows(node):
             return why
         if not spec.reservations.fits(node.facts.capacity):
             return f"it reserves more than {node.name} has"
@@ -249,6 +249,17 @@ class Successor:
             return f"{node.name} runs processes, and the service has no command"
         volume = missing_on(node, remote_volumes(self.key.owner, self.spec))
         return volume and f"{node.name} runs processes, and has no folder for the volume {volume}"
+
+    def why_no_sidecar_follows(self, node: Node) -> str:
+        """Which sidecar could not come along in any version; empty if all could. The scheduler
+        separates a task from those that have served only at its home."""
+        state = self.survey.state
+        for task, _ in () if self.only_node else self.followers:
+            specs = (state.spec_of(task), state.services[task.replica.owner].spec.task)
+            moves = task.node != node.name and has_served(state, task.replica)
+            if moves and not any(self.survey.could_run(spec, node) for spec in specs):
+                return f"{node.name} does not suit {task.replica.name}, which joins it"
+        return ""
 
     def others(self, node: Node) -> Iterator[Task]:
         """The tasks that would remain on the node."""

@@ -27,7 +27,7 @@ from controlplane.state.former_revisions import (
 )
 from controlplane.state.shares import is_in_steps
 from controlplane.state.suitability import Suitability
-from controlplane.state.tables import Release, Replica, Service, SpecKey, State, Task
+from controlplane.state.tables import Node, Release, Replica, Service, SpecKey, State, Task
 from controlplane.state.view import View
 from orb.colocation import joined_by
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey
@@ -187,11 +187,14 @@ class Survey(TaskSurvey):
         node = None if replica.home is None else self.state.nodes.get(replica.home)
         return node is not None and takes(self.state, node, replica.key)
 
+    def could_run(self, spec: TaskSpec, node: Node) -> bool:
+        """Whether the node has the platform, labels and engine for such a task."""
+        return self.suitability.suits(spec.placement, node.name) and not lacks_engine(node, spec)
+
     def has_other_node(self, service: Service, than: Sequence[NodeName]) -> bool:
         """Whether another node takes new tasks and suits the service; ignores free resources."""
-        spec = service.spec.task
         return any(
-            self.suitability.suits(spec.placement, name) and not lacks_engine(node, spec)
+            self.could_run(service.spec.task, node)
             for name, node in self.state.nodes.items()
             if node.schedulable and name not in than
         )

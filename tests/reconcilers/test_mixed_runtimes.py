@@ -2,19 +2,27 @@
 
 from dataclasses import replace
 
+import pytest
+
 from orb.lifecycle import Availability
-from orb.spec import ServiceSpec, UpdateOrder
-from tests.factories import a_service_spec
+from orb.spec import Placement, ServiceSpec, UpdateConfig, UpdateOrder
+from tests.factories import a_service_spec, joining, some_resources
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_process_volumes import runs_processes
 from tests.scheduler.test_explain import why_pending
 from tests.scheduler.test_process_volumes import running, with_command
 
+STOPS_FIRST = UpdateConfig(order=UpdateOrder.STOP_FIRST)
 
-def mixed(spec: ServiceSpec) -> Real:
+
+def on(node: str) -> Placement:
+    return Placement(constraints=(f"node.name == {node}",))
+
+
+def mixed(*specs: ServiceSpec) -> Real:
     cluster = Real(nodes=2)
     runs_processes(cluster, "n2")
-    cluster.apply_app(spec)
+    cluster.apply_app(*specs)
     cluster.run(10)
     return cluster
 
@@ -45,3 +53,32 @@ def test_a_waiting_task_says_why_the_other_node_does_not_take_it() -> None:
         "1 of 2 nodes: draining; 1: runs processes, and the service has no command. "
         "To place it: uncordon n1."
     )
+
+
+@pytest.mark.parametrize(
+    "side", [joining(replicas=1), with_command(joining(replicas=1, placement=on("n1")))]
+)
+def test_a_drain_keeps_a_replica_whose_sidecar_could_not_come_along(side: ServiceSpec) -> None:
+    cluster = mixed(with_command(a_service_spec(replicas=1, update=STOPS_FIRST)), side)
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(60)
+    running_tasks = [task for task in cluster.living() if task.endswith("RUNNING")]
+    assert running_tasks == ["side/1@n1 r1 RUNNING", "web/1@n1 r1 RUNNING"]
+
+
+def test_a_release_moves_a_replica_and_its_sidecar_to_the_node_of_both_new_versions() -> None:
+    cluster = Real(nodes=2)
+    for node in ("n1", "n2"):
+        web = a_service_spec(replicas=1, update=STOPS_FIRST, placement=on(node))
+        cluster.apply_app(web, joining(replicas=1, placement=on(node)))
+        cluster.run(60)
+    assert cluster.living() == ["side/1@n2 r2 RUNNING", "web/1@n2 r2 RUNNING"]
+
+
+def test_a_replica_does_not_stop_for_room_that_its_new_sidecar_cannot_use() -> None:
+    large = some_resources(memory_mib=40 * 1024)
+    others = (a_service_spec("db", replicas=1, needs=large), a_service_spec(replicas=1))
+    cluster = mixed(*others)
+    cluster.apply_app(*others, joining(replicas=1, needs=large))
+    cluster.run(200, step_ms=2000)
+    assert [task.replica.name for task in cluster.state.tasks.values() if task.ended] == []
