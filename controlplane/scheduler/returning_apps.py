@@ -18,6 +18,7 @@ from controlplane.state import colocation, homes, last_uses
 from controlplane.state.left_data import folders_left, node_with_external, unnamed_left
 from controlplane.state.tables import State
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
+from orb.spec import MountKind
 
 REPLICAS_MAX: Final = 100
 """The most replicas of an app whose room is left free: each costs time for each request."""
@@ -34,9 +35,8 @@ class ReturningApps:
         None of it is on their preferred node; that one may refuse them, so the rest counts."""
         if request.home is not None or request.settled:
             return ()
-        first = room.state.tasks[request.tasks[0]]
-        if request.returns and (request.replica is not None or is_moving(first)):
-            return ()  # a unit has room of its own, and a move has a goal
+        if request.returns and not _may_change_node(room.state, request):
+            return ()
         app = request.service.owner
         if app not in self._of_app:
             self._of_app[app] = list(islice(_needed(room, app), REPLICAS_MAX))
@@ -44,6 +44,17 @@ class ReturningApps:
         names, preferred = room.candidates.names, request.preferred_node
         elsewhere = (kept for kept in self._of_app[app] if names[kept.row] != preferred)
         return [kept for kept in elsewhere if kept.replica not in own]
+
+
+def _may_change_node(state: State, request: PlacementRequest) -> bool:
+    """Whether a replica that has served loses nothing on another node: no folder or volume that it
+    may have written, and no distance to other replicas of its service."""
+    task = state.tasks[request.tasks[0]]
+    if request.replica is not None or is_moving(task):
+        return False  # a unit has room of its own, and a move has a goal
+    has_bind = any(one.kind is MountKind.BIND for one in state.spec_of(task).container.mounts)
+    is_single = state.services[request.service].spec.replicas == 1
+    return is_single and not has_bind and not request.demand.volumes
 
 
 def _needed(room: Room, app: AppKey) -> Iterator[Reservation]:
