@@ -13,6 +13,7 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from orb.certificate_fields import key_usage
 from orb.certificates import AUTHORITY_DAYS, DAY_MS, OWN_DAYS, Span
 from orb.errors import InvalidInput
 from orb.ids import Millis
@@ -176,7 +177,7 @@ def new_authority(now: Millis, renews: bytes = b"") -> tuple[bytes, Span]:
     certificate = (
         _builder(name, name, key.public_key(), span, since)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_usage(signs=True), critical=True)
+        .add_extension(key_usage(sign_certificates=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
@@ -202,7 +203,7 @@ def issue(authority: bytes, host: str, now: Millis, since: int = 0) -> tuple[byt
     certificate = (
         _builder(_name(host), signer.subject, key.public_key(), span, since or now)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_usage(signs=False), critical=True)
+        .add_extension(key_usage(sign_certificates=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
         # RFC 5280, 4.2.1.6: it is critical if the subject is empty.
         .add_extension(_alternative(host), critical=not _name(host))
@@ -329,22 +330,6 @@ def _name(common_name: str) -> "x509.Name":
     if len(common_name) > NAME_CHARACTERS_MAX:
         return x509.Name([])
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
-
-
-def _usage(*, signs: bool) -> "x509.KeyUsage":
-    from cryptography import x509
-
-    return x509.KeyUsage(
-        digital_signature=True,
-        key_cert_sign=signs,
-        crl_sign=signs,
-        content_commitment=False,
-        key_encipherment=False,
-        data_encipherment=False,
-        key_agreement=False,
-        encipher_only=False,
-        decipher_only=False,
-    )
 
 
 def _builder(
