@@ -1,4 +1,4 @@
-"""A cluster of three etcd members (Debian's etcd-server) and clients that write to it, for
+"""A cluster of three etcd members (Debian's etcd-server and etcd-client) and clients, for
 comparison."""
 
 import asyncio
