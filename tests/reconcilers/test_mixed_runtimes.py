@@ -82,3 +82,11 @@ def test_a_replica_does_not_stop_for_room_that_its_new_sidecar_cannot_use() -> N
     cluster.apply_app(*others, joining(replicas=1, needs=large))
     cluster.run(200, step_ms=2000)
     assert [task.replica.name for task in cluster.state.tasks.values() if task.ended] == []
+
+
+def test_a_waiting_task_names_the_remedies_for_the_only_node_that_meets_its_constraint() -> None:
+    spec = a_service_spec(placement=Placement(constraints=("node.name == n2",)))
+    assert why_pending(spec, running("docker", "n1"), running("process", "n2")) == (
+        "1 of 2 nodes: constraint 'node.name == n2' not met; 1: runs processes, and the service "
+        "has no command. To place it: install Docker on n2, or give the service a command."
+    )
