@@ -374,9 +374,7 @@ def _places(survey: Survey, service: Service) -> Iterable[Place | None]:
     if service.spec.is_global:
         homes = {replica.home: replica.key for replica in state.replicas_in(service.key)}
         for node in state.nodes.values():
-            if node.schedulable and survey.suitability.suits(
-                service.spec.task.placement, node.name
-            ):
+            if node.schedulable and survey.belongs_on(service, node.name):
                 key = homes.get(node.name)
                 yield None if key is None else place_of(state, service, key)
         return

@@ -91,7 +91,7 @@ def missing_globals(survey: Survey, node: NodeName) -> Iterator[Service]:
         if runs_once(service.spec) or is_outgoing(state, service.key):
             continue
         is_there = any(t.wanted and t.replica.owner == service.key for t in state.tasks_at(node))
-        suits = survey.suitability.suits(service.spec.task.placement, node)
+        suits = survey.belongs_on(service, node)
         if suits and not is_there and not _has_ended(survey, service, node):
             yield service
 

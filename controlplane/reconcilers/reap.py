@@ -132,7 +132,7 @@ def _may_return_as_it_was(survey: Survey, place: Place) -> bool:
     old = [survey.state.spec_of(task) for task in place.ended if task.revision == stays]
     if not old or (not is_canary and needs_no_more(service.spec.task, old[-1])):
         return False
-    return survey.suitability.suits(service.spec.task.placement, home)
+    return survey.belongs_on(service, home)
 
 
 def _has_done_its_work(survey: Survey, place: Place) -> bool:

@@ -296,7 +296,7 @@ def _is_everywhere(survey: Survey, service: Service) -> bool:
     return all(
         node.name in homes
         for node in state.nodes.values()
-        if node.schedulable and survey.suitability.suits(service.spec.task.placement, node.name)
+        if node.schedulable and survey.belongs_on(service, node.name)
     )
 
 

@@ -87,7 +87,7 @@ def _nodes_without(survey: Survey, service: Service) -> Iterator[CreateTasks]:
         replica = homes.get(node.name)
         if replica is not None and survey.state.tasks_of_replica.get(replica.key):
             continue
-        if node.schedulable and survey.suitability.suits(service.spec.task.placement, node.name):
+        if node.schedulable and survey.belongs_on(service, node.name):
             number = next(free) if replica is None else replica.key.number
             revision = _revision_of_new(survey, service)
             yield _at_home(service, revision, number, node.name)

@@ -85,8 +85,7 @@ def _may_get_replicas(survey: Survey, service: Service) -> bool:
     """Whether a service without replicas is only interrupted: all its nodes are silent or drained,
     or it was scaled to 0 while it waited for an approval."""
     if service.spec.is_global:
-        placement = service.spec.task.placement
-        return any(survey.suitability.suits(placement, name) for name in survey.state.nodes)
+        return any(survey.belongs_on(service, name) for name in survey.state.nodes)
     needs_approval = service.spec.rollout is not None and service.spec.rollout.approve
     choice = service.choice  # a service that autoscales is scaled without a release
     is_chosen = choice is not None and choice.at >= service.since

@@ -13,7 +13,7 @@ from controlplane.reconcilers.returning import has_finished_with, replaces_besid
 from controlplane.reconcilers.sweep import SweepResult, sweep
 from controlplane.reconcilers.task_survey import TaskSurvey
 from controlplane.scheduler.named_homes import NamedHomes
-from controlplane.scheduler.process_nodes import lacks_engine
+from controlplane.scheduler.process_nodes import GlobalsWithImages, lacks_engine
 from controlplane.state import homes
 from controlplane.state.cordons import takes
 from controlplane.state.former_revisions import (
@@ -141,6 +141,10 @@ class Survey(TaskSurvey):
         return [service for service in self.state.services.values() if service.spec.is_global]
 
     @cached_property
+    def _with_images(self) -> GlobalsWithImages:
+        return GlobalsWithImages(self.state)
+
+    @cached_property
     def silent(self) -> Mapping[NodeName, None]:
         """The nodes that do not answer."""
         nodes = self.state.nodes.values()
@@ -177,8 +181,14 @@ class Survey(TaskSurvey):
         return (
             node is not None
             and node.availability is not Availability.DRAINING
-            and self.suitability.suits(service.spec.task.placement, node.name)
+            and self.belongs_on(service, node.name)
         )
+
+    def belongs_on(self, service: Service, name: NodeName) -> bool:
+        """Whether the node suits a global service, whatever its state and free resources."""
+        if not self.suitability.suits(service.spec.task.placement, name):
+            return False
+        return not self._with_images.leaves_out(service, self.state.nodes[name])
 
     def may_start(self, service: Service, replica: Replica) -> bool:
         """Whether a new task of this replica could run now; a global service needs its node."""

@@ -191,7 +191,7 @@ class _Change:
         if served.revision == service.revision or (served.ended and served.since < service.since):
             return
         node = survey.state.nodes[home]
-        if not survey.suitability.suits(service.spec.task.placement, home):
+        if not survey.belongs_on(service, home):
             return
         former = self._former(served)
         if needs_no_more(service.spec.task, survey.state.specs[service.key, former]):

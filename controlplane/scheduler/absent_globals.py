@@ -13,6 +13,7 @@ from controlplane.scheduler.amounts import listed
 from controlplane.scheduler.candidates import Candidates
 from controlplane.scheduler.filters import meets_placement
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
+from controlplane.scheduler.process_nodes import GlobalsWithImages
 from controlplane.scheduler.room import Room
 from controlplane.state import colocation
 from controlplane.state.cordons import keeps_data_users
@@ -78,6 +79,10 @@ class AbsentGlobals:
                 found.append((service, new if new.fits(old) else old))
         return [(service, needs) for service, needs in found if needs != Resources()]
 
+    @cached_property
+    def _with_images(self) -> GlobalsWithImages:
+        return GlobalsWithImages(self.state)
+
     def _absent_from(self, node: Node) -> Iterator[tuple[ServiceKey, Resources]]:
         there = {task.replica.owner: None for task in self.state.tasks_at(node.name) if task.wanted}
         for service, needs in self._globals:
@@ -91,6 +96,8 @@ class AbsentGlobals:
         replicas = (each for each in state.replicas_in(service.key) if each.home == node.name)
         last = (task for each in replicas for task in state.tasks_in(each.key)[-1:])
         if any(task.ended and task.desired is Desired.RUN for task in last):
+            return False
+        if self._with_images.leaves_out(service, node):
             return False
         room = _alone(node)
         demand = room.demands.of((service.key, service.revision), service.spec.task)

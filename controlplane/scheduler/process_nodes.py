@@ -5,9 +5,11 @@ other one, a task would start without its data.
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
 from typing import Final
 
-from controlplane.state.tables import Node
+from controlplane.state.tables import Node, Service, State
 from orb.ids import ServiceKey
 from orb.spec import MountKind, TaskSpec
 
@@ -23,6 +25,30 @@ def needs_image(spec: TaskSpec) -> bool:
 def lacks_engine(node: Node, spec: TaskSpec) -> bool:
     """Whether the node runs processes, and the task needs its image."""
     return node.facts.runtime == PROCESSES and needs_image(spec)
+
+
+@dataclass(frozen=True)
+class GlobalsWithImages:
+    """Keeps global services that need their image off nodes that run processes. Without any
+    engine they go there all the same, so that they fail and say why."""
+
+    state: State
+
+    def leaves_out(self, service: Service, node: Node) -> bool:
+        """Whether the service, or one whose container it joins, could only fail on the node."""
+        if node.facts.runtime != PROCESSES or not self._has_engines:
+            return False
+        ties = self.state.ties.get(service.key.owner)
+        follows = {} if ties is None else ties.follows
+        names = [service.key.service]
+        for name in names:
+            names += [one for one in follows.get(name, ()) if one not in names]
+        found = (self.state.services.get(ServiceKey(*service.key.owner, one)) for one in names[1:])
+        return any(needs_image(one.spec.task) for one in (service, *found) if one is not None)
+
+    @cached_property
+    def _has_engines(self) -> bool:
+        return any(node.facts.runtime != PROCESSES for node in self.state.nodes.values())
 
 
 def remote_volumes(service: ServiceKey, spec: TaskSpec) -> tuple[str, ...]:

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from orb.lifecycle import Availability
-from orb.spec import Placement, ServiceSpec, UpdateConfig, UpdateOrder
+from orb.lifecycle import Availability, ReleaseStatus
+from orb.spec import Mode, Placement, ServiceSpec, UpdateConfig, UpdateOrder
 from tests.factories import a_service_spec, joining, some_resources
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_process_volumes import runs_processes
@@ -37,6 +37,39 @@ def test_replicas_without_a_command_only_run_on_engines_and_stay_there() -> None
 def test_replicas_with_a_command_run_on_both_kinds() -> None:
     cluster = mixed(with_command(a_service_spec("web", replicas=2)))
     assert {task.node for task in cluster.state.tasks.values()} == {"n1", "n2"}
+
+
+@pytest.mark.parametrize("update", [UpdateConfig(), STOPS_FIRST])
+def test_a_global_service_without_a_command_is_released_on_the_engines(update) -> None:
+    spec = a_service_spec("logs", mode=Mode.GLOBAL, update=update)
+    cluster = mixed(spec)
+    newer = replace(spec.task, container=replace(spec.task.container, image="logs:2"))
+    cluster.apply_app(replace(spec, task=newer))
+    cluster.run(60)
+    assert cluster.living() == ["logs/1@n1 r2 RUNNING"]
+    assert cluster.release()[:2] == (2, ReleaseStatus.DONE)
+    assert {task.node for task in cluster.state.tasks.values()} == {"n1"}
+
+
+def test_a_global_sidecar_with_a_command_stays_with_the_service_that_it_joins() -> None:
+    side = with_command(replace(joining(), mode=Mode.GLOBAL))
+    cluster = mixed(a_service_spec(mode=Mode.GLOBAL), side)
+    cluster.run(60)
+    assert cluster.living() == ["side/1@n1 r1 RUNNING", "web/1@n1 r1 RUNNING"]
+    assert cluster.release()[:2] == (1, ReleaseStatus.DONE)
+
+
+def test_a_global_service_with_a_command_runs_on_both_kinds() -> None:
+    cluster = mixed(with_command(a_service_spec(mode=Mode.GLOBAL)))
+    assert cluster.living() == ["web/1@n1 r1 RUNNING", "web/2@n2 r1 RUNNING"]
+
+
+def test_without_any_engine_a_global_service_gets_tasks_that_can_say_why_they_fail() -> None:
+    cluster = Real(nodes=1)
+    runs_processes(cluster, "n1")
+    cluster.apply_app(a_service_spec(mode=Mode.GLOBAL))
+    cluster.run(10)
+    assert [task.node for task in cluster.state.tasks.values()] == ["n1"]
 
 
 def test_a_drain_keeps_a_replica_that_stops_first_on_the_last_engine() -> None:
