@@ -10,9 +10,9 @@ from controlplane.state.tables import State
 from orb.ids import NodeName, ServiceKey
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.routes import Trouble
-from orb.spec import Mode
+from orb.spec import Mode, Port
 from tests.api.looks import a_look
-from tests.factories import a_node, a_service_spec, a_state_with
+from tests.factories import a_node, a_service_spec, a_state_with, a_task_spec
 from tests.reconcilers.settling import Toy
 
 
@@ -76,6 +76,15 @@ def test_a_proxy_that_lacks_a_port_or_takes_no_routes_is_reported() -> None:
     taken = Trouble(service=ServiceKey("default", "shop", "web"), message="its port is taken")
     proxies = Proxies(troubles={NodeName("n2"): (taken,)}, late=frozenset({NodeName("n3")}))
     assert values(state, "orb_node_proxy_problems", proxies) == [0, 1, 1]
+
+
+@pytest.mark.parametrize(("published", "problems"), [(8080, [1, 1]), (None, [0, 0])])
+def test_a_cluster_without_any_proxy_is_reported_if_a_port_is_published(
+    published, problems
+) -> None:
+    toy = Toy(nodes=2)
+    toy.apply_app(a_service_spec(task=a_task_spec(ports=(Port(target=80, published=published),))))
+    assert values(toy.state, "orb_node_proxy_problems") == problems
 
 
 def test_a_global_service_without_a_node_differs_from_one_that_is_scaled_to_zero() -> None:

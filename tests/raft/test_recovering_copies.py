@@ -1,6 +1,7 @@
 """`orb-server recover` says when a copy of a data folder has lost its end."""
 
 import os
+import subprocess
 import zlib
 from pathlib import Path
 
@@ -46,6 +47,25 @@ def digests(folder: Path) -> dict[str, int]:
 
 def recovered(folder: Path) -> int:
     return recover(folder, "s1", MEMBER, lambda: b"saltsalt", lambda _name, _address: False)
+
+
+@pytest.mark.parametrize("is_linked", [False, True])
+def test_the_backup_command_of_the_manual_makes_a_copy_that_is_recovered_whole(
+    tmp_path: Path, *, is_linked: bool
+) -> None:
+    data, backups = tmp_path / "data", tmp_path / "backups"
+    a_copy(data)
+    (tmp_path / "link").symlink_to(data)
+    manual = (Path(__file__).parents[2] / "docs/install.md").read_text().splitlines()
+    (line,) = (line for line in manual if line.startswith("s1# mkdir -p /backup"))
+    command = line.removeprefix("s1# ").replace("/backup", "backups")
+    command = command.replace("/var/lib/orb/server", "link" if is_linked else "data")
+    before = digests(data)
+
+    subprocess.run(["sh", "-c", command], cwd=tmp_path, check=True)
+
+    (copy,) = backups.iterdir()
+    assert (recovered(copy), digests(data)) == (4, before)
 
 
 @pytest.mark.parametrize(("more_bytes", "last"), [(-3, 3), (0, 4)])
