@@ -89,7 +89,8 @@ def _may_get_replicas(survey: Survey, service: Service) -> bool:
     needs_approval = service.spec.rollout is not None and service.spec.rollout.approve
     choice = service.choice  # a service that autoscales is scaled without a release
     is_chosen = choice is not None and choice.at >= service.since
-    return needs_approval and (is_chosen or service.release != service.revision)
+    is_scaled = is_chosen or service.release != service.revision
+    return needs_approval and (is_scaled or service.rollout.inherits_steps)
 
 
 def _moves_sidecars(survey: Survey, service: Service) -> bool:

@@ -20,7 +20,7 @@ from controlplane.state.former_revisions import (
     next_rollout,
     revisions_like,
 )
-from controlplane.state.shares import carried_over, step_count
+from controlplane.state.shares import carried_over, is_in_steps, step_count
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import (
     Release,
@@ -74,7 +74,10 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
         replicas.begin_anew(state, old, service)
     else:
         running = None if restarts else _running_revision(state, key, spec)
-        has_run = old is not None and not (state.rules >= NOT_FROM_ZERO_RULES and is_off(old.spec))
+        inherits = (restarts or origin.is_side_effect) and _needs_approval(state, old)
+        was_off = old is None or (state.rules >= NOT_FROM_ZERO_RULES and is_off(old.spec))
+        has_run = inherits or not was_off
+        rollout = next_rollout(state, old, running or made.number, stamp.now)
         service = Service(key=key, spec=spec, release=0, revision=0, created_at=stamp.now)
         if old is not None:
             was_good = has_good_contents(state, old)
@@ -88,7 +91,7 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
             trace=stamp.trace,
             since=stamp.now,
             was_failing=replicas.are_failing(state, stamp, key),
-            rollout=next_rollout(state, old, running or made.number, stamp.now),
+            rollout=replace(rollout, inherits_steps=inherits),
             may_finish=finishes,
         )
         comes_back = running is not None or bool(origin.restores)
@@ -99,6 +102,14 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
         replicas.forgive(state, key)
     if old is not None and old.spec.is_global is not spec.is_global:
         homes.change_homes(state, key)
+
+
+def _needs_approval(state: State, old: Service | None) -> bool:
+    """Whether a person has yet to approve a step of the service."""
+    if old is None or old.spec.rollout is None or state.rules < NOT_FROM_ZERO_RULES:
+        return False
+    is_approved = old.rollout.approved >= step_count(old)
+    return old.spec.rollout.approve and is_in_steps(old) and not is_approved
 
 
 def _running_revision(state: State, key: ServiceKey, spec: ServiceSpec) -> int | None:

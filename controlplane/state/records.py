@@ -118,6 +118,8 @@ class Rollout:
     answered_by: int = 0
     """An older revision that answered requests when the rollout began, or the newest one once it
     has taken some; 0 if neither is known. A new leader has no earlier counts."""
+    inherits_steps: bool = False
+    """Whether it only restarts a revision that still needed an approval, or has its new secrets."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

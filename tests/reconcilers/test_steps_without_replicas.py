@@ -4,12 +4,21 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import RemoveNode, ScaleService, Steering
+from controlplane.state.commands import (
+    ApplyApp,
+    RemoveNode,
+    RestartServices,
+    ScaleService,
+    SetSecret,
+    Steering,
+)
 from orb.autoscale import Autoscale
+from orb.contents import FileKind
 from orb.ids import NodeName
 from orb.lifecycle import Availability
 from orb.spec import Mode
 from orb.traffic import RolloutSpec
+from tests.factories import a_grant, an_app_with_files, with_files
 from tests.reconcilers.settling import Toy
 from tests.reconcilers.test_steps import CANARY, WEB, S, a_toy, shares, steer, versions, web
 
@@ -99,3 +108,50 @@ def test_scaling_an_autoscaling_service_to_zero_and_back_approves_nothing() -> N
     toy.do(ScaleService(service=WEB, replicas=1))
     toy.run(10)
     assert (shares(toy), versions(toy)) == ({1: 80, 2: 20}, {1: 1, 2: 1})
+
+
+def with_a_secret(image: str, autoscale: Autoscale | None) -> ApplyApp:
+    spec = replace(web(image, rollout=ASKED), autoscale=autoscale)
+    spec = with_files(spec, a_grant("pass", b"", kind=FileKind.SECRET))
+    return ApplyApp(environment="default", spec=an_app_with_files(spec, external=("pass",)))
+
+
+def scaled_to_zero(images: tuple[str, ...], autoscale: Autoscale | None = None) -> Toy:
+    toy = Toy()
+    toy.do(SetSecret(environment="default", name="pass", content=b"one"))
+    for image in images:
+        toy.do(with_a_secret(image, autoscale))
+        toy.run(5)
+    toy.do(ScaleService(service=WEB, replicas=0))
+    toy.run(30)
+    return toy
+
+
+RESTART = RestartServices(app=WEB.owner)
+NEW_SECRET = SetSecret(environment="default", name="pass", content=b"two")
+
+
+@pytest.mark.parametrize("autoscale", [None, Autoscale(least=0, most=5, requests=10.0)])
+@pytest.mark.parametrize("renewals", [[RESTART], [NEW_SECRET], [RESTART, NEW_SECRET, RESTART]])
+def test_a_restart_or_a_secret_without_replicas_approves_nothing(
+    renewals: list[RestartServices | SetSecret], autoscale: Autoscale | None
+) -> None:
+    toy = scaled_to_zero(("app:v1", "app:v2"), autoscale)
+    for renewal in renewals:
+        toy.do(renewal)
+        toy.run(60, 5_000)
+    toy.do(ScaleService(service=WEB, replicas=5))
+    toy.run(10)
+    new = toy.state.services[WEB].revision
+    assert (shares(toy), versions(toy)) == ({1: 80, new: 20}, {1: 5, new: 1})
+    steer(toy, Steering.FINISH)
+    toy.run(30)
+    assert (toy.release()[1], versions(toy)) == (S.DONE, {new: 5})
+
+
+@pytest.mark.parametrize("renewal", [RESTART, NEW_SECRET])
+def test_without_a_canary_they_need_no_approval(renewal: RestartServices | SetSecret) -> None:
+    toy = scaled_to_zero(("app:v1",))
+    toy.do(renewal)
+    toy.run(5)
+    assert toy.release() == (3, S.DONE, "")
