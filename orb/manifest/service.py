@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from orb import placeholders
+from orb.colocation import service_in
 from orb.container import Logging, Networking
 from orb.contents import Grant
 from orb.ids import Millis
@@ -39,12 +40,13 @@ from orb.spec import (
     Healthcheck,
     Mount,
     Port,
+    Protocol,
     PublishMode,
     RestartPolicy,
     ServiceSpec,
     TaskSpec,
 )
-from orb.traffic import RolloutSpec
+from orb.traffic import Gate, RolloutSpec
 
 GRACE_PUBLISHED_MS: Final = Millis(30_000)
 """The grace period of a service with published ports, whose clients need time to disconnect."""
@@ -97,6 +99,7 @@ def read_service(name: str, node: Node, context: Context) -> ServiceSpec:
         rollout=x_orb.rollout,
         autoscale=x_orb.autoscale,
     )
+    _warn_of_blind_gate(service, entries, context)
     service = _with_own_values(replace(service, may_finish=_may_finish(service, entries, deploy)))
     if not x_orb.autoscale:
         return service
@@ -150,6 +153,25 @@ def _note_calls(
             " streams that break off",
             "If these matter, set `approve: true` and check the service's own metrics.",
         )
+
+
+def _warn_of_blind_gate(service: ServiceSpec, entries: Entries, context: Context) -> None:
+    """Report a gate that would pass any version, because the proxies count nothing for it."""
+    gate = Gate() if service.rollout is None else service.rollout.gate
+    if (gate.errors is None and gate.p99_ms is None) or service.ingress:
+        return
+    ports, leader = service.task.ports, service_in(service.task.container.networking.mode)
+    if leader:
+        what = f"none of the requests for {leader}, whose network it uses"
+    elif ports and all(p.application == "tcp" or p.protocol is not Protocol.TCP for p in ports):
+        what = "no requests at its ports: Orb counts only HTTP and gRPC"
+    else:
+        return
+    context.problems.warn(
+        entries["x-orb"].key_place,
+        f"the gate of {service.name} sees {what}",
+        "Remove `gate`, and use a `healthcheck` or `steps` with `approve: true`.",
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -165,3 +165,27 @@ def test_a_gate_says_which_failed_calls_it_cannot_see(
             "streams that break off"
         )
     ]
+
+
+SIDECAR = "the gate of side sees none of the requests for web, whose network it uses"
+NO_HTTP = "the gate of side sees no requests at its ports: Orb counts only HTTP and gRPC"
+
+
+@pytest.mark.parametrize(
+    ("keys", "expected"),
+    [
+        ("network_mode: 'service:web'", [SIDECAR]),
+        ("ports: [{target: 443, app_protocol: https}, 53/udp]", [NO_HTTP]),
+        ("ports: [{target: 443, app_protocol: https}, 80]", []),
+        ("ports: [{target: 443, app_protocol: https}], expose: [80]", []),
+        ("pid: 'service:web', expose: [80]", []),
+        ("init: true", []),
+    ],
+)
+@pytest.mark.parametrize("gate", ["errors: 1%", "p99: 1s", "min_requests: 5"])
+def test_a_gate_that_sees_no_requests_gets_a_warning(
+    tmp_path: Path, gate: str, keys: str, expected: list[str]
+) -> None:
+    side = f"image: i, {keys}, x-orb: {{rollout: {{gate: {{{gate}}}}}}}"
+    found = loaded(tmp_path, f"services: {{web: {{image: i}}, side: {{{side}}}}}")
+    assert [each.message for each in found.warnings] == ([] if "min" in gate else expected)
