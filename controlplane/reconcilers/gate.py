@@ -6,9 +6,9 @@ from dataclasses import dataclass, replace
 from math import exp, lgamma, log, log1p
 from typing import Final
 
-from controlplane.state.former_revisions import good_revisions, in_last_done
+from controlplane.state.former_revisions import good_revisions, in_last_done, last_done
 from controlplane.state.shares import is_in_steps, steps_of, weight_of
-from controlplane.state.tables import Service, SpecKey
+from controlplane.state.tables import Service, SpecKey, State
 from controlplane.state.view import Measured, View
 from orb.routes import LATENCY_BOUNDS_MS
 from orb.traffic import WHOLE, Gate
@@ -53,7 +53,7 @@ class Verdict:
 def judge_view(view: View, service: Service) -> Verdict:
     """Judge the last minute, which shows a sudden change, and the whole step if it has more
     requests."""
-    good = good_revisions(view.state, service)
+    good = _to_compare_with(view.state, service)
     is_added = in_last_done(view.state, service) is None
     baseline = None if is_added else view.baselines.get(service.key, _NOTHING)
     lately = judge(service, view.traffic, good, baseline)
@@ -63,6 +63,14 @@ def judge_view(view: View, service: Service) -> Verdict:
         return lately
     whole = judge(service, view.step_traffic, good, baseline)
     return replace(whole, is_doubtful=whole.is_doubtful or lately.is_doubtful)
+
+
+def _to_compare_with(state: State, service: Service) -> Collection[int]:
+    """The good older revisions; all others if no release of the app has been done yet."""
+    app = state.apps.get(service.key.owner)
+    if app is None or last_done(state, app.key, app.release) is not None:
+        return good_revisions(state, service)
+    return [one for one in state.revisions_of_service[service.key] if one != service.revision]
 
 
 def judge(

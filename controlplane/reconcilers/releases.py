@@ -50,7 +50,7 @@ from controlplane.state.counts import introduced_by
 from controlplane.state.former_revisions import last_done
 from controlplane.state.releases import ENDS_STEPS_RULES
 from controlplane.state.restored import is_restored
-from controlplane.state.shares import is_in_steps, steps_of, weight_of
+from controlplane.state.shares import is_in_steps, steps_of, weight_of, weights
 from controlplane.state.tables import Release, Service, State
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import ReleaseStatus
@@ -343,7 +343,8 @@ def _may_fail(survey: Survey, service: Service) -> float:
 
 def _is_measured(survey: Survey, release: Release, service: Service) -> bool:
     """Whether the new revision gets requests and an old one exists for comparison."""
-    if service.spec.rollout is None or not is_watched(survey.state, release, service):
+    is_canary = is_in_steps(service) and weights(survey.state, service)  # needs no good release
+    if not (service.spec.rollout and (is_canary or is_watched(survey.state, release, service))):
         return False
     return not steps_of(service) or weight_of(service) > 0
 
