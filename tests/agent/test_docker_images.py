@@ -1,11 +1,14 @@
 """What containers take over from images that say little."""
 
 import asyncio
+import base64
+import json
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import docker
+import docker.errors
 import pytest
 
 from agent.runtime.base import RuntimeFailure
@@ -137,7 +140,7 @@ def test_a_missing_credential_helper_is_not_blamed_on_the_engine(
     assert str(caught.value) == (
         "the image web:1 is not on this node and cannot be pulled: the credential helper in the "
         "agent's ~/.docker/config.json fails: docker-credential-nonesuch not installed or not "
-        "available in PATH; repair it or remove it there, and restart the agent"
+        "available in PATH; repair it or remove it there"
     )
 
 
@@ -170,3 +173,40 @@ def test_the_containerd_store_gets_a_second_tag_for_an_image_that_a_build_would_
         run(Images(engine).reserve("sha256:1", "shop-web"))
 
     assert [each.tagged for each in engines] == [[("sha256:1", "shop-web", "latest-orb-next")], []]
+
+
+class Asked(docker.APIClient):
+    """A client that notes the passwords with which it would ask a registry."""
+
+    def __init__(self) -> None:
+        super().__init__(base_url="unix:///nowhere", version="1.41")
+        self.passwords: list[str] = []
+
+    def request(self, *_: Any, **named: Any) -> Any:
+        login = json.loads(base64.urlsafe_b64decode(named["headers"]["X-Registry-Auth"]))
+        self.passwords.append(login["password"])
+        raise docker.errors.APIError("refused")
+
+
+@pytest.mark.parametrize("pulls", [False, True])
+def test_a_renewed_docker_login_needs_no_restart_of_the_agent(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, pulls: bool
+) -> None:
+    """The passwords of some registries last for hours. A damaged file changes nothing."""
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    api, image = Asked(), "127.0.0.1:5000/web:1"
+
+    class Keeping(Engine):
+        async def pulls(self) -> docker.APIClient:
+            return api
+
+    engine = Keeping("unix:///nowhere")
+    images = Images(engine)
+    for login in (b"me:old", b"me:new", b"damaged"):
+        logins = {"127.0.0.1:5000": {"auth": base64.b64encode(login).decode()}}
+        (tmp_path / "config.json").write_text(json.dumps({"auths": logins}))
+        with pytest.raises(RuntimeFailure):
+            asyncio.run(images.pull(image, "") if pulls else images.in_registry(image, None))
+    asyncio.run(engine.close())
+
+    assert api.passwords == ["old", "new", "new"]

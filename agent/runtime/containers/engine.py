@@ -244,7 +244,7 @@ class Engine:
             if isinstance(error.__cause__, docker.credentials.StoreError):
                 raise RuntimeFailure(
                     "the credential helper in the agent's ~/.docker/config.json fails: "
-                    f"{error.__cause__}; repair it or remove it there, and restart the agent"
+                    f"{error.__cause__}; repair it or remove it there"
                 ) from error
             raise RuntimeFailure(self._silent(error), temporary=True) from error
 

@@ -144,7 +144,7 @@ class Images:
     async def in_registry(self, image: str, login: Login | None) -> str:
         """The registry's current digest for that name. Raises RuntimeFailure."""
         api = await self._engine.pulls()
-        auth = None if login is None else _auth(login)
+        auth = await self._engine.read(_auth, api, login)
         try:
             found = await self._engine.pull(api.inspect_distribution, with_tag(image), auth)
         except docker.errors.NotFound as missing:
@@ -310,7 +310,7 @@ class Images:
         """
         api = await self._engine.pulls()
 
-        auth = None if login is None else _auth(login)
+        auth = await self._engine.read(_auth, api, login)
 
         def pull() -> str:
             for step in api.pull(
@@ -366,8 +366,14 @@ def _common(first: Sequence[str], second: Sequence[str]) -> int:
     )
 
 
-def _auth(login: Login) -> dict[str, str]:
-    return {"username": login.username, "password": login.password}
+def _auth(api: docker.APIClient, login: Login | None) -> dict[str, str] | None:
+    """The login for a request; None: the SDK takes that of `docker login`, which is read again
+    because it may have expired and been renewed."""
+    if login is not None:
+        return {"username": login.username, "password": login.password}
+    with suppress(docker.errors.DockerException, ValueError):  # a damaged file: keep the former
+        api.reload_config()
+    return None
 
 
 def _missing(image: str, why: str) -> RuntimeFailure:
