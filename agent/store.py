@@ -12,6 +12,7 @@ from typing import Final, Protocol
 
 import msgspec
 
+from agent.runtime.data_disks import DataDisks
 from orb.ids import TaskId
 from orb.logs import Logger
 from orb.work import Assignment, Report
@@ -36,6 +37,9 @@ class Kept:
 class Store(Protocol):
     """Saves tasks over a restart of the agent."""
 
+    disks: DataDisks
+    """The disks on which tasks had bound paths."""
+
     def load(self) -> Iterator[Kept]:
         """All readable entries."""
         ...
@@ -54,6 +58,7 @@ class MemoryStore:
 
     def __init__(self) -> None:
         self._kept: dict[TaskId, Kept] = {}
+        self.disks = DataDisks()
 
     def load(self) -> Iterator[Kept]:
         """All entries."""
@@ -79,6 +84,7 @@ class DiskStore:
     def __init__(self, directory: Path) -> None:
         self._tasks = directory / "tasks"
         self._damaged = directory / "damaged"
+        self.disks = DataDisks(directory.absolute() / "disks")
         self._tasks.mkdir(parents=True, exist_ok=True)
         self._decoder = msgspec.json.Decoder(_File)
         self._failing = False

@@ -213,6 +213,7 @@ class Worker:
         containers. Then follow the assignments that have arrived meanwhile."""
         here = {running.task: running for running in await self._list()}
         self._listed = dict(here)
+        self._group.create_task(self._note_disks(self._kept), name="disks")
         for kept in self._kept:
             runner = Runner(self._tools, kept.assignment, kept.report, kept.missing)
             self._start_runner(runner, here.pop(kept.assignment.task, None))
@@ -226,6 +227,11 @@ class Worker:
         early, self._early_assignments = self._early_assignments, None
         if early is not None:
             self.take(list(early.values()))
+
+    async def _note_disks(self, tasks: Sequence[Kept]) -> None:
+        """Remember the disks of tasks that an earlier agent has started, perhaps one before 0.2."""
+        for kept in tasks:
+            await self._store.disks.note(kept.assignment)
 
     def _start_runner(self, runner: Runner, seen: Running | None) -> None:
         """Start a runner; *seen* is the container that existed when the agent started."""

@@ -1,0 +1,115 @@
+"""Remembers the disks on which tasks had bound paths.
+
+After a boot, such a disk may be mounted late or not at all. A task would then start on an empty
+folder below the mount point, and the disk would later hide what it has written there.
+"""
+
+import contextlib
+import os
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from shlex import quote as for_shell
+from typing import Final
+from urllib.parse import quote, unquote
+
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.lookups import Lookups
+from agent.runtime.mount_table import mount_entries, mount_table
+from agent.runtime.placeholders import with_placeholders
+from agent.runtime.task_files import IN_MEMORY
+from orb.host_paths import is_a_file, is_everywhere
+from orb.spec import MountKind
+from orb.work import Assignment
+
+NO_DISKS: Final = frozenset({*IN_MEMORY, "autofs"})
+"""File systems that keep no data over a boot."""
+
+
+class DataDisks:
+    """An empty file in *folder* stands for each mount point. None: nothing is remembered."""
+
+    def __init__(self, folder: Path | None = None, table: Callable[[], str] = mount_table) -> None:
+        self._folder, self._table = folder, table
+        self._lookups: Lookups[str] = Lookups()
+
+    async def check(self, assignment: Assignment) -> None:
+        """Remember the disks of a task. Raises RuntimeFailure if it would start without one."""
+        if why := await self.note(assignment):
+            raise RuntimeFailure(why, temporary=True)
+
+    async def note(self, assignment: Assignment) -> str:
+        """Remember the disks of a task; returns which one it lacks, else an empty text."""
+        if self._folder is None:
+            return ""
+        for path, may_make in _paths(assignment):
+            look = partial(self._look, self._folder, path, may_make=may_make)
+            try:
+                if why := await self._lookups.result((path, may_make), look):
+                    return why
+            except TimeoutError:  # its file system is mounted; more threads could hang
+                break
+        return ""
+
+    def _look(self, folder: Path, path: str, *, may_make: bool) -> str:
+        try:
+            real = Path(os.path.realpath(path))
+        except ValueError:
+            return ""
+        filled_s = _filled_at(real)  # first: a look mounts what is mounted on demand
+        entries = mount_entries(self._table())
+        mounted = {Path(one.point) for one in entries if one.kind not in NO_DISKS}
+        known = _known(folder) if mounted else {}
+        for point in (real, *real.parents)[:-1]:
+            note = folder / quote(os.fsencode(point), safe="")
+            if point in mounted:
+                if point not in known:
+                    with contextlib.suppress(OSError):  # a full disk must not keep a task down
+                        folder.mkdir(exist_ok=True)
+                        note.touch()
+                break
+            # Older files lay hidden below the disk; newer ones were moved here. And a missing path
+            # that is not created lets the servers try other nodes.
+            if point in known and filled_s <= known[point] and (may_make or os.path.lexists(real)):
+                return (
+                    f"{path} was on a disk at {point}, which is not mounted: mount it. If it is "
+                    f"gone for good, `rm {for_shell(str(note))}` on this node lets tasks start "
+                    "without its data"
+                )
+        return ""
+
+
+def _paths(assignment: Assignment) -> Iterator[tuple[str, bool]]:
+    """The bound paths of a task, and whether its start may create each. With `propagation`, it
+    expects later mounts, and may make them itself."""
+    made = with_placeholders(assignment, "{{.Node.ID}}")
+    for mount in made.spec.container.mounts:
+        options = mount.volume.driver_opts if mount.volume else {}
+        if mount.kind is MountKind.BIND:
+            path = mount.source
+            if not (is_everywhere(path) or mount.propagation.endswith(("shared", "slave"))):
+                yield path, mount.create_host_path and made.may_make(path) and not is_a_file(path)
+        elif {"bind", "rbind"} & {*options.get("o", "").split(",")} and "device" in options:
+            yield options["device"], False
+
+
+def _filled_at(path: Path) -> float:
+    """When a file, or a folder with files, last changed, in seconds since the epoch; else 0."""
+    try:
+        changed_s = path.stat().st_ctime
+    except OSError:
+        return 0
+    with contextlib.suppress(OSError), os.scandir(path) as entries:
+        return changed_s if any(entries) else 0
+    return changed_s
+
+
+def _known(folder: Path) -> dict[Path, float]:
+    """The remembered mount points, and since when, in seconds since the epoch."""
+    try:
+        return {
+            Path(unquote(note.name, errors="surrogateescape")): note.stat().st_mtime
+            for note in folder.iterdir()
+        }
+    except OSError:
+        return {}

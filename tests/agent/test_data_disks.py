@@ -1,0 +1,148 @@
+"""A task does not start on the folder below a disk that is not mounted."""
+
+import asyncio
+import os
+from dataclasses import replace
+from pathlib import Path
+from urllib.parse import quote
+
+import pytest
+
+from agent.runtime.data_disks import DataDisks
+from agent.runtime.fake import FakeRuntime
+from agent.store import Kept
+from orb.lifecycle import TaskState
+from orb.spec import Mount, MountKind, VolumeSpec
+from orb.work import Assignment, Report
+from tests.agent.builders import an_assignment
+from tests.agent.test_worker import Bench
+from tests.factories import a_task_spec
+from tests.virtual_time import LoopClock
+
+
+class Machine:
+    """One with a disk at `mnt`."""
+
+    def __init__(self, folder: Path) -> None:
+        self.point, self._notes = folder / "mnt", folder / "disks"
+        self.point.mkdir()
+        self.mounts = {self.point: "ext4"}
+        self.note = self._notes / quote(str(self.point), safe="")
+
+    def disks(self) -> DataDisks:
+        """Those of a new agent."""
+        return DataDisks(self._notes, self._table)
+
+    def lacks(self, *mounts: Mount) -> str:
+        return asyncio.run(self.disks().note(task(*mounts)))
+
+    def message(self, path: Path) -> str:
+        return (
+            f"{path} was on a disk at {self.point}, which is not mounted: mount it. If it is gone "
+            f"for good, `rm {self.note}` on this node lets tasks start without its data"
+        )
+
+    def _table(self) -> str:
+        mounts = {Path("/"): "ext4", **self.mounts}
+        return "".join(f"1 1 8:1 / {at} rw - {kind} disk rw\n" for at, kind in mounts.items())
+
+
+@pytest.fixture
+def machine(tmp_path: Path) -> Machine:
+    """One that had a task on its disk, and has booted without it."""
+    made = Machine(tmp_path)
+    assert made.lacks(bind(made.point / "db")) == ""
+    made.mounts = {}
+    return made
+
+
+def bind(path: Path) -> Mount:
+    return Mount(kind=MountKind.BIND, source=str(path), target="/data", create_host_path=True)
+
+
+def task(*mounts: Mount) -> Assignment:
+    return replace(an_assignment(spec=a_task_spec(mounts=mounts)), make_paths=True)
+
+
+def test_each_way_to_a_missing_disk_waits(machine: Machine, tmp_path: Path) -> None:
+    point, link = machine.point, tmp_path / "link"
+    link.symlink_to(point / "db")
+    volume = VolumeSpec(name="data", driver_opts={"o": "rw,bind", "device": str(point)})
+    named = Mount(kind=MountKind.VOLUME, source="data", target="/data", volume=volume)
+    mounts = (bind(point / "db"), bind(point), bind(link), bind(point / "{{.Task.Slot}}"), named)
+
+    assert [machine.lacks(bind(tmp_path / "logs"), one) for one in mounts] == [
+        machine.message(path) for path in (point / "db", point, link, point / "1", point)
+    ]
+
+
+@pytest.mark.parametrize(("kind", "waits"), [("xfs", False), ("autofs", True)])
+def test_the_wait_ends_with_the_mount(machine: Machine, kind: str, *, waits: bool) -> None:
+    machine.mounts = {machine.point: kind}
+    assert bool(machine.lacks(bind(machine.point / "db"))) == waits
+
+
+def test_the_command_of_the_message_ends_the_wait(machine: Machine) -> None:
+    machine.note.unlink()
+    assert machine.lacks(bind(machine.point / "db")) == ""
+
+
+@pytest.mark.parametrize(("later_s", "waits"), [(60, False), (-60, True)])
+def test_files_count_if_they_were_moved_there_and_not_hidden_by_the_disk(
+    machine: Machine, later_s: int, *, waits: bool
+) -> None:
+    (machine.point / "rows").touch()
+    noted_s = machine.point.stat().st_ctime - later_s
+    os.utime(machine.note, (noted_s, noted_s))
+    assert bool(machine.lacks(bind(machine.point))) == waits
+
+
+def test_a_path_that_is_not_created_is_looked_for_on_other_nodes(machine: Machine) -> None:
+    assert machine.lacks(replace(bind(machine.point / "db"), create_host_path=False)) == ""
+
+
+def test_a_task_that_mounts_the_disk_does_not_wait_for_itself(machine: Machine) -> None:
+    assert machine.lacks(replace(bind(machine.point), propagation="rshared")) == ""
+
+
+def test_a_task_starts_once_its_disk_is_there(machine: Machine) -> None:
+    async def states() -> list[TaskState]:
+        bench, said = Bench(FakeRuntime(LoopClock())), machine.message(machine.point)
+        bench.store.disks = machine.disks()
+        async with bench.working() as worker:
+            worker.take([task(bind(machine.point))])
+            waiting = []
+            while TaskState.RUNNING not in bench.reporter.states(1):
+                await bench.reporter.wake.wait()
+                bench.reporter.take()
+                if bench.reporter.last(1).message == said and not machine.mounts:
+                    waiting.append(bench.reporter.last(1).state)
+                    machine.mounts = {machine.point: "ext4"}
+            return waiting
+
+    assert asyncio.run(states()) == [TaskState.PREPARING]
+
+
+def test_the_disks_of_an_earlier_agent_s_tasks_are_remembered(tmp_path: Path) -> None:
+    machine = Machine(tmp_path)
+    made = task(bind(machine.point))
+
+    async def story() -> None:
+        bench, noted = Bench(FakeRuntime(LoopClock())), asyncio.Event()
+
+        class Telling(DataDisks):
+            async def note(self, assignment: Assignment) -> str:
+                why = await machine.disks().note(assignment)
+                noted.set()
+                return why
+
+        bench.store.disks = Telling()
+        await bench.runtime.prepare(made)
+        await bench.runtime.start(made)
+        bench.store.keep(Kept(made, Report(task=made.task, state=TaskState.RUNNING)))
+        async with bench.working():
+            await noted.wait()
+
+    asyncio.run(story())
+    machine.mounts = {}
+    assert machine.lacks(bind(machine.point)) == machine.message(machine.point)
