@@ -79,7 +79,7 @@ class MachineFacts:
         self._kept: _Answer | None = None
         self._folders: tuple[str, ...] = ()
         """Folders on the disks of the containers."""
-        self._reads = 0
+        self._reads = self._disk_bytes = 0
 
     async def read(self) -> NodeFacts:
         """Return the current facts. Raises RuntimeFailure while the runtime does not answer."""
@@ -121,13 +121,15 @@ class MachineFacts:
 
     async def _with(self, answer: _Answer) -> NodeFacts:
         system = os.uname()
+        with suppress(OSError):  # the folder's disk is gone: keep the last value
+            self._disk_bytes = shutil.disk_usage(self._data).total
         return NodeFacts(
             name=self._offer.name,
             address=self._offer.address,
             os=system.sysname.lower(),
             arch=ARCHITECTURES.get(system.machine, system.machine),
             capacity=await asyncio.to_thread(self._capacity),
-            disk_bytes=shutil.disk_usage(self._data).total,
+            disk_bytes=self._disk_bytes,
             labels=dict(self._offer.labels),
             runtime=answer.runtime,
             runtime_version=answer.version,

@@ -40,6 +40,15 @@ def test_an_agent_names_its_own_version_also_while_the_package_is_replaced(
     assert facts_of(offer, tmp_path).agent_version == before
 
 
+def test_facts_are_read_although_the_folder_of_the_agent_is_gone(tmp_path: Path) -> None:
+    """Else new volumes, and an engine that answers again, would stay unknown."""
+    (data := tmp_path / "data").mkdir()
+    facts = MachineFacts(Offer(name=NodeName("n1"), address="a"), FakeRuntime(SystemClock()), data)
+    before = asyncio.run(facts.read())
+    shutil.rmtree(data)
+    assert asyncio.run(facts.read()) == before
+
+
 def test_what_is_found_is_what_is_offered(tmp_path: Path) -> None:
     facts = facts_of(Offer(name=NodeName("n1"), address="10.0.0.1"), tmp_path)
 
