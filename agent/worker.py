@@ -19,6 +19,7 @@ from orb.clock import Clock
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.concurrency import run_until_set
 from orb.ids import ReplicaKey, ServiceKey, TaskId
+from orb.lifecycle import TaskState
 from orb.logs import Logger
 from orb.work import Assignment, written_paths
 
@@ -74,7 +75,8 @@ class Worker:
         self._shared: dict[TaskId, Mapping[ServiceKey, Sequence[str]]] = {}
         """For a running task that the servers have given up: the bound paths to which other
         replicas wrote at that time, by service."""
-        self._knows_all = False
+        self._knows_all = asyncio.Event()
+        """Set once the servers have sent a complete list of assignments."""
         self._kept: Sequence[Kept] = ()
         """The tasks of the last agent, until the runtime has listed its containers."""
         self._early_assignments: dict[TaskId, Assignment] | None = None
@@ -127,7 +129,7 @@ class Worker:
             self._early_assignments = {assignment.task: assignment for assignment in assignments}
             return
         wanted = {assignment.task for assignment in assignments}
-        self._knows_all = True
+        self._knows_all.set()
         self.change(assignments, [task for task in self._runners if task not in wanted])
         if not self._tools.reporter.needs_new_session:
             self._spared = set()
@@ -180,7 +182,8 @@ class Worker:
         tasks |= {
             task
             for task, seen in self._unassigned.items()
-            if (task < assignment.task or self._knows_all) and _may_have_data(seen, assignment)
+            if task < assignment.task or self._knows_all.is_set()
+            if _may_have_data(seen, assignment)
         }
         if tasks & self._being_removed:
             return False
@@ -216,7 +219,9 @@ class Worker:
         self._group.create_task(self._note_disks(self._kept), name="disks")
         for kept in self._kept:
             runner = Runner(self._tools, kept.assignment, kept.report, kept.missing)
-            self._start_runner(runner, here.pop(kept.assignment.task, None))
+            seen = here.pop(kept.assignment.task, None)
+            has_run = kept.report.state > TaskState.STARTING or bool(seen and seen.started)
+            self._start_runner(runner, seen, may_be_outdated=not has_run)
         self._unassigned, self._kept = here, ()
         self._spared = {task for task, seen in here.items() if seen.started and not seen.running}
         for task in sorted(self._spared):
@@ -233,14 +238,19 @@ class Worker:
         for kept in tasks:
             await self._store.disks.note(kept.assignment)
 
-    def _start_runner(self, runner: Runner, seen: Running | None) -> None:
+    def _start_runner(
+        self, runner: Runner, seen: Running | None, *, may_be_outdated: bool = False
+    ) -> None:
         """Start a runner; *seen* is the container that existed when the agent started."""
         if seen is not None:
             runner.take_over(seen)
         self._runners[runner.task] = runner
-        self._group.create_task(self._keep_running(runner), name=f"task {runner.task}")
+        running = self._keep_running(runner, may_be_outdated=may_be_outdated)
+        self._group.create_task(running, name=f"task {runner.task}")
 
-    async def _keep_running(self, runner: Runner) -> None:
+    async def _keep_running(self, runner: Runner, *, may_be_outdated: bool) -> None:
+        if may_be_outdated:  # the servers may have replaced it, or rolled its release back
+            await self._knows_all.wait()
         while True:
             try:
                 await runner.run()
@@ -278,7 +288,7 @@ class Worker:
         self._ended = {task: seen for task, seen in here.items() if not seen.running}
         for task, runner in watching:
             runner.observe(here.get(task))
-        if self._knows_all:
+        if self._knows_all.is_set():
             for task in here.keys() - known - self._runners.keys() - self._being_removed:
                 self._being_removed.add(task)
                 self._group.create_task(self._remove_unknown(here[task]), name=f"orphan {task}")

@@ -486,6 +486,25 @@ def test_an_agent_that_lost_its_store_takes_over_what_is_assigned_to_it() -> Non
     with_bench(story)
 
 
+@pytest.mark.parametrize("state", [TaskState.ASSIGNED, TaskState.PREPARING, TaskState.STARTING])
+def test_a_new_agent_starts_a_stored_task_only_if_the_servers_still_want_it(
+    state: TaskState,
+) -> None:
+    """While its node was away, a migration may have been repeated elsewhere, or rolled back."""
+
+    async def story(bench: Bench) -> None:
+        for task in (1, 2):
+            bench.store.keep(Kept(an_assignment(task), Report(task=TaskId(task), state=state)))
+        async with bench.working() as worker:
+            await asyncio.sleep(60)
+            assert await bench.here() == []
+            worker.take([an_assignment(2)])
+            await asyncio.sleep(5)
+            assert await bench.here() == [(2, True)]
+
+    with_bench(story)
+
+
 def test_a_new_agent_takes_over_without_touching_anything() -> None:
     async def main() -> None:
         first = Bench()
