@@ -220,7 +220,7 @@ class Volumes:
         if name in self._book:
             why = (
                 "and its data were deleted on this node, by `docker volume prune` perhaps, or the "
-                "Docker Engine has another data folder now"
+                "Docker Engine has another data folder now, or its disk is not mounted"
             )
         elif self._file is not None and full in FormerVolumes(self._file.parent).names():
             why = NOT_HERE
