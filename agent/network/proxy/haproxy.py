@@ -203,7 +203,7 @@ class Haproxy:
                 await self._look_again()
 
     async def _put(self, layout: Layout) -> None:
-        if not self._process.running():
+        if not (master := self._process.running()) or self._process.is_of_former_user(master):
             await self._start(layout)
             return
         text = self._text(layout)

@@ -238,6 +238,16 @@ class HaproxyProcess:
             return str(Path(f"/proc/{self.running()}/exe").readlink()).endswith(" (deleted)")
         return False
 
+    def is_of_former_user(self, master: int) -> bool:
+        """Whether an agent that was not root has started it, and this one is: it cannot read the
+        files of root."""
+        if self._child is not None or os.geteuid() != 0:
+            return False
+        with contextlib.suppress(OSError):
+            status = Path(f"/proc/{master}/status").read_bytes()
+            return b"\nUid:\t0\t" not in status and self._is_ours(master)
+        return False
+
     def wake(self, master: int) -> None:
         """Continue stopped processes."""
         with contextlib.suppress(ProcessLookupError, PermissionError):

@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -663,3 +664,35 @@ def test_a_proxy_that_stayed_in_a_former_data_folder_is_ended(tmp_path: Path, ho
         await left.end()  # waits for its child
 
     with_bench(tmp_path / "bench", story)
+
+
+def test_an_agent_that_has_become_root_replaces_the_proxy_of_its_former_user() -> None:
+    """That one could not read the files of root, and would never get a new route."""
+    needs_root()
+    nobody = 65534
+
+    async def story(bench: Bench) -> None:
+        (bench.folder / FILE).write_text(f"listen web\n  bind {HERE}:{bench.port}\n")
+        os.chown(bench.folder, nobody, nobody)
+        command = [bench.process.program, "-W", "-S", f"unix@{SOCKET}", "-f", FILE]
+        start = partial(subprocess.Popen, command, cwd=bench.folder, user=nobody)
+        former = await asyncio.to_thread(start)
+
+        async def runs() -> bool:
+            with contextlib.suppress(ProxyFailure):
+                return bool(await bench.workers())
+            return False
+
+        try:
+            await patiently(runs)
+            await bench.proxy.put(bench.layout(1))
+            await patiently(bench.answers)
+            master = bench.process.running()
+            await bench.proxy.put(bench.layout(1, others=1))
+            assert (former.wait(), bench.process.running()) == (-signal.SIGKILL, master)
+        finally:
+            former.kill()
+            former.wait()
+
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:  # that user must reach it
+        with_bench(Path(folder), story)
