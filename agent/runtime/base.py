@@ -88,6 +88,8 @@ class RuntimeFailure(Exception):
     no_room = False
     """The disk of this machine has no room for the image or files, or another program has a port
     that the task publishes on its node."""
+    taken_port: int | None = None
+    """The port of the node that was in use; 0: the runtime has not said which one."""
     ended: Running | None = None
     """The container, if it ran before its start failed: it is kept for its output."""
 

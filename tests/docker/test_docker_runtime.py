@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import signal
+import socket
 import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -574,6 +575,26 @@ def test_a_port_of_the_node_is_taken_only_by_one(cluster: str) -> None:
         with pytest.raises(RuntimeFailure, match="port 18099 is taken on this machine"):
             await runtime.start(assignment(2, 2, ports=(port,)))
         assert await runtime.list() == [first]
+
+    on(cluster, steps)
+
+
+@pytest.mark.usefixtures("engine")
+def test_a_task_starts_although_a_published_range_has_the_next_ports_of_the_engine(
+    cluster: str,
+) -> None:
+    ports = (Port(target=8080),)
+
+    async def steps(runtime: DockerRuntime) -> None:
+        first = await runtime.start(assignment(1, 1, ports=ports))
+        published = range(first.ports[0].host + 1, first.ports[0].host + 101)
+        with contextlib.ExitStack() as proxy:
+            for port in published:
+                with contextlib.suppress(OSError):  # it is taken already
+                    proxy.enter_context(socket.create_server(("127.0.0.1", port)))
+            second = await runtime.start(assignment(2, 2, ports=ports))
+        assert (second.running, [port.container for port in second.ports]) == (True, [8080])
+        assert sorted(one.task for one in await runtime.list()) == [1, 2]
 
     on(cluster, steps)
 

@@ -95,7 +95,9 @@ def refusal(explanation: str, status: int = 0, *, temporary: bool = False) -> Ru
     """The failure for an engine's error message. If a disk is full, or a port is taken, another
     node may have room."""
     failure = RuntimeFailure(in_short(explanation), status=status, temporary=temporary)
-    is_taken = _SOME_PORT_TAKEN in explanation or _PORT_TAKEN.search(explanation)
+    taken = _PORT_TAKEN.search(explanation)
+    if is_taken := taken or _SOME_PORT_TAKEN in explanation:
+        failure.taken_port = int(taken[1] or taken[2]) if taken else 0
     return without_room(failure) if is_taken or _DISK_FULL in explanation else failure
 
 

@@ -52,6 +52,7 @@ from agent.runtime.containers.past_the_node import DefaultRoutes
 from agent.runtime.containers.pauses import pauses_of
 from agent.runtime.containers.split_networks import split_of
 from agent.runtime.containers.streams import Relayed
+from agent.runtime.containers.taken_ports import Adjust, past_taken_ports
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
 from agent.runtime.containers.unconnected_networks import UnconnectedNetworks
 from agent.runtime.containers.volumes import Volumes
@@ -123,6 +124,9 @@ class DockerRuntime:
 
     async def start(self, assignment: Assignment) -> Running:
         """Create and start the container, or take over the existing one."""
+        return await past_taken_ports(self._start, assignment)
+
+    async def _start(self, assignment: Assignment, adjust: Adjust) -> Running:
         api = await self._engine.connect()
         found = await self._containers.find(assignment.task)
         if found and found["State"] in {"running", "paused"}:
@@ -136,7 +140,7 @@ class DockerRuntime:
         async with self._networks.attached(assignment, by_node=by_node) as networks:
             if resolver and lead_to_node(assignment.spec.container, networks):
                 assignment = asking(assignment, resolver, await asyncio.to_thread(inherited_dns))
-            identity = found["Id"] if found else await self._create(assignment, networks)
+            identity = found["Id"] if found else await self._create(assignment, networks, adjust)
             await self._check_image(identity, assignment)
             if found:  # another writer may have started since it was created
                 declared = await self._images.volumes(assignment.spec.container)
@@ -298,7 +302,9 @@ class DockerRuntime:
         ports = known_ports(assignment.spec.ports, exposed)
         return replace(assignment, spec=replace(assignment.spec, ports=ports))
 
-    async def _create(self, assignment: Assignment, networks: tuple[Attachment, ...]) -> str:
+    async def _create(
+        self, assignment: Assignment, networks: tuple[Attachment, ...], adjust: Adjust
+    ) -> str:
         await self._reach.refuse(assignment)
         assignment = at_all_addresses(only_found(assignment), self._free_at, self._address)
         await check_paths(self._engine, assignment.spec.container.mounts)
@@ -320,7 +326,7 @@ class DockerRuntime:
         name = self._owner.container(assignment.replica, assignment.task)
         create, platform = api.create_container_from_config, assignment.spec.placement.platform
         try:
-            made = await self._engine.change(create, body, name, platform or None)
+            made = await self._engine.change(create, adjust(body), name, platform or None)
         except docker.errors.ImageNotFound as error:
             raise RuntimeFailure(str(error.explanation), image_missing=True) from error
         except docker.errors.NotFound as error:
