@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from agent.runtime.containers.logs import PIECE_BYTES, log_lines
-from agent.runtime.log_search import CUT, LINE_BYTES_MAX
+from agent.runtime.log_search import CUT, LINE_BYTES_MAX, cut
 
 
 class Engine:
@@ -106,3 +106,13 @@ def test_a_line_without_an_end_is_shown() -> None:
     assert lines_of(Engine((1, "stdout", "a"), (2, "stdout", "$ "), end=""), tail=1) == [
         ("stdout", "$ ")
     ]
+
+
+@pytest.mark.parametrize("text", [LONG, "y" * PIECE_BYTES, "z" * 2 * LINE_BYTES_MAX], ids=len)
+def test_a_long_line_of_the_driver_local_ends_without_its_line_break(text: str) -> None:
+    engine = Engine((1, "stdout", text), (2, "stdout", "next"))
+    at, stream, last = engine.pieces[-2]
+    engine.pieces[-2] = (at, stream, last.removesuffix(b"\n"))
+
+    texts = [("stdout", cut(text)), ("stdout", "next")]
+    assert (lines_of(engine), lines_of(engine, tail=1)) == (texts, texts[1:])

@@ -128,7 +128,9 @@ class _Joined:
         said = piece[STAMP_BYTES:] if begun and _STAMP.match(piece) else piece
         if len(begun) <= STAMP_BYTES + LINE_BYTES_MAX:  # the rest would be cut off anyway
             begun += said.removesuffix(b"\n")
-        if not said.endswith(b"\n"):
+        # Docker 20.10 drops the line break of a long line with the driver `local`, which also keeps
+        # the copy for drivers such as `syslog`. Only the last piece of a line is short.
+        if not said.endswith(b"\n") and len(piece) >= STAMP_BYTES + PIECE_BYTES:
             return None
         del self._begun[stream]
         return _line(stream, bytes(begun))
