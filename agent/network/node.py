@@ -1,7 +1,7 @@
 """Manages the traffic of a node: applies routes and reports the result to the servers."""
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
@@ -31,6 +31,7 @@ from agent.network.problems import (
 )
 from agent.network.proxy.held_requests import Waiting
 from agent.network.route_table import RoutesIntake, Table
+from agent.network.server_ports import ServerPorts
 from agent.network.service_network import LOOPBACK_NETWORK
 from agent.network.store import RoutesStore
 from agent.network.traffic_log import Revisions, TrafficLog, listen
@@ -84,6 +85,7 @@ class NetworkParts:
     direct: Callable[[], frozenset[str]] = frozenset
     """Returns the address blocks of directly reachable containers."""
     kernel: Kernel = field(default_factory=IdleKernel)
+    servers: ServerPorts = field(default_factory=ServerPorts)
 
 
 class NodeNetwork:
@@ -156,7 +158,7 @@ class NodeNetwork:
         while not self.proxy:
             await self._parts.clock.sleep(FIND_SECONDS)
             await self.find()
-        parts = {
+        parts: dict[str, Callable[[], Awaitable[None]]] = {
             "proxy": self._parts.proxy.run,
             "datagrams": self._parts.datagrams.run,
             "names": self._parts.services.run,
@@ -164,6 +166,7 @@ class NodeNetwork:
             "routes": self._keep,
             "confirmation": self._confirm,
             "departures": self._look,
+            "ports of servers": partial(self._parts.servers.run, self._parts.clock),
         }
         if self._parts.log_socket:
             parts["traffic log"] = partial(
@@ -261,7 +264,8 @@ class NodeNetwork:
         return frozenset(name for name in found if service_of(name) in table.routes)
 
     async def _put(self, table: Table) -> None:
-        refused = self._parts.proxy.refused(self._wanted_binds(table))
+        wanted = self._wanted_binds(table)
+        refused = {**self._parts.proxy.refused(wanted), **self._parts.servers.refused(wanted)}
         machine = replace(self._machine, taken=frozenset(refused))
         before, self._silent = self._silent, self._parts.datagrams.put(self._ways)
         found, bad = self._circles.found(), dict(self._parts.certificates.bad)

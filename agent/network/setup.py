@@ -28,6 +28,7 @@ from agent.network.node import NetworkParts, NodeNetwork
 from agent.network.proxy.config import Balancers
 from agent.network.proxy.haproxy import Haproxy
 from agent.network.proxy.process import HaproxyProcess
+from agent.network.server_ports import ServerPorts
 from agent.network.service_network import ServiceNetwork, drop_route
 from agent.network.store import DiskRoutes, MeshStore
 from agent.reporter import Reporter
@@ -133,6 +134,7 @@ def make(
             log_socket=log_socket,
             wake=reporter.wake.set,
             direct=lambda: meshing.direct,
+            servers=ServerPorts(config.servers),
             kernel=kernel,
         )
     )

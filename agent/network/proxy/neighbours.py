@@ -18,7 +18,7 @@ from orb.clock import Clock
 
 LEAVE_SECONDS: Final = 60.0
 """How long a port that another program has left is not used."""
-_OF_TASKS: Final = re.compile("[0-9a-f]{64}|orb|docker")
+_OF_TASKS: Final = re.compile("[0-9a-f]{64}|orb(?!-server[.]service)|docker")
 """Control groups of containers, of the agent's processes, and of the engine."""
 
 

@@ -41,3 +41,10 @@ def test_the_port_of_a_task_or_proxy_is_used_at_once(process: Path, group: str) 
     neighbours = Neighbours(ManualClock(), process.parent)
     assert neighbours.with_absent(TAKEN, [WEB], NGINX) == TAKEN
     assert neighbours.with_absent({}, [WEB], {}) == {}
+
+
+def test_a_server_of_the_cluster_gets_its_port_back(process: Path) -> None:
+    (process / "cgroup").write_text("0::/system.slice/orb-server.service\n")
+    neighbours = Neighbours(ManualClock(), process.parent)
+    assert neighbours.with_absent(TAKEN, [WEB], NGINX) == TAKEN
+    assert neighbours.with_absent({}, [WEB], {}) == TAKEN

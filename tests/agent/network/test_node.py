@@ -10,7 +10,9 @@ from agent.network.fake import FakeCertificates, FakeProxy, FakeServices
 from agent.network.layout import Layout, Place
 from agent.network.node import COUNT_SECONDS, NetworkParts, NodeNetwork
 from agent.network.problems import NO_LUA
+from agent.network.server_ports import WHY, ServerPorts
 from agent.network.store import MemoryRoutes
+from orb.config_kinds import Address
 from orb.ids import ServiceKey, TaskId
 from orb.routes import Listen, Rule, Seen, Trouble
 from tests.agent.network.builders import ANYWHERE, a_message, a_route, a_target
@@ -58,6 +60,7 @@ class Bench:
                 addresses=lambda: self.addresses,
                 wake=self._wake,
                 kernel=self.kernel,
+                servers=ServerPorts([Address("192.0.2.77", 8080)]),
                 log_socket=self.log_socket,
             )
         )
@@ -177,6 +180,20 @@ def test_a_new_session_is_told_everything_again() -> None:
         bench.network.news()
         bench.network.begin()
         assert bench.network.news() == Seen(version=7, settled=7)
+
+    with_bench(story)
+
+
+def test_the_port_of_a_server_stays_free_while_it_does_not_run() -> None:
+    async def story(bench: Bench) -> None:
+        bench.addresses = ("192.0.2.77", "127.0.0.1")
+        await bench.take(7, 1)
+        why = f"its port 8080 does not answer on this node: {WHY}"
+        trouble = Trouble(service=ServiceKey("default", "shop", "web"), message=why)
+        assert bench.network.news() == Seen(version=7, settled=7, troubles=(trouble,))
+        assert bench.proxy.layout is not None
+        binds = [place for one in bench.proxy.layout.frontends for place in one.binds]
+        assert [place for place in binds if place.port == 8080] == [Place("127.0.0.1", 8080)]
 
     with_bench(story)
 
