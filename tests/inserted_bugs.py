@@ -142,7 +142,7 @@ BUGS = (
     Bug(
         "work-again-after-a-drain",
         "controlplane/reconcilers/reap.py",
-        " or (spec.is_global and _has_done_its_work(survey, place))",
+        " or (spec.is_global and _records_completed_work(survey, place))",
         "",
         MIXED,
     ),
@@ -177,8 +177,8 @@ BUGS = (
     Bug(
         "many-attempts-count-for-life",
         "controlplane/reconcilers/replica_tasks.py",
-        "return sum(at >= since for at in replica.failures) > allowed",
-        "return replica.restarts >= allowed >= 20",
+        "last, _failures_in_window(place, now))",
+        "last, (place.replica.restarts + 1) * (place.service.spec.restart.attempts_max >= 20))",
         MIXED,
     ),
     Bug(

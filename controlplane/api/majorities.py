@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from controlplane.api.nodes import listed
-from controlplane.api.services import has_done_its_work
 from controlplane.reconcilers.cluster_members import links_of
 from controlplane.reconcilers.member_likeness import MAJORITY_FROM, clusters, look_like_an_app
+from controlplane.state.last_tasks import has_completed_work
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.tables import Service, State
 from orb.ids import AppKey, ReplicaKey, ServiceKey
@@ -97,7 +97,7 @@ def _has_a_vote(state: State, service: Service) -> bool:
     if service.spec.is_global or service.spec.is_job or service.spec.replicas != 1:
         return False
     tasks = state.tasks_in(ReplicaKey(*service.key, 1))
-    finished = [task for task in tasks if has_done_its_work(service, task)]
+    finished = [task for task in tasks if has_completed_work(service.spec, task)]
     if not finished:
         return True
     # A database that is shut down ends with exit code 0 too, but it has passed its health check.

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from controlplane.api.look import Look
 from controlplane.api.nodes import listed
 from controlplane.reconcilers.drain import is_bound, why_it_is_kept
-from controlplane.reconcilers.replica_tasks import runs_once
 from controlplane.reconcilers.survey import NO_NODE_MS, Survey
+from controlplane.state.last_tasks import runs_once
 from controlplane.state.tables import Service, Task
 from orb.ids import ServiceKey
 from orb.lifecycle import TaskState

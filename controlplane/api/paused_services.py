@@ -6,11 +6,11 @@ from controlplane.api.former_secrets import before_new_secrets
 from controlplane.api.look import option_for
 from controlplane.api.nodes import listed
 from controlplane.reconcilers.dependencies import unmet, why_work_waits
-from controlplane.reconcilers.replica_tasks import ended_by_itself
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import keeps_new_version
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import HELD, last_done
+from controlplane.state.last_tasks import ended_by_itself
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.predecessors import awaited_by
 from controlplane.state.tables import Service, Task

@@ -11,7 +11,7 @@ from controlplane.api.majorities import majority_problems
 from controlplane.api.nodes import listed, natural
 from controlplane.api.paused_services import why_down_in_pause, why_no_return
 from controlplane.api.replicas import NO_REASON, StateReason, state_reason
-from controlplane.api.services import Count, count_of, has_done_its_work
+from controlplane.api.services import Count, count_of
 from controlplane.api.shares import remarks, routed_share
 from controlplane.reconcilers.cluster_members import WAITS_MS_MAX, awaited_members
 from controlplane.reconcilers.deadlines import result_awaited_until, way_out, why_it_stays
@@ -26,6 +26,7 @@ from controlplane.reconcilers.survey import look as survey_of
 from controlplane.reconcilers.taken_room import taken_room
 from controlplane.state.commands import UndoRelease
 from controlplane.state.former_revisions import last_done, left_by_rollback, status_for
+from controlplane.state.last_tasks import has_completed_work
 from controlplane.state.restored import target
 from controlplane.state.shares import is_in_steps, step_count, steps_of
 from controlplane.state.tables import Release, Service, State
@@ -275,7 +276,7 @@ def _obstacle(look: Look, service: Service, release: Release) -> StateReason:
         for task in reversed(look.state.tasks_in(replica.key)):
             if task.revision != service.revision or task.ready:
                 break
-            if task.desired is Desired.STOP or has_done_its_work(service, task):
+            if task.desired is Desired.STOP or has_completed_work(service.spec, task):
                 break  # what was before does not matter any more
             is_new = not task.ended and look.now - task.created_at < START_MS
             said = NO_REASON if is_new else state_reason(look, task)

@@ -18,10 +18,10 @@ from controlplane.reconcilers.dependencies import awaited, unmet
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unhealthy import fail_together, likely_causes
 from controlplane.routing.derive import names_of
-from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_folders import unnamed
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import is_spare_without_node
+from controlplane.state.last_tasks import has_completed_work
 from controlplane.state.service_addresses import address_of
 from controlplane.state.tables import Service, Task
 from orb.cluster import ServiceView
@@ -237,18 +237,12 @@ def _add(look: Look, service: Service, tasks: list[Task], count: Count) -> None:
         key=lambda task: (task.revision == service.revision, task.revision, task.id),
         default=None,
     )
-    if newest is not None and has_done_its_work(service, newest):
+    if newest is not None and has_completed_work(service.spec, newest):
         count.completed += 1
         count.ready += not is_ready
         count.updated += not is_updated and newest.revision == service.revision
     elif not is_ready and not count.why:
         count.why = next(_reasons(look, tasks), "")
-
-
-def has_done_its_work(service: Service, newest: Task) -> bool:
-    """Whether the replica finished successfully and is not restarted."""
-    has_ended = newest.state is TaskState.STOPPED and newest.desired is Desired.RUN
-    return has_ended and is_meant_to_end(service.spec, newest)
 
 
 def _reasons(look: Look, tasks: list[Task]) -> Iterator[str]:

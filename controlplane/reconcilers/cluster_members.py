@@ -8,9 +8,10 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from controlplane.reconcilers.member_likeness import data_by_path, later_members, member_links
-from controlplane.reconcilers.replica_tasks import Place, ended_by_itself
+from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.former_revisions import last_done
+from controlplane.state.last_tasks import ended_by_itself
 from controlplane.state.tables import Service, State
 from orb.ids import AppKey, Millis, ServiceKey
 

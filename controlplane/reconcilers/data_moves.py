@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from itertools import chain
 from typing import Final
 
-from controlplane.reconcilers.replica_tasks import Place, ended_by_itself, is_over
+from controlplane.reconcilers.replica_tasks import Place, is_over
 from controlplane.state.former_revisions import (
     data_of,
     folders_of,
@@ -15,6 +15,7 @@ from controlplane.state.former_revisions import (
     own_name,
     volumes_of,
 )
+from controlplane.state.last_tasks import ended_by_itself
 from controlplane.state.tables import Replica, Service, SpecKey, State, Task
 from controlplane.state.written_volumes import may_meet
 from orb.ids import AppKey, Millis, ServiceKey

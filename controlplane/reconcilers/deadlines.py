@@ -17,18 +17,13 @@ from controlplane.reconcilers.fitting import why_it_fits_nowhere
 from controlplane.reconcilers.named_data import why_data_is_away
 from controlplane.reconcilers.new_sharers import why_sharers_stay
 from controlplane.reconcilers.recovery_wait import would_wait
-from controlplane.reconcilers.replica_tasks import (
-    Place,
-    has_succeeded,
-    place_of,
-    runs_once,
-    stops_first,
-)
+from controlplane.reconcilers.replica_tasks import Place, place_of, stops_first
 from controlplane.reconcilers.split_data import why_it_cannot_join, why_old_task_stays
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import watch_ms
 from controlplane.scheduler.affinity import tasks_joining
 from controlplane.state.former_revisions import earlier_spec
+from controlplane.state.last_tasks import has_succeeded, runs_once
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import arrivals, missing_sidecar
 from controlplane.state.tables import Release, Service, Task

@@ -26,13 +26,7 @@ from controlplane.reconcilers.indirect_dependencies import (
     takes_turns,
     updates_ahead,
 )
-from controlplane.reconcilers.replica_tasks import (
-    Place,
-    has_succeeded,
-    place_of,
-    repeats_work,
-    stopped,
-)
+from controlplane.reconcilers.replica_tasks import Place, place_of, repeats_work, stopped
 from controlplane.reconcilers.restarting_givers import why_giver_returns
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import OpenService, StopTasks
@@ -44,6 +38,7 @@ from controlplane.state.former_revisions import (
     is_off,
     last_done,
 )
+from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.predecessors import awaited_by
 from controlplane.state.replicas import BEGINS_ANEW_RULES
@@ -298,7 +293,7 @@ def why_it_cannot_complete(state: State, service: Service, dependency: Dependenc
     job = state.services.get(ServiceKey(*service.key.owner, dependency.service))
     if job is None or not dependency.required or dependency.condition is not Condition.COMPLETED:
         return ""
-    if not is_off(job.spec) or is_off(service.spec) or _has_done_its_work(state, job):
+    if not is_off(job.spec) or is_off(service.spec) or _completed_before_off(state, job):
         return ""
     release = state.releases[service.key.owner].get(service.revision)
     then = None if release is None else by_name(release.spec).get(dependency.service)
@@ -308,7 +303,7 @@ def why_it_cannot_complete(state: State, service: Service, dependency: Dependenc
     return f"waits for {dependency.service} to complete, which was scaled to 0: {how}"
 
 
-def _has_done_its_work(state: State, job: Service) -> bool:
+def _completed_before_off(state: State, job: Service) -> bool:
     """Whether a job without replicas has completed before, as far as the state can tell."""
     if state.rules < BEGINS_ANEW_RULES or _was_complete(state, job):
         return True  # earlier rules keep no completed replicas

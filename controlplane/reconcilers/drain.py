@@ -14,13 +14,13 @@ from controlplane.reconcilers.replica_tasks import (
     place_of,
     repeats_work,
     replacements,
-    runs_once,
     stops_first,
 )
 from controlplane.reconcilers.surplus_tasks import lasting_parts
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
+from controlplane.state.last_tasks import runs_once
 from controlplane.state.records import Cause
 from controlplane.state.tables import Service, Task
 from orb.ids import Millis

@@ -5,7 +5,6 @@ from typing import Final, NamedTuple
 from controlplane.reconcilers.replica_tasks import (
     Place,
     has_failed,
-    has_succeeded,
     is_asked_for_health,
     is_over,
     place_of,
@@ -16,6 +15,7 @@ from controlplane.reconcilers.updated import watch_ms
 from controlplane.state import colocation
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import has_been_good, last_done
+from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.shares import steps_of
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Release, Service, State, Task

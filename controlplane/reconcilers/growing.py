@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 
 from controlplane.reconcilers.named_data import next_home, own_data_elsewhere
-from controlplane.reconcilers.replica_tasks import Place, is_over, runs_once
+from controlplane.reconcilers.replica_tasks import Place, is_over, place_of
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
 from controlplane.scheduler.own_data import is_spared
@@ -12,6 +12,7 @@ from controlplane.state import colocation
 from controlplane.state.cordons import is_cordoned
 from controlplane.state.former_revisions import is_off, is_outgoing
 from controlplane.state.indexes import spec_key
+from controlplane.state.last_tasks import gets_no_next_task, runs_once
 from controlplane.state.tables import Node, Service, Task
 from orb.ids import NodeName, ReplicaKey
 from orb.lifecycle import Desired
@@ -72,16 +73,21 @@ def bound_to(survey: Survey, node: NodeName) -> Sequence[Place]:
 
 
 def joiners_between_tasks(survey: Survey, place: Place) -> Iterator[Task]:
-    """The last task of each replica that has served in the container of this one, and is about to
-    return there."""
+    """The last task of each replica that has served in the container of this one, directly or
+    not, and will return there."""
     state, key = survey.state, place.replica.key
     if key.owner.owner not in state.ties:
         return
-    for node in dict.fromkeys(task.node for task in place.wanted if task.node in state.nodes):
-        for other in between_tasks(survey, node) if node else ():
-            served = last_served(state, other.replica.key)
-            if served is not None and key in colocation.leaders(state, other.replica.key):
-                yield served
+    nodes = {task.node for task in place.wanted if task.node in state.nodes}
+    for each in colocation.all_followers(state, [key]):
+        service, served = state.services[each.owner], last_served(state, each)
+        other = None if served is None else place_of(state, service, each)
+        if served is None or other is None or any(task.node for task in other.wanted):
+            continue
+        last = _last_placed(survey, other)
+        was_here = last is not None and last.node in nodes and survey.keeps(service, other.replica)
+        if was_here and not gets_no_next_task(state, service, each):
+            yield served
 
 
 def missing_globals(survey: Survey, node: NodeName) -> Iterator[Service]:

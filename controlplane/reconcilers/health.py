@@ -7,10 +7,11 @@ from typing import Final
 from controlplane.reconcilers.deadlines import allowed_ms, awaited_stop, stuck_at
 from controlplane.reconcilers.fitting import allowed_nodes, finds_node
 from controlplane.reconcilers.releases import has_converged, is_settled
-from controlplane.reconcilers.replica_tasks import Place, has_succeeded, is_over
+from controlplane.reconcilers.replica_tasks import Place, is_over
 from controlplane.reconcilers.steps import newest_ready, settling_ms, size
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.preempt import why_displaced
+from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Service, Task
 from orb.ids import Millis

@@ -7,12 +7,13 @@ from typing import Final
 
 from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.fitting import objections, why_it_finds_no_data
-from controlplane.reconcilers.replica_tasks import Place, has_succeeded, runs_once
+from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.returning import was_scaled_away
 from controlplane.reconcilers.successor import Planned, Successor, tasks_of
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation, releases
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.last_tasks import has_succeeded, runs_once
 from controlplane.state.tables import State
 from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey
 

@@ -5,13 +5,13 @@ from typing import Final, NamedTuple
 from controlplane.reconcilers.dependencies import starts_no_tasks, waits_for
 from controlplane.reconcilers.replica_tasks import (
     Place,
-    has_succeeded,
     is_over,
     next_try_at,
     place_of,
     stops_first,
 )
 from controlplane.reconcilers.survey import Survey
+from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.tables import Service
 from orb.ids import ReplicaKey
 

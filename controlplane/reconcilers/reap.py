@@ -3,18 +3,13 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from controlplane.reconcilers.replica_tasks import (
-    Place,
-    has_completed,
-    has_succeeded,
-    needs_no_more,
-    repeats_work,
-)
+from controlplane.reconcilers.replica_tasks import Place, has_completed, needs_no_more, repeats_work
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import updated_by
 from controlplane.state.commands import ReapReplicas, ReapTasks
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import good_revisions, left_by_rollback, retained_revision
+from controlplane.state.last_tasks import has_completed_work, has_succeeded
 from controlplane.state.replicas import BEGINS_ANEW_RULES
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Task
@@ -104,7 +99,9 @@ def _is_remembered(survey: Survey, place: Place) -> bool:
     spec, home = place.service.spec, place.replica.home
     if _is_readable(survey, place) or _may_return_as_it_was(survey, place):
         return True
-    is_of_use = place.service.is_stateful or (spec.is_global and _has_done_its_work(survey, place))
+    is_of_use = place.service.is_stateful or (
+        spec.is_global and _records_completed_work(survey, place)
+    )
     return is_of_use and home is not None and home in survey.state.nodes
 
 
@@ -135,7 +132,7 @@ def _may_return_as_it_was(survey: Survey, place: Place) -> bool:
     return survey.belongs_on(service, home)
 
 
-def _has_done_its_work(survey: Survey, place: Place) -> bool:
+def _records_completed_work(survey: Survey, place: Place) -> bool:
     """Whether the replica has completed and is not started again. A service that publishes ports
     can do that too, if it is only restarted after failures. During a rollout, the older revision
     counts too, and the one that the newest has not replaced yet: they may return to the node."""
@@ -145,7 +142,7 @@ def _has_done_its_work(survey: Survey, place: Place) -> bool:
         return True
     stay = (retained_revision(survey.state, place.service), place.service.opened)
     same = (task for task in place.ended if task.revision in stay)
-    return any(has_succeeded(task) and is_meant_to_end(spec, task) for task in same)
+    return any(has_completed_work(spec, task) for task in same)
 
 
 def _is_readable(survey: Survey, place: Place) -> bool:

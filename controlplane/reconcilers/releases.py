@@ -26,12 +26,7 @@ from controlplane.reconcilers.failing import (
 from controlplane.reconcilers.fitting import finds_data
 from controlplane.reconcilers.gate import judge_view
 from controlplane.reconcilers.moving_sidecars import stays_behind
-from controlplane.reconcilers.replica_tasks import (
-    Place,
-    has_completed,
-    has_succeeded,
-    is_over,
-)
+from controlplane.reconcilers.replica_tasks import Place, has_completed, is_over
 from controlplane.reconcilers.split_data import why_it_cannot_join
 from controlplane.reconcilers.steps import (
     BAKES_MAX,
@@ -48,6 +43,7 @@ from controlplane.reconcilers.updated import watch_ms
 from controlplane.state.commands import RollBack, SetReleaseStatus
 from controlplane.state.counts import introduced_by
 from controlplane.state.former_revisions import last_done
+from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.releases import ENDS_STEPS_RULES
 from controlplane.state.restored import is_restored
 from controlplane.state.shares import is_in_steps, steps_of, weight_of, weights

@@ -9,13 +9,21 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from controlplane.state.commands import CreateTasks, StopTasks
-from controlplane.state.finishing import is_meant_to_end, may_still_finish
+from controlplane.state.finishing import may_still_finish
 from controlplane.state.former_folders import contents_of
+from controlplane.state.last_tasks import (
+    by_end,
+    ended_by_itself,
+    has_completed_work,
+    is_final,
+)
+from controlplane.state.last_tasks import has_succeeded as has_succeeded  # noqa: PLC0414
+from controlplane.state.last_tasks import runs_once as runs_once  # noqa: PLC0414
 from controlplane.state.records import Cause
-from controlplane.state.tables import ATTEMPTS_COUNTED_MAX, Replica, Service, State, Task
+from controlplane.state.tables import Replica, Service, State, Task
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
-from orb.lifecycle import RUN, Desired, TaskState
-from orb.spec import PublishMode, RestartCondition, ServiceSpec, TaskSpec
+from orb.lifecycle import RUN
+from orb.spec import PublishMode, TaskSpec
 from orb.work import first_tcp_port
 
 BACKOFF_DOUBLINGS_MAX: Final = 16
@@ -72,30 +80,19 @@ class Place:
 def place(
     service: Service, replica: Replica, tasks: Sequence[Task], now: Millis | None = None
 ) -> Place:
-    """The replica with its *tasks*, oldest first. End times after *now* come from a
-    leader with another clock, and are sorted before the others, except those of completed work."""
+    """The replica with its *tasks*, oldest first. See `by_end` for *now*."""
     wanted: list[Task] = []
     stopping: list[Task] = []
     ended: list[Task] = []
     for task in tasks:  # a single loop: it runs for each task of a rollout in every pass
         kind = ended if task.ended else wanted if task.desired is RUN else stopping
         kind.append(task)
-    may_finish = service.may_finish and service.spec.may_finish
-    if len(ended) > 1 and not (may_finish or runs_once(service.spec)):  # these have one at a time
-
-        def order(task: Task) -> tuple[bool, Millis, TaskId]:
-            is_known = now is None or task.since <= now
-            is_done = has_succeeded(task) and is_meant_to_end(service.spec, task)
-            at = max(task.since, task.created_at) if is_done else task.since  # a clock was set back
-            return is_known or is_done, at, task.id
-
-        ended.sort(key=order)
     return Place(
         service=service,
         replica=replica,
         wanted=tuple(wanted),
         stopping=tuple(stopping),
-        ended=tuple(ended),
+        ended=tuple(by_end(service, ended, now)),
     )
 
 
@@ -103,15 +100,6 @@ def place_of(state: State, service: Service, key: ReplicaKey) -> Place | None:
     """The replica *key* of a service with its tasks; None if it does not exist yet."""
     replica = state.replicas.get(key)
     return None if replica is None else place(service, replica, state.tasks_in(key))
-
-
-def runs_once(spec: ServiceSpec) -> bool:
-    """Whether its tasks do some work and end, so that stopping one loses work. A service that
-    publishes ports is a server, even if it restarts only after failures."""
-    if spec.is_job or spec.restart.condition is RestartCondition.NONE or spec.restart.ends_if_lost:
-        return True
-    is_server = bool(spec.task.ports or spec.ingress)
-    return spec.restart.condition is RestartCondition.ON_FAILURE and not is_server
 
 
 def repeats_work(service: Service) -> bool:
@@ -162,12 +150,17 @@ def needs_no_more(new: TaskSpec, old: TaskSpec) -> bool:
 
 def is_over(place: Place, now: Millis) -> bool:
     """Whether the replica has completed, or its restart policy allows no further attempt."""
-    last, policy = place.last, place.service.spec.restart
-    if last is None or last.revision != place.revision or not ended_by_itself(last):
+    last = place.last
+    if last is None or last.revision != place.revision:
         return False
-    if not has_failed(place, last) or (last.abandoned and policy.ends_if_lost):
-        return True
-    return policy.condition is RestartCondition.NONE or _is_out_of_tries(place, now)
+    return is_final(place.service.spec, last, _failures_in_window(place, now))
+
+
+def _failures_in_window(place: Place, now: Millis) -> int:
+    window_ms = place.service.spec.restart.window_ms
+    if place.stays_at or not window_ms:
+        return failures_of(place)
+    return sum(at >= now - window_ms for at in place.replica.failures)
 
 
 def has_completed(place: Place, now: Millis) -> bool:
@@ -209,31 +202,9 @@ def _same(place: Place) -> list[Task]:
     return [task for task in place.ended if task.revision == place.revision]
 
 
-def ended_by_itself(task: Task) -> bool:
-    """Whether the task ended without a request to stop, and was not lost with its node."""
-    return task.desired is Desired.RUN and task.state in {TaskState.STOPPED, TaskState.FAILED}
-
-
 def has_failed(place: Place, task: Task) -> bool:
     """Whether the task ended by itself without completing its work."""
-    is_done = has_succeeded(task) and is_meant_to_end(place.service.spec, task)
-    return ended_by_itself(task) and not is_done
-
-
-def has_succeeded(task: Task) -> bool:
-    """Whether the task ended by itself and successfully."""
-    return ended_by_itself(task) and (task.state is TaskState.STOPPED or task.exit_code == 0)
-
-
-def _is_out_of_tries(place: Place, now: Millis) -> bool:
-    policy, replica = place.service.spec.restart, place.replica
-    if not policy.attempts_max:
-        return False
-    if place.stays_at:
-        return failures_of(place) > policy.attempts_max
-    since = now - policy.window_ms if policy.window_ms else 0
-    allowed = min(policy.attempts_max, ATTEMPTS_COUNTED_MAX - 1)
-    return sum(at >= since for at in replica.failures) > allowed
+    return ended_by_itself(task) and not has_completed_work(place.service.spec, task)
 
 
 def creation(

@@ -9,21 +9,14 @@ from controlplane.reconcilers.dependencies import is_opening, starts_no_tasks
 from controlplane.reconcilers.failing import gets_another_try
 from controlplane.reconcilers.lost_room import lost_room
 from controlplane.reconcilers.named_data import home_for, old_while_apart
-from controlplane.reconcilers.replica_tasks import (
-    Place,
-    creation,
-    ended_by_itself,
-    has_succeeded,
-    merged,
-    next_try_at,
-    stops_first,
-)
+from controlplane.reconcilers.replica_tasks import Place, creation, merged, next_try_at, stops_first
 from controlplane.reconcilers.returning import has_ended_for_good
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import directed
 from controlplane.state import bound_paths, colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.cordons import takes
+from controlplane.state.last_tasks import ended_by_itself, has_succeeded
 from controlplane.state.records import Cause
 from controlplane.state.replicas import LACKING_NODES_MAX
 from controlplane.state.sidecars import is_forbidden_copy

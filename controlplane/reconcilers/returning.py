@@ -4,14 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from controlplane.reconcilers.replica_tasks import (
-    Place,
-    ended_by_itself,
-    has_completed,
-    has_succeeded,
-    is_over,
-    runs_once,
-)
+from controlplane.reconcilers.replica_tasks import Place, has_completed, is_over
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.updated import has_data, keeps_new_version
 from controlplane.state.diffs import by_name
@@ -21,6 +14,7 @@ from controlplane.state.former_revisions import (
     good_revisions,
     left_by_rollback,
 )
+from controlplane.state.last_tasks import ended_by_itself, has_succeeded, runs_once
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import is_forbidden_copy
 from controlplane.state.tables import Service, State, Task

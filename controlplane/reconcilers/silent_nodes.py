@@ -15,7 +15,6 @@ from controlplane.reconcilers.replica_tasks import (
     is_over,
     merged,
     next_try_at,
-    runs_once,
     stops_first,
 )
 from controlplane.reconcilers.surplus_tasks import lasting_parts
@@ -24,6 +23,7 @@ from controlplane.state import colocation
 from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.commands import COPIES_MAX, CreateTasks, LoseTasks, SetNodeStatus
 from controlplane.state.finishing import may_still_finish
+from controlplane.state.last_tasks import runs_once
 from controlplane.state.own_commands import SetBrake
 from controlplane.state.records import Cause
 from controlplane.state.tables import Node, Service, Task

@@ -6,13 +6,7 @@ from itertools import chain
 from typing import Final
 
 from controlplane.reconcilers.moving_sidecars import stays_behind
-from controlplane.reconcilers.replica_tasks import (
-    Place,
-    has_succeeded,
-    place_of,
-    stopped,
-    stops_first,
-)
+from controlplane.reconcilers.replica_tasks import Place, place_of, stopped, stops_first
 from controlplane.reconcilers.returning import is_withdrawn
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.survey import Survey
@@ -21,6 +15,7 @@ from controlplane.state import colocation
 from controlplane.state.commands import StopTasks
 from controlplane.state.former_revisions import PROVEN_FIRST_RULES
 from controlplane.state.homes import data_home
+from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.records import Cause
 from controlplane.state.shares import is_at_last_step
 from controlplane.state.tables import Task

@@ -9,9 +9,10 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from controlplane.reconcilers.replica_tasks import has_succeeded, repeats_work
+from controlplane.reconcilers.replica_tasks import repeats_work
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import earlier_spec, last_done
+from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.tables import (
     ATTEMPTS_COUNTED_MAX,

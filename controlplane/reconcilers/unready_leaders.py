@@ -14,7 +14,6 @@ from controlplane.reconcilers.failing import has_failed_with_newest
 from controlplane.reconcilers.moving_sidecars import is_in_removed
 from controlplane.reconcilers.replica_tasks import (
     Place,
-    ended_by_itself,
     has_failed,
     is_over,
     place_of,
@@ -32,6 +31,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import is_outgoing, last_done
+from controlplane.state.last_tasks import ended_by_itself
 from controlplane.state.tables import Service, Task
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import Millis, ReplicaKey, ServiceKey, TaskId

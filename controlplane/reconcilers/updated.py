@@ -6,9 +6,9 @@ unless that task failed while it was monitored: then the update has failed.
 
 from collections.abc import Iterable
 
-from controlplane.reconcilers.replica_tasks import ended_by_itself
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.state.former_revisions import data_of, left_by_rollback
+from controlplane.state.last_tasks import ended_by_itself
 from controlplane.state.shares import steps_of
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ReplicaKey

@@ -9,16 +9,11 @@ from dataclasses import replace
 
 from controlplane.reconcilers.dependencies import is_opening
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
-from controlplane.reconcilers.replica_tasks import (
-    Place,
-    ended_by_itself,
-    is_over,
-    next_try_at,
-    stops_first,
-)
+from controlplane.reconcilers.replica_tasks import Place, is_over, next_try_at, stops_first
 from controlplane.reconcilers.returning import has_finished_with, is_withdrawn
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import has_data
+from controlplane.state.last_tasks import ended_by_itself
 from controlplane.state.tables import Service
 from orb.lifecycle import ReleaseStatus
 

@@ -3,13 +3,13 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from controlplane.reconcilers.replica_tasks import runs_once
 from controlplane.reconcilers.single_sidecars import why_no_canary
 from controlplane.rehearse.play import Course
 from controlplane.state import claims
 from controlplane.state.commands import Refused
 from controlplane.state.diffs import same
 from controlplane.state.former_folders import unnamed
+from controlplane.state.last_tasks import runs_once
 from controlplane.state.tables import Service, State, Task
 from orb.cluster import Amounts, PlannedReplica, PlanView
 from orb.ids import AppKey, ReplicaKey, ServiceKey

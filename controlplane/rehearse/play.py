@@ -12,7 +12,6 @@ from typing import Final
 from controlplane.reconcilers import RECONCILERS
 from controlplane.reconcilers.deadlines import awaited_engine, why_it_stays
 from controlplane.reconcilers.reap import reap
-from controlplane.reconcilers.replica_tasks import runs_once
 from controlplane.reconcilers.silent_nodes import losses, node_health
 from controlplane.reconcilers.survey import Survey, look
 from controlplane.scheduler import Scheduler
@@ -27,6 +26,7 @@ from controlplane.state.commands import (
     Steering,
     SteerRollout,
 )
+from controlplane.state.last_tasks import runs_once
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Service, State, Task
 from controlplane.state.view import View

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from controlplane.scheduler.affinity import has_done_its_work, has_served
+from controlplane.scheduler.affinity import has_served
 from controlplane.scheduler.amounts import listed
 from controlplane.scheduler.candidates import Candidates
 from controlplane.scheduler.filters import meets_placement
@@ -18,6 +18,7 @@ from controlplane.scheduler.room import Room
 from controlplane.state import colocation
 from controlplane.state.cordons import keeps_data_users
 from controlplane.state.former_revisions import is_outgoing, last_done
+from controlplane.state.last_tasks import gets_no_next_task
 from controlplane.state.tables import Node, Service, State, Task
 from orb.ids import NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import Desired
@@ -117,7 +118,8 @@ class AbsentGlobals:
             if service is None or service.spec.is_global or key.number > service.spec.replicas:
                 continue
             is_there = any(task.node is not None and not task.ended for task in tasks)
-            if not is_there and has_served(state, key) and not has_done_its_work(service, tasks):
+            is_down = not is_there and has_served(state, key)
+            if is_down and not gets_no_next_task(state, service, key):
                 free -= service.spec.task.reservations
         return free
 

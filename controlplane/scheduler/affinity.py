@@ -27,13 +27,12 @@ from controlplane.scheduler.placement_request import Demands, HostPort, Placemen
 from controlplane.scheduler.waiting_joiners import display_name, why_it_waits, why_not_there
 from controlplane.state import colocation
 from controlplane.state.cordons import cordoned_home, takes
-from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.indexes import spec_key
-from controlplane.state.tables import Service, State, Task
+from controlplane.state.last_tasks import gets_no_next_task
+from controlplane.state.tables import State, Task
 from orb.ids import NodeName, ReplicaKey, TaskId
-from orb.lifecycle import Availability, Desired, NodeStatus, TaskState
-from orb.spec import RestartCondition
+from orb.lifecycle import Availability, NodeStatus
 
 
 def is_tied(state: State, task: Task) -> bool:
@@ -358,26 +357,12 @@ def _needs_room(state: State, key: ReplicaKey, home: NodeName | None, *, is_behi
     """Whether a member of a unit will need more room on its node. Followers do even while they run
     there, unless they stop first; others only if they have no node yet."""
     service = state.services[key.owner]
-    tasks = state.tasks_in(key)
-    living = [task for task in tasks if not task.ended]
+    living = [task for task in state.tasks_in(key) if not task.ended]
     if not living:
-        return not has_done_its_work(service, tasks)
+        return not gets_no_next_task(state, service, key)
     if not is_behind:
         return all(task.node is None for task in living)
     return not (service.stops_first and any(task.node == home for task in living))
-
-
-def has_done_its_work(service: Service, tasks: Sequence[Task]) -> bool:
-    """Whether the replica has completed and is not run again."""
-    if not tasks:
-        return False
-    last, spec = tasks[-1], service.spec
-    if last.desired is not Desired.RUN or last.revision != service.revision:
-        return False
-    if last.state is TaskState.STOPPED:
-        return is_meant_to_end(spec, last)
-    gives_up = spec.restart.condition is RestartCondition.NONE
-    return last.state is TaskState.FAILED and gives_up
 
 
 def tasks_joining(state: State, tasks: Iterable[TaskId]) -> list[TaskId]:

@@ -10,7 +10,6 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from controlplane.scheduler.affinity import (
-    has_done_its_work,
     has_served,
     is_tied,
     last_served,
@@ -26,6 +25,7 @@ from controlplane.scheduler.scores import best
 from controlplane.state import colocation, homes
 from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.indexes import spec_key
+from controlplane.state.last_tasks import gets_no_next_task
 from controlplane.state.tables import Service, State, Task
 from orb.colocation import Ties
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
@@ -284,7 +284,7 @@ def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
     if tasks[-1].avoid and tasks[-1].node is None and (node := _avoided(state, tasks)):
         return node
     tasks = _without_hopeless(state, service, tasks)
-    if any(task.wanted for task in tasks) or _needs_no_task(state, service, tasks):
+    if any(task.wanted for task in tasks) or _needs_no_task(state, service, key):
         return None
     has_failed = tasks[-1].ended and tasks[-1].desired is RUN
     if has_failed and service.spec.restart.attempts_max:
@@ -335,15 +335,15 @@ def _avoided(state: State, tasks: Sequence[Task]) -> NodeName | None:
     return node.name if stays_away or any(node.name in task.avoid for task in others) else None
 
 
-def _needs_no_task(state: State, service: Service, tasks: Sequence[Task]) -> bool:
-    """Whether the replica has done the work of the newest revision, or of the open one. The newest
+def _needs_no_task(state: State, service: Service, key: ReplicaKey) -> bool:
+    """Whether the replica has ended for good with the newest revision, or the open one. The newest
     then waits for its dependencies, which may need the room."""
-    if has_done_its_work(service, tasks):
+    if gets_no_next_task(state, service, key):
         return True
-    if service.is_open or not tasks:
+    if service.is_open:
         return False
     spec = earlier_spec(state, service, service.opened) or service.spec
-    return has_done_its_work(replace(service, revision=service.opened, spec=spec), tasks)
+    return gets_no_next_task(state, replace(service, revision=service.opened, spec=spec), key)
 
 
 def _where_it_comes(
@@ -351,7 +351,7 @@ def _where_it_comes(
 ) -> Iterator[NodeName]:
     service, tasks = state.services[key.owner], state.tasks_in(key)
     living = [task for task in tasks if not task.ended]
-    if not living and _needs_no_task(state, service, tasks):
+    if not living and _needs_no_task(state, service, key):
         return
     if key.service not in ties.follows:
         if all(task.node is None for task in living):

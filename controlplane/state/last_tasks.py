@@ -1,0 +1,77 @@
+"""Decides whether the last task of a replica is followed by another one.
+
+The scheduler and the reconcilers must agree on this. Otherwise a reconciler stops a task for a node
+that the scheduler refuses, because of a sidecar that will never run again.
+"""
+
+from collections.abc import Sequence
+
+from controlplane.state.finishing import is_meant_to_end
+from controlplane.state.tables import ATTEMPTS_COUNTED_MAX, Service, State, Task
+from orb.ids import Millis, ReplicaKey, TaskId
+from orb.lifecycle import Desired, TaskState
+from orb.spec import RestartCondition, ServiceSpec
+
+
+def gets_no_next_task(state: State, service: Service, key: ReplicaKey) -> bool:
+    """Whether the replica has ended for good with the newest revision of *service*. One that has
+    used up the attempts of a `window` has not: it is started again when that has passed."""
+    replica, tasks = state.replicas.get(key), state.tasks_in(key)
+    if replica is None or any(task.wanted for task in tasks):
+        return False
+    ended = [task for task in tasks if task.ended and task.revision == service.revision]
+    failures = 0 if service.spec.restart.window_ms else len(replica.failures)
+    return bool(ended) and is_final(service.spec, by_end(service, ended)[-1], failures)
+
+
+def is_final(spec: ServiceSpec, last: Task, failures: int) -> bool:
+    """Whether the *last* task has completed the work, or the restart policy allows no further
+    attempt after so many *failures*."""
+    policy = spec.restart
+    if not ended_by_itself(last):
+        return False
+    if has_completed_work(spec, last) or (last.abandoned and policy.ends_if_lost):
+        return True
+    allowed = min(policy.attempts_max, ATTEMPTS_COUNTED_MAX - 1)
+    return policy.condition is RestartCondition.NONE or 0 < allowed < failures
+
+
+def by_end(service: Service, ended: Sequence[Task], now: Millis | None = None) -> Sequence[Task]:
+    """The *ended* tasks of a replica, given oldest first, in the order in which they ended. End
+    times after *now* come from a leader with another clock, and are sorted before the others,
+    except those of completed work."""
+    may_finish = service.may_finish and service.spec.may_finish
+    if len(ended) < 2 or may_finish or runs_once(service.spec):  # these have one at a time
+        return ended
+
+    def order(task: Task) -> tuple[bool, Millis, TaskId]:
+        is_known = now is None or task.since <= now
+        is_done = has_completed_work(service.spec, task)
+        at = max(task.since, task.created_at) if is_done else task.since  # a clock was set back
+        return is_known or is_done, at, task.id
+
+    return sorted(ended, key=order)
+
+
+def has_completed_work(spec: ServiceSpec, task: Task) -> bool:
+    """Whether the task has succeeded, and its service is not meant to keep running."""
+    return has_succeeded(task) and is_meant_to_end(spec, task)
+
+
+def ended_by_itself(task: Task) -> bool:
+    """Whether the task ended without a request to stop, and was not lost with its node."""
+    return task.desired is Desired.RUN and task.state in {TaskState.STOPPED, TaskState.FAILED}
+
+
+def has_succeeded(task: Task) -> bool:
+    """Whether the task ended by itself and successfully."""
+    return ended_by_itself(task) and (task.state is TaskState.STOPPED or task.exit_code == 0)
+
+
+def runs_once(spec: ServiceSpec) -> bool:
+    """Whether its tasks do some work and end, so that stopping one loses work. A service that
+    publishes ports is a server, even if it restarts only after failures."""
+    if spec.is_job or spec.restart.condition is RestartCondition.NONE or spec.restart.ends_if_lost:
+        return True
+    is_server = bool(spec.task.ports or spec.ingress)
+    return spec.restart.condition is RestartCondition.ON_FAILURE and not is_server

@@ -1,0 +1,60 @@
+"""A replica that stops first moves only if it can start again, whatever ties its sidecar."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.tables import Task
+from orb.ids import Millis
+from orb.lifecycle import Availability
+from orb.spec import RestartCondition, RestartPolicy
+from orb.work import Report
+from tests.factories import a_service_spec, joining
+from tests.reconcilers.settling import failed
+from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_mixed_runtimes import STOPS_FIRST, on
+
+WEB = a_service_spec(replicas=1, update=STOPS_FIRST)
+PINNED = joining(replicas=1, placement=on("n1"))
+ONE_ATTEMPT = RestartPolicy(attempts_max=1)
+
+
+def running(cluster: Real) -> list[str]:
+    return [task.removesuffix(" RUNNING") for task in cluster.living() if task.endswith("RUNNING")]
+
+
+def with_crashed_sidecar(policy: RestartPolicy) -> Real:
+    def behaviour(task: Task) -> Report | None:
+        return failed(task) if task.replica.service == "side" else None
+
+    cluster = Real(nodes=2)
+    cluster.apply_app(WEB, replace(PINNED, restart=policy))
+    cluster.run(10)
+    cluster.behaviour = behaviour
+    cluster.run(30)
+    return cluster
+
+
+@pytest.mark.parametrize("condition", list(RestartCondition))
+def test_a_drain_moves_a_replica_whose_sidecar_has_no_attempt_left(
+    condition: RestartCondition,
+) -> None:
+    cluster = with_crashed_sidecar(replace(ONE_ATTEMPT, condition=condition))
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(30)
+    assert cluster.living() == ["web/1@n2 r1 RUNNING"]
+
+
+def test_a_release_moves_a_replica_whose_sidecar_has_no_attempt_left() -> None:
+    cluster = with_crashed_sidecar(ONE_ATTEMPT)
+    moved = a_service_spec(replicas=1, update=STOPS_FIRST, placement=on("n2"))
+    cluster.apply_app(moved, replace(PINNED, restart=ONE_ATTEMPT))
+    cluster.run(30)
+    assert cluster.living() == ["web/1@n2 r2 RUNNING"]
+
+
+def test_a_drain_keeps_a_replica_whose_sidecar_returns_after_its_window() -> None:
+    cluster = with_crashed_sidecar(replace(ONE_ATTEMPT, window_ms=Millis(600_000)))
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(30)
+    assert running(cluster) == ["web/1@n1 r1"]
