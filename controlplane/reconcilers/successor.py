@@ -20,6 +20,7 @@ from controlplane.reconcilers.named_data import (
 )
 from controlplane.reconcilers.recovery_wait import why_recovery_holds
 from controlplane.reconcilers.replica_tasks import Place, place_of
+from controlplane.reconcilers.sidecar_versions import could_follow
 from controlplane.reconcilers.split_data import (
     why_data_is_apart,
     why_it_cannot_join,
@@ -251,13 +252,13 @@ class Successor:
         return volume and f"{node.name} runs processes, and has no folder for the volume {volume}"
 
     def why_no_sidecar_follows(self, node: Node) -> str:
-        """Which sidecar could not come along in any version; empty if all could. The scheduler
-        separates a task from those that have served only at its home."""
+        """Which sidecar could not come along; empty if all could. The scheduler separates a
+        task from those that have served only at its home."""
         state = self.survey.state
+        is_update = any(task.revision != self.revision for task in self.place.wanted)
         for task, _ in () if self.only_node else self.followers:
-            specs = (state.spec_of(task), state.services[task.replica.owner].spec.task)
             moves = task.node != node.name and has_served(state, task.replica)
-            if moves and not any(self.survey.could_run(spec, node) for spec in specs):
+            if moves and not could_follow(self.survey, task, node, is_update=is_update):
                 return f"{node.name} does not suit {task.replica.name}, which joins it"
         return ""
 

@@ -8,6 +8,7 @@ from typing import Final
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.replica_tasks import Place, place_of, stopped, stops_first
 from controlplane.reconcilers.returning import is_withdrawn
+from controlplane.reconcilers.sidecar_versions import keeping_leaders_down
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.sweep import PROVE_MS
@@ -204,9 +205,11 @@ def _copies_of_unready(
 
 
 def _outdated(survey: Survey, place: Place) -> Iterator[Task]:
-    """Tasks of older revisions without a node, created before the release; and overtaken ones."""
+    """Tasks of older revisions without a node, created before the release or in the way of the
+    service that they join; and overtaken ones."""
     service, stays = place.service, survey.retained_revision(place.service) is not None
-    has_newest, late = place.count(service.revision), _overtaken(survey, place)
+    has_newest = place.count(service.revision)
+    late = [*_overtaken(survey, place), *keeping_leaders_down(survey, place)]
     for task in place.wanted:
         is_waiting = has_newest and task.node is None and task.revision != service.revision
         if task in late or (is_waiting and (_is_older(place, task) or not stays)):

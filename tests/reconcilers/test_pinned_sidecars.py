@@ -7,7 +7,7 @@ import pytest
 from controlplane.state.tables import Task
 from orb.ids import Millis
 from orb.lifecycle import Availability
-from orb.spec import RestartCondition, RestartPolicy
+from orb.spec import Condition, Dependency, Mode, RestartCondition, RestartPolicy
 from orb.work import Report
 from tests.factories import a_service_spec, joining
 from tests.reconcilers.settling import failed
@@ -16,6 +16,7 @@ from tests.reconcilers.test_mixed_runtimes import STOPS_FIRST, on
 
 WEB = a_service_spec(replicas=1, update=STOPS_FIRST)
 PINNED = joining(replicas=1, placement=on("n1"))
+FREE = joining(replicas=1)
 ONE_ATTEMPT = RestartPolicy(attempts_max=1)
 
 
@@ -58,3 +59,36 @@ def test_a_drain_keeps_a_replica_whose_sidecar_returns_after_its_window() -> Non
     cluster.set_availability("n1", Availability.DRAINING)
     cluster.run(30)
     assert running(cluster) == ["web/1@n1 r1"]
+
+
+def with_pinned_sidecar() -> Real:
+    cluster = Real(nodes=2)
+    cluster.apply_app(WEB, PINNED)
+    cluster.run(10)
+    return cluster
+
+
+def test_a_drain_right_after_a_release_that_frees_the_sidecar_moves_both() -> None:
+    cluster = with_pinned_sidecar()
+    cluster.apply_app(WEB, FREE)
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(30)
+    assert cluster.living() == ["side/1@n2 r2 RUNNING", "web/1@n2 r1 RUNNING"]
+
+
+def test_a_drain_keeps_a_replica_while_the_release_that_frees_its_sidecar_waits() -> None:
+    cluster = with_pinned_sidecar()
+    job = a_service_spec("job", replicas=1, mode=Mode.REPLICATED_JOB, placement=on("n2"))
+    after_job = Dependency(service="job", condition=Condition.COMPLETED)
+    cluster.apply_app(WEB, replace(FREE, depends_on=(after_job,)), job)
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(30)
+    assert running(cluster) == ["job/1@n2 r2", "side/1@n1 r1", "web/1@n1 r1"]
+
+
+def test_a_release_moves_both_although_the_update_of_the_sidecar_waits_for_its_service() -> None:
+    cluster = with_pinned_sidecar()
+    moved = a_service_spec(replicas=1, update=STOPS_FIRST, placement=on("n2"))
+    cluster.apply_app(moved, replace(FREE, depends_on=(Dependency(service="web"),)))
+    cluster.run(60)
+    assert cluster.living() == ["side/1@n2 r2 RUNNING", "web/1@n2 r2 RUNNING"]
