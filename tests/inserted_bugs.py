@@ -142,8 +142,8 @@ BUGS = (
     Bug(
         "work-again-after-a-drain",
         "controlplane/reconcilers/reap.py",
-        " or (spec.is_global and _records_completed_work(survey, place))",
-        "",
+        "spec.is_global and _records_completed_work(survey, place)",
+        "False",
         MIXED,
     ),
     Bug(
