@@ -7,16 +7,17 @@ engine would create an empty volume of that name.
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from controlplane.scheduler.data_nodes import data_node, home_of_group
+from controlplane.scheduler.data_nodes import data_node, home_of_group, node_of_sharers
 from controlplane.state import colocation, last_uses
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import OTHER_APPS_RULES, named_data
 from controlplane.state.left_data import creates_named_volume
 from controlplane.state.other_apps import OtherApps
 from controlplane.state.suitability import Suitability
-from controlplane.state.tables import Service, State
-from orb.ids import NodeName, ReplicaKey, ServiceKey
+from controlplane.state.tables import Service, State, Task
+from orb.ids import NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired
+from orb.spec import TaskSpec
 
 
 class NamedHomes:
@@ -26,6 +27,8 @@ class NamedHomes:
         self._state, self._suitability = state, suitability
         self.other_apps = OtherApps(state, suitability)
         self._of_service: dict[ServiceKey, Mapping[int, NodeName]] = {}
+        self.led: set[TaskId] = set()
+        """The waiting tasks that `of_waiting_task` has led to the node of another app."""
 
     def by_home(
         self, service: Service, revision: int, numbers: Sequence[int]
@@ -54,6 +57,22 @@ class NamedHomes:
         (home,) = self.by_home(service, service.revision, (key.number,))
         return home
 
+    def of_waiting_task(self, task: Task) -> NodeName | None:
+        """The home of a task without one, if another app has got data for it since it was created,
+        or is about to. The data of its own group comes first: the task waits there if a volume
+        would be empty."""
+        state, key, spec = self._state, task.replica, self._state.spec_of(task)
+        if not spec.local_volumes or task.revision != state.services[key.owner].revision:
+            return None
+        node = self.of_next_task(key) or self.other_apps.node_of_first_start(task)
+        if node is None or not self._sharers_follow(key, spec, node):
+            return None
+        own = home_of_group(state, key) or node_of_sharers(state, key)
+        if own is None:
+            self.led.add(task.id)
+            return node
+        return own if any(self.other_apps.missing_at(key, spec, own)) else None
+
     def of_sidecars(self, key: ReplicaKey) -> tuple[ReplicaKey, NodeName] | None:
         """The first of its sidecars that will get a home, with that node."""
         state = self._state
@@ -74,6 +93,19 @@ class NamedHomes:
                 if home is not None:
                     return home
         return None
+
+    def _sharers_follow(self, key: ReplicaKey, spec: TaskSpec, node: NodeName) -> bool:
+        """Whether the replica takes its sharers to the node. One with a lower number decides
+        itself. An `external` volume may be on each node: it only leads those that all have it."""
+        state, sharers = self._state, colocation.sharing(self._state, key)
+        if any(one.number < key.number for one in sharers):
+            return False
+        services = dict.fromkeys(one.owner for one in sharers)
+        external = set() if creates_named_volume(spec) else {*named_data(spec, 1)}
+        return all(
+            self._suitability.suits(other.placement, node) and external <= {*named_data(other, 1)}
+            for other in (state.services[one].spec.task for one in services)
+        )
 
     def _has_other_volumes(self, service: Service, revision: int) -> bool:
         old = self._state.specs[service.key, revision]

@@ -4,7 +4,7 @@ Once a task runs, homes and `last_uses` have the node of its volumes. This cover
 from the pass that gives the task its node. Every unit is checked here just before it is placed.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from controlplane.scheduler.data_nodes import counterparts, has_its_data
@@ -12,6 +12,7 @@ from controlplane.scheduler.placement_request import PlacementRequest
 from controlplane.scheduler.waiting_joiners import display_name
 from controlplane.state import colocation, last_uses
 from controlplane.state.last_uses import Data
+from controlplane.state.other_apps import created_data
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName, ReplicaKey, TaskId
 from orb.lifecycle import TaskState
@@ -26,6 +27,28 @@ class NewVolumes:
     """Those of the tasks that this pass has placed."""
     _with_data: set[ReplicaKey] = field(default_factory=set)
     """The replicas with any local data that this pass has placed."""
+    _named: dict[str, ReplicaKey] = field(default_factory=dict)
+    """The volumes with the same name in all apps, of the tasks that this pass has placed."""
+    _compared: dict[PlacementRequest, int] = field(default_factory=dict)
+    """How many of those there were at the last turn of a group; each task may get a turn."""
+
+    def note_named(self, tasks: Sequence[TaskId]) -> None:
+        """Record that the tasks have a node."""
+        for task in (self.state.tasks[name] for name in tasks):
+            for data in created_data(self.state, task):
+                self._named.setdefault(data, task.replica)
+
+    def why_other_app_is_first(self, request: PlacementRequest) -> str:
+        """Why the tasks wait for the next pass, which leads them to the node that this one has
+        given to a volume of theirs; empty if they need not."""
+        if request.home is not None or self._compared.get(request, 0) == len(self._named):
+            return ""
+        self._compared[request] = len(self._named)
+        for task in (self.state.tasks[one] for one in request.undecided_tasks):
+            for other in filter(None, map(self._named.get, created_data(self.state, task))):
+                if other.owner.owner != task.replica.owner.owner:
+                    return f"waits for {display_name(other)}, which starts with the same volume"
+        return ""
 
     def note(self, tasks: list[TaskId], node: NodeName) -> None:
         """Record that the tasks go to the node."""

@@ -46,7 +46,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             if len(state.tasks_of_replica[task.replica]) > 1:
                 siblings, returns = _siblings(state, task), affinity.has_served(state, task.replica)
                 copies[task.replica] = copies.get(task.replica, 0) + 1
-            home, stays = _home(state, task, named.other_apps), cordoned_home(state, task.replica)
+            home, stays = _home(state, task, named), cordoned_home(state, task.replica)
             gives_way = absent.why_it_waits(task, home) if home else ""
             is_split = why_it_waits(state, task, home, named.other_apps)
             if why := is_split or why_global_waits(state, task) or gives_way:
@@ -88,11 +88,11 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
     return [*found.values(), *(_units(state, demands, named, tied) if tied else ())]
 
 
-def _home(state: State, task: Task, others: OtherApps) -> NodeName | None:
+def _home(state: State, task: Task, named: NamedHomes) -> NodeName | None:
     home = homes.home_of(state, task)
     if home is None and state.used_on:
         home = last_uses.node_of(state, task.replica, state.spec_of(task))
-    home = home or _former_home(state, task, others)
+    home = home or _former_home(state, task, named.other_apps) or named.of_waiting_task(task)
     if home is None and task.avoid:
         return bound_paths.node_to_return_to(state, task)
     return home
@@ -126,10 +126,12 @@ def _units(
     """The units of pending tasks that must be with others; those that are followed come first, and
     those that a release removes last: the others must not wait for them. A replica that is down
     leads its unit, because the first task is the first to be placed alone. Otherwise one with
-    the newest revision does: a rollout replaces the next outdated task only once that one runs."""
+    the newest revision does: a rollout replaces the next outdated task only once that one runs.
+    Then come those that are led to the data of another app: their sharers do not know that node.
+    """
     units = affinity.Units(state, demands, named)
 
-    def order(each: tuple[Task, PlacementRequest]) -> tuple[bool, int, bool, bool, TaskId]:
+    def order(each: tuple[Task, PlacementRequest]) -> tuple[bool, int, bool, bool, bool, TaskId]:
         task, request = each
         key = task.replica
         return (
@@ -137,6 +139,7 @@ def _units(
             affinity.depth(state, key),
             not request.is_down,
             not request.is_down and task.revision != state.services[key.owner].revision,
+            task.id not in named.led,
             task.id,
         )
 

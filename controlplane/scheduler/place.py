@@ -101,6 +101,8 @@ class Pass:
         """Decide about the next tasks of *request*; returns their number."""
         if why := request.blocked or self.new_volumes.why_it_waits(request):
             return self._leave(request, why)
+        if why := self.new_volumes.why_other_app_is_first(request):
+            return self._leave(request, why)
         if count := self._place_beside_returning(request):
             return count
         if request.replica is not None:
@@ -271,6 +273,7 @@ class Pass:
             some = nodes[start : start + TASKS_PER_COMMAND_MAX]
             tasks = request.tasks[request.settled + start : request.settled + start + len(some)]
             self.commands.append(AssignTasks(tasks=tuple(tasks), nodes=tuple(some), why=why))
+            self.new_volumes.note_named(tasks)
         if request.replica is not None:
             self.new_volumes.note(request.undecided_tasks, nodes[0])
         for companion in request.companions:
@@ -279,6 +282,7 @@ class Pass:
             tasks, nodes = request.companion_tasks, nodes[:1] * len(request.companion_tasks)
             why = f"goes where {display_name(request.replica)} goes" if request.replica else ""
             self.commands.append(AssignTasks(tasks=tuple(tasks), nodes=tuple(nodes), why=why))
+            self.new_volumes.note_named(tasks)
 
     def _wait(self, request: PlacementRequest, task: Task) -> str | None:
         """The reason why the task waits for room; None if neither waiting nor preemption helps."""

@@ -23,6 +23,7 @@ class OtherApps:
     def __init__(self, state: State, suitability: Suitability) -> None:
         self._state, self._suitability = state, suitability
         self._users: dict[SpecKey, Sequence[ServiceKey]] = {}
+        self._has_home: dict[tuple[str, int], bool] = {}
 
     def node_with_data(self, version: SpecKey, number: int) -> NodeName | None:
         """The suitable node with most of the replica's volumes: of services that still exist, else
@@ -30,6 +31,8 @@ class OtherApps:
         it from ever getting them. A node where it need not wait for any comes before all,
         unless it has an outdated copy of only some of them."""
         state, task = self._state, self._state.specs[version]
+        if not self._is_anywhere(task, number):
+            return None
         if version not in self._users:
             self._users[version] = self._other_users(version[0], task)
         keys = (ReplicaKey(*user, number) for user in self._users[version])
@@ -50,6 +53,17 @@ class OtherApps:
         nodes = chain([first], good)
         return next((name for name in nodes if not any(self.missing_at(key, task, name))), first)
 
+    def node_of_first_start(self, task: Task) -> NodeName | None:
+        """The suitable node where a task of another app is about to create a volume of *task*. Its
+        replica only gets that home once it starts."""
+        state, key, spec = self._state, task.replica, self._state.spec_of(task)
+        for data in created_data(state, task):
+            for other in self._starting.get(data, ()):
+                is_foreign = other.replica.owner.owner != key.owner.owner
+                if is_foreign and other.node and self._may_run(spec, other.node):
+                    return other.node
+        return None
+
     def missing_at(
         self, key: ReplicaKey, spec: TaskSpec, home: NodeName
     ) -> Iterator[tuple[Mount, NodeName]]:
@@ -65,6 +79,17 @@ class OtherApps:
             node = next((name for name in nodes if self._may_run(spec, name)), None)
             if node is not None and home not in nodes:
                 yield mount, node
+
+    def _is_anywhere(self, task: TaskSpec, number: int) -> bool:
+        """Whether a replica with that number has a home and one of the volumes, or has left one.
+        Many apps may wait with the same volume, and need not compare all others in each pass."""
+        state, volumes = self._state, named_data(task, 1)
+        for data in (one for one in volumes if (one, number) not in self._has_home):
+            keys = (ReplicaKey(*user, number) for _, user in self._by_data.get(data, ()))
+            homes = (state.replicas[key].home for key in keys if key in state.replicas)
+            self._has_home[data, number] = any(homes)
+        is_left = any(data in state.left_on for data in named_data(task, number))
+        return is_left or any(self._has_home[data, number] for data in volumes)
 
     def _is_stale(self, key: ReplicaKey, mounts: Iterable[Mount], node: NodeName) -> bool:
         """Whether one of the volumes was left on the node, and is now used only on others."""
@@ -126,6 +151,18 @@ class OtherApps:
         return sorted((key for key, count in common.items() if count), key=lambda key: -common[key])
 
     @cached_property
+    def _starting(self) -> Mapping[str, Sequence[Task]]:
+        """The placed tasks of replicas without a home, by the volumes that they create."""
+        state = self._state
+        found: dict[str, list[Task]] = {}
+        users = {user: None for each in self._by_data.values() for _, user in each}
+        new = (one for user in users for one in state.replicas_in(user) if one.home is None)
+        for task in (task for replica in new for task in state.tasks_in(replica.key)):
+            for data in created_data(state, task) if task.wanted and task.node else ():
+                found.setdefault(data, []).append(task)
+        return found
+
+    @cached_property
     def _by_data(self) -> Mapping[str, Sequence[tuple[int, ServiceKey]]]:
         """The services with each such volume, with their positions in the state."""
         found: dict[str, list[tuple[int, ServiceKey]]] = {}
@@ -133,6 +170,17 @@ class OtherApps:
             for data in named_data(service.spec.task, 1):
                 found.setdefault(data, []).append((position, service.key))
         return found
+
+
+def created_data(state: State, task: Task) -> list[str]:
+    """The keys of the volumes with such names that the task creates on a node that lacks them. A
+    global service has its own on each."""
+    key, spec = task.replica, state.spec_of(task)
+    if not spec.local_volumes or state.rules < OTHER_APPS_RULES:
+        return []
+    mounts = () if state.services[key.owner].spec.is_global else spec.container.mounts
+    own = (mount for mount in mounts if not (mount.volume and mount.volume.external))
+    return [_key(mount, key.number) for mount in own if mount.is_local and mount.own_name]
 
 
 def _key(mount: Mount, number: int) -> str:
