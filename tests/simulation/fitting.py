@@ -34,7 +34,10 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
         return True
     if most and len(state.replicas_in(service.key)) > most * _nodes_of_shared_data(state, service):
         return True
-    if home is None and _gets_data_on_unfit_node(state, service, task):
+    if home is None and (
+        _gets_data_on_unfit_node(state, service, task)
+        or _has_no_node_with_its_sharers(state, task.replica)
+    ):
         return True
     shared = set() if home else _homes_of_sharers(state, task.replica)
     return not any(
@@ -51,12 +54,13 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
 def _gets_data_on_unfit_node(state: State, service: Service, task: Task) -> bool:
     """Whether the successor gets a volume with an explicit name that the replica of another app
     with the same number has had at its home, which suits the successor but does not answer or
-    has no room."""
+    has no room or place for it."""
     new = _explicit_names(service.spec.task) - _explicit_names(state.spec_of(task))
     return bool(new) and any(
         (
             node.status is not NodeStatus.READY
             or not _has_room(state, service.spec.task, task.replica, node)
+            or not has_place(state, service.spec.task, task, node, task.replica)
         )
         and Suitability(state.nodes).suits(service.spec.task.placement, node.name)
         for other in state.replicas.values()
@@ -64,6 +68,50 @@ def _gets_data_on_unfit_node(state: State, service: Service, task: Task) -> bool
         if other.home is not None and (node := state.nodes.get(other.home)) is not None
         if new & _names_had_on(state, other.key, node)
     )
+
+
+def _has_no_node_with_its_sharers(state: State, key: ReplicaKey) -> bool:
+    """Whether no node takes the successor together with the sharers that are due with it: one of
+    them waits, and its service allows fewer on a node; or one gets a copy of the volume at its
+    home, while an updated one has another copy on a second node."""
+    sharers = [one for one in colocation.sharing(state, key) if one in state.replicas]
+    tasks = [task for one in sharers for task in state.tasks_in(one) if task.wanted]
+    volumes = {*state.services[key.owner].spec.task.local_volumes}
+
+    def has_it(task: Task) -> bool:
+        is_ours = task.replica.owner.owner == key.owner.owner
+        return is_ours and not volumes.isdisjoint(state.spec_of(task).local_volumes)
+
+    new = (one for one in tasks if one.revision == state.services[one.replica.owner].revision)
+    used = {one.node for one in new if one.node and has_it(one)}
+    for task in tasks:
+        service, home = state.services[task.replica.owner], state.replicas[task.replica].home
+        most = service.spec.task.placement.max_replicas_per_node
+        if task.node is None and 0 < most < sum(one.owner == service.key for one in sharers):
+            return True
+        is_due = task.revision != service.revision and service.is_open
+        if is_due and home and used and home not in used and any(map(has_it, state.tasks_at(home))):
+            return True
+    return False
+
+
+def nodes_with_its_data(state: State, key: ReplicaKey) -> set[NodeName]:
+    """Where a replica without a home finds data: it has left a volume there before it was deleted,
+    or it waits for a node, and another app has had a volume with its explicit name there."""
+    spec, suitability = state.services[key.owner].spec.task, Suitability(state.nodes)
+    if key not in state.replicas:
+        data = {f"{key.environment}.{key.app}.{one}/{key.number}" for one in spec.local_volumes}
+        return {node.name for node in state.nodes.values() if data.intersection(node.left)}
+    waits = any(task.wanted and task.node is None for task in state.tasks_in(key))
+    names = _explicit_names(spec) if waits and state.rules >= homes.OTHER_APPS_RULES else set()
+    return {
+        node.name
+        for other in (state.replicas.values() if names else ())
+        if other.key.owner.owner != key.owner.owner and other.key.number == key.number
+        if other.home is not None and (node := state.nodes.get(other.home)) is not None
+        if names & _names_had_on(state, other.key, node)
+        if suitability.suits(spec.placement, node.name)
+    }
 
 
 def _names_had_on(state: State, key: ReplicaKey, node: Node) -> set[str]:

@@ -26,7 +26,7 @@ from orb.resources import Resources
 from orb.spec import MountKind, PublishMode, ServiceSpec, TaskSpec
 from tests.simulation.agents import Agent
 from tests.simulation.features import ENDING, WORKING, kind_of, may_end
-from tests.simulation.fitting import fits_nowhere
+from tests.simulation.fitting import fits_nowhere, nodes_with_its_data
 from tests.simulation.machines import Container
 
 Possible = Callable[[State, Task, Iterable[NodeName]], Iterable[NodeName]]
@@ -276,7 +276,8 @@ def may_go(state: State, task: Task, node: Node) -> bool:
         service, replica = state.services[key.owner], state.replicas.get(key)
         home = None if replica is None or not service.is_stateful else replica.home
         suits = suitability.suits(service.spec.task.placement, node.name)
-        if home not in {None, node.name} or not suits:
+        at = {home} if home else nodes_with_its_data(state, key)
+        if (at and node.name not in at) or not suits:
             return False
         needed += service.spec.task.reservations
     is_too_much = _exceed_the_most(state, node, (task.replica, *members))

@@ -1,0 +1,99 @@
+"""The checks excuse a task that stays only while its obstacle exists."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.reconcilers import decide
+from controlplane.state.commands import DeleteApp
+from controlplane.state.rules import FIRST_RELEASE
+from controlplane.state.tables import State, Task
+from controlplane.state.view import View
+from orb.ids import AppKey
+from orb.spec import Dependency, Placement, Port, PublishMode, ServiceSpec, VolumeSpec
+from tests.reconcilers.test_joiners import SIDE, WEB, Real
+from tests.reconcilers.test_waiting_for_named_volume import FILES, PGDATA, apply, service
+from tests.simulation.fitting import fits_nowhere
+from tests.simulation.placements import may_go
+
+
+def oldest(cluster: Real, replica: str) -> Task:
+    return next(t for t in cluster.state.tasks.values() if t.wanted and t.replica.name == replica)
+
+
+def is_excused(cluster: Real, replica: str) -> bool:
+    task = oldest(cluster, replica)
+    return fits_nowhere(cluster.state, cluster.state.services[task.replica.owner], task)
+
+
+def allowed(cluster: Real, replica: str) -> list[str]:
+    task, state = oldest(cluster, replica), cluster.state
+    return [node.name for node in state.nodes.values() if may_go(state, task, node)]
+
+
+def with_port(spec: ServiceSpec, number: int) -> ServiceSpec:
+    port = Port(target=80, published=number, mode=PublishMode.HOST)
+    return replace(spec, task=replace(spec.task, ports=(port,)))
+
+
+@pytest.mark.parametrize(("port", "expected"), [(81, True), (82, False)])
+def test_a_taken_port_on_the_node_with_the_volume_of_another_app(
+    port: int, *, expected: bool
+) -> None:
+    cluster = Real()
+    apply(cluster, "blog", with_port(service("store", PGDATA, where="==n2"), 81))
+    apply(cluster, "shop", service("db"))
+    cluster.run(10)
+    apply(cluster, "shop", with_port(service("db", PGDATA), port))
+    assert is_excused(cluster, "db/1") is expected
+
+
+@pytest.mark.parametrize(("most", "expected"), [(1, True), (2, False)])
+def test_sharers_of_which_too_few_may_be_on_one_node(most: int, *, expected: bool) -> None:
+    waits = service("a", FILES, cpus=100)
+    task = replace(waits.task, placement=Placement(max_replicas_per_node=most))
+    cluster, both = Real(), replace(waits, replicas=2, task=task)
+    apply(cluster, "shop", both, service("db"))
+    cluster.run(10)
+    apply(cluster, "shop", both, service("db", FILES))
+    assert is_excused(cluster, "db/1") is expected
+
+
+@pytest.mark.parametrize(
+    ("node", "copies", "expected"), [("n2", 2, True), ("n2", 1, False), ("n1", 2, False)]
+)
+def test_sharers_with_copies_on_two_nodes(node: str, copies: int, *, expected: bool) -> None:
+    """Later rules give the replica a home with its release."""
+    cluster, own = Real(nodes=2, state=State(rules=FIRST_RELEASE)), VolumeSpec(name="own")
+    first = replace(service("a", FILES), replicas=copies)
+    second = replace(service("b", own), replicas=copies)
+    third = replace(service("c"), replicas=copies)
+    apply(cluster, "shop", first, service("b", own, where=f"=={node}"), third)
+    cluster.run(10)
+    apply(cluster, "shop", first, second, third)
+    cluster.run(30)
+    new = (replace(one, replicas=copies) for one in (service("b", own, FILES), service("c", FILES)))
+    apply(cluster, "shop", first, *new)
+    cluster.apply_all(decide(View(state=cluster.state, heard=cluster.heard), cluster.now))
+    assert is_excused(cluster, "c/1") is expected
+    cluster.run(60)
+    assert (oldest(cluster, "c/1").revision == 1) is expected
+
+
+@pytest.mark.parametrize(("key", "expected"), [("files", ["n2"]), ("new", ["n1", "n2", "n3"])])
+def test_the_data_that_a_deleted_sidecar_has_left(key: str, expected: list[str]) -> None:
+    def sidecar(volume: VolumeSpec) -> ServiceSpec:
+        mounts = service("side", volume).task.container.mounts
+        task = replace(SIDE.task, container=replace(SIDE.task.container, mounts=mounts))
+        return replace(SIDE, replicas=1, task=task)
+
+    cluster = Real()
+    apply(cluster, "shop", service(WEB.name, where="==n2"), sidecar(FILES))
+    cluster.run(10)
+    cluster.do(DeleteApp(app=AppKey("default", "shop")))
+    cluster.run(10)
+    cluster.deaf = ["n1", "n2", "n3"]
+    waits = replace(sidecar(VolumeSpec(name=key)), depends_on=(Dependency(service=WEB.name),))
+    apply(cluster, "shop", service(WEB.name), waits)
+    cluster.run(1)
+    assert allowed(cluster, f"{WEB.name}/1") == expected
