@@ -15,10 +15,10 @@ from controlplane.state.last_tasks import (
     by_end,
     ended_by_itself,
     has_completed_work,
+    has_succeeded,
     is_final,
+    runs_once,
 )
-from controlplane.state.last_tasks import has_succeeded as has_succeeded  # noqa: PLC0414
-from controlplane.state.last_tasks import runs_once as runs_once  # noqa: PLC0414
 from controlplane.state.records import Cause
 from controlplane.state.tables import Replica, Service, State, Task
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId

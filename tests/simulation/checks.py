@@ -8,10 +8,10 @@ from itertools import islice
 from typing import Final
 
 from controlplane.reconcilers.reap import READABLE_AT_ZERO_MAX
-from controlplane.reconcilers.replica_tasks import runs_once
 from controlplane.state import invariants
 from controlplane.state.commands import AssignTasks, Single
 from controlplane.state.former_revisions import earlier_spec, is_outgoing
+from controlplane.state.last_tasks import runs_once
 from controlplane.state.shares import is_in_steps
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State, Task

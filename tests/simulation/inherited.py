@@ -1,8 +1,8 @@
 """Checks that a service which takes over a volume starts where its data is."""
 
-from controlplane.reconcilers.replica_tasks import has_succeeded
 from controlplane.state import colocation
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State, Task
 from orb.ids import NodeName, ServiceKey, TaskId

@@ -8,7 +8,6 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 
-from controlplane.reconcilers.replica_tasks import runs_once
 from controlplane.scheduler.affinity import has_served
 from controlplane.scheduler.gains import is_moving
 from controlplane.scheduler.placement_request import Demands
@@ -17,6 +16,7 @@ from controlplane.scheduler.spread import Crowd, Spread, Where, spread_over, whe
 from controlplane.state import colocation
 from controlplane.state.finishing import may_still_finish
 from controlplane.state.former_revisions import data_of, is_outgoing, own_name
+from controlplane.state.last_tasks import runs_once
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
 from orb.colocation import joined_by
