@@ -142,7 +142,7 @@ class Survey(TaskSurvey):
 
     @cached_property
     def _with_images(self) -> GlobalsWithImages:
-        return GlobalsWithImages(self.state)
+        return GlobalsWithImages(self.state, self.suitability)
 
     @cached_property
     def silent(self) -> Mapping[NodeName, None]:

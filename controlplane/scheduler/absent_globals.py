@@ -13,17 +13,17 @@ from controlplane.scheduler.amounts import listed
 from controlplane.scheduler.candidates import Candidates
 from controlplane.scheduler.filters import meets_placement
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
-from controlplane.scheduler.process_nodes import GlobalsWithImages
+from controlplane.scheduler.process_nodes import GlobalsWithImages, last_good
 from controlplane.scheduler.room import Room
 from controlplane.state import colocation
 from controlplane.state.cordons import keeps_data_users
-from controlplane.state.former_revisions import is_outgoing, last_done
+from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.last_tasks import gets_no_next_task
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
 from orb.ids import NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import Desired
 from orb.resources import Resources
-from orb.spec import ServiceSpec
 
 
 @dataclass
@@ -65,7 +65,7 @@ class AbsentGlobals:
         service = state.services.get(key.owner)
         if service is None or service.spec.is_global or not self._globals:
             return False
-        return not has_served(state, key) and _last_good(state, key.owner) is None
+        return not has_served(state, key) and last_good(state, key.owner) is None
 
     @cached_property
     def _globals(self) -> list[tuple[Service, Resources]]:
@@ -74,7 +74,7 @@ class AbsentGlobals:
         for key, service in self.state.services.items():
             if not service.spec.is_global or service.spec.is_job or is_outgoing(self.state, key):
                 continue
-            good = _last_good(self.state, key)
+            good = last_good(self.state, key)
             if good is not None and good.is_global:
                 old, new = good.task.reservations, service.spec.task.reservations
                 found.append((service, new if new.fits(old) else old))
@@ -82,7 +82,7 @@ class AbsentGlobals:
 
     @cached_property
     def _with_images(self) -> GlobalsWithImages:
-        return GlobalsWithImages(self.state)
+        return GlobalsWithImages(self.state, Suitability(self.state.nodes))
 
     def _absent_from(self, node: Node) -> Iterator[tuple[ServiceKey, Resources]]:
         there = {task.replica.owner: None for task in self.state.tasks_at(node.name) if task.wanted}
@@ -129,11 +129,3 @@ def _alone(node: Node) -> Room:
     state, candidates = State(nodes={node.name: node}), Candidates()
     candidates.refresh(state)
     return Room(state, candidates, Demands())
-
-
-def _last_good(state: State, key: ServiceKey) -> ServiceSpec | None:
-    """The service in the newest release of its app that was done."""
-    app = state.apps.get(key.owner)
-    good = None if app is None else last_done(state, app.key, app.release + 1)
-    specs = () if good is None else good.spec.services
-    return next((one for one in specs if one.name == key.service), None)

@@ -4,9 +4,13 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.scheduler.process_nodes import lacks_engine
+from controlplane.state.tables import Task
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import Mode, Placement, ServiceSpec, UpdateConfig, UpdateOrder
+from orb.work import Report
 from tests.factories import a_service_spec, joining, some_resources
+from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_process_volumes import runs_processes
 from tests.scheduler.test_explain import why_pending
@@ -70,6 +74,39 @@ def test_without_any_engine_a_global_service_gets_tasks_that_can_say_why_they_fa
     cluster.apply_app(a_service_spec(mode=Mode.GLOBAL))
     cluster.run(10)
     assert [task.node for task in cluster.state.tasks.values()] == ["n1"]
+
+
+def refuses_images(cluster: Real) -> None:
+    def behaviour(task: Task) -> Report | None:
+        node = cluster.state.nodes[task.node]
+        return failed(task, "no image") if lacks_engine(node, cluster.state.spec_of(task)) else None
+
+    cluster.behaviour = behaviour
+
+
+@pytest.mark.parametrize("update", [UpdateConfig(), STOPS_FIRST])
+@pytest.mark.parametrize("constraints", [(), ("node.name==n2",)])
+def test_a_global_service_that_loses_its_command_is_rolled_back(update, constraints) -> None:
+    spec = a_service_spec(mode=Mode.GLOBAL, update=update)
+    spec = replace(spec, task=replace(spec.task, placement=Placement(constraints=constraints)))
+    cluster = mixed(with_command(spec))
+    before = cluster.living()
+    refuses_images(cluster)
+    cluster.apply_app(spec)
+    cluster.run(800, 4_000)
+    assert (cluster.living(), cluster.release()[:2]) == (before, (3, ReleaseStatus.DONE))
+
+
+def test_a_global_service_that_no_engine_suits_fails_and_says_why() -> None:
+    spec = a_service_spec(mode=Mode.GLOBAL)
+    only_processes = Placement(constraints=("node.name==n2",))
+    cluster = Real(nodes=2)
+    runs_processes(cluster, "n2")
+    refuses_images(cluster)
+    cluster.apply_app(replace(spec, task=replace(spec.task, placement=only_processes)))
+    cluster.run(60, 2_000)
+    why = "web/1 failed 3 times, last on n2: no image"
+    assert cluster.release() == (1, ReleaseStatus.FAILED, why)
 
 
 def test_a_drain_keeps_a_replica_that_stops_first_on_the_last_engine() -> None:
