@@ -52,6 +52,7 @@ def cluster_tables(look: Look, totals: Mapping[SpecKey, Total]) -> Iterator[Tabl
     yield Table(["node"], _NODE, _nodes(look))
     yield Table(["node"], _PROXY, _proxies(look))
     yield Table(SERVICE, _SERVICE, _services(look))
+    yield Table(SERVICE, _LAG, _lags(look))
     yield Table(["environment", "app"], _APP, _apps(look))
     yield Table(["node", "path"], _DISK, _disks(look))
     tasks = Counter(task.state for task in list(state.tasks.values()))
@@ -177,6 +178,17 @@ def _services(look: Look) -> Iterator[Row | None]:
                     yield None
                 else:
                     yield key, [count.desired, count.running, count.ready, is_global]
+
+
+_LAG: Final = (
+    Family("orb_service_lag_unknown", "1: it autoscales by `lag`, and the measurements fail."),
+)
+
+
+def _lags(look: Look) -> Iterator[Row]:
+    for key, service in list(look.state.services.items()):
+        if service.spec.autoscale is not None and service.spec.autoscale.lag is not None:
+            yield key, [int(key in look.unknown_lags)]
 
 
 _APP: Final = (

@@ -116,6 +116,15 @@ groups:
           summary: "{{ $labels.app }}.{{ $labels.service }} in {{ $labels.environment }} fails more than 5 % of its requests"
           description: See `orbctl -e {{ $labels.environment }} logs {{ $labels.app }}.{{ $labels.service }}`. Errors of revision 0 mean that no replica was ready or accepted connections.
 
+      - alert: OrbServiceLagUnknown
+        expr: max by (environment, app, service) (orb_service_lag_unknown) == 1
+        for: 5m
+        keep_firing_for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The lag of {{ $labels.app }}.{{ $labels.service }} in {{ $labels.environment }} cannot be measured"
+          description: Autoscaling does not follow the queue. See `orbctl -e {{ $labels.environment }} describe {{ $labels.app }}.{{ $labels.service }}`.
+
       - alert: OrbReleaseFailed
         expr: max by (environment, app) (orb_app_release_failed) == 1
         for: 1m

@@ -79,6 +79,20 @@ tests:
         eval_time: 12m
         exp_alerts: *web_fails
 
+  # The lag of `mail` is unknown for good, that of `web` only for three minutes.
+  - interval: 1m
+    input_series:
+      - { series: 'orb_service_lag_unknown{environment="prod",app="shop",service="mail"}', values: "1x10" }
+      - { series: 'orb_service_lag_unknown{environment="prod",app="shop",service="web"}', values: "0x3 1x2 0x3" }
+    alert_rule_test:
+      - alertname: OrbServiceLagUnknown
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: warning, environment: prod, app: shop, service: mail }
+            exp_annotations:
+              summary: The lag of shop.mail in prod cannot be measured
+              description: Autoscaling does not follow the queue. See `orbctl -e prod describe shop.mail`.
+
   # s3 hangs or is cut off: only the leader notices. s2 keeps its connection, and s3 hears itself.
   - interval: 1m
     input_series:

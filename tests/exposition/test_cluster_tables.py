@@ -7,12 +7,13 @@ import pytest
 from controlplane.api.traffic import Proxies
 from controlplane.exposition.cluster_tables import cluster_tables
 from controlplane.state.tables import State
+from orb.autoscale import Autoscale, Lag
 from orb.ids import NodeName, ServiceKey
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.routes import Trouble
 from orb.spec import Mode, Port
 from tests.api.looks import a_look
-from tests.factories import a_node, a_service_spec, a_state_with, a_task_spec
+from tests.factories import a_node, a_service_key, a_service_spec, a_state_with, a_task_spec
 from tests.reconcilers.settling import Toy
 
 
@@ -96,6 +97,16 @@ def test_a_global_service_without_a_node_differs_from_one_that_is_scaled_to_zero
 
     assert values(toy.state, "orb_service_desired_replicas") == [0, 0]
     assert values(toy.state, "orb_service_global") == [1, 0]
+
+
+def test_each_service_with_a_lag_says_whether_it_can_be_measured() -> None:
+    toy, by_lag = Toy(), Autoscale(least=1, most=5, lag=Lag(command=("count",), target=10))
+    workers = [replace(a_service_spec(name), autoscale=by_lag) for name in ("mail", "print")]
+    toy.apply_app(a_service_spec(), *workers)
+    mail, other = (a_service_key(one.name) for one in workers)
+    tables = cluster_tables(replace(a_look(toy.state), unknown_lags={mail: "exit code 1"}), {})
+    (table,) = (one for one in tables if one.families[0].name == "orb_service_lag_unknown")
+    assert list(table.rows) == [(mail, [1]), (other, [0])]
 
 
 def test_a_cluster_that_has_lost_its_data_reports_the_nodes_that_refuse_it() -> None:
