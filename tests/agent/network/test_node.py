@@ -60,7 +60,7 @@ class Bench:
                 addresses=lambda: self.addresses,
                 wake=self._wake,
                 kernel=self.kernel,
-                servers=ServerPorts([Address("192.0.2.77", 8080)]),
+                servers=ServerPorts([Address("192.0.2.77", 7400)], config=__file__),
                 log_socket=self.log_socket,
             )
         )
@@ -187,13 +187,15 @@ def test_a_new_session_is_told_everything_again() -> None:
 def test_the_port_of_a_server_stays_free_while_it_does_not_run() -> None:
     async def story(bench: Bench) -> None:
         bench.addresses = ("192.0.2.77", "127.0.0.1")
-        await bench.take(7, 1)
-        why = f"its port 8080 does not answer on this node: {WHY}"
+        route = a_route("web", a_target(1), listens=[Listen(target=80, published=7400)])
+        bench.network.take(a_message(7, route))
+        await asyncio.sleep(0.01)
+        why = f"its port 7400 does not answer on this node: {WHY}"
         trouble = Trouble(service=ServiceKey("default", "shop", "web"), message=why)
         assert bench.network.news() == Seen(version=7, settled=7, troubles=(trouble,))
         assert bench.proxy.layout is not None
         binds = [place for one in bench.proxy.layout.frontends for place in one.binds]
-        assert [place for place in binds if place.port == 8080] == [Place("127.0.0.1", 8080)]
+        assert [place for place in binds if place.port == 7400] == [Place("127.0.0.1", 7400)]
 
     with_bench(story)
 
