@@ -27,6 +27,11 @@ CARDS_MAX: Final = 512
 """Interfaces that are examined."""
 HOLDERS_MAX: Final = 5
 """Ports whose owners are looked up in one call: each takes 40 ms."""
+_ENGINE: Final = ("dockerd", "docker-proxy")
+_FOR_A_CONTAINER: Final = (
+    "; `docker ps` there shows the container. If the engine chose the port for it, "
+    "`orbctl restart` its service; else publish another port"
+)
 _LISTENS: Final = {"tcp": "0A", "udp": "07"}
 """The states of sockets that listen, in the kernel's tables."""
 _ALL: Final = ("0.0.0.0", "::")  # noqa: S104 - compared, nothing is bound
@@ -151,7 +156,7 @@ class Holder(NamedTuple):
     process: int
 
     def __str__(self) -> str:
-        return f"{self.name} ({self.process})"
+        return f"{self.name} ({self.process}){_FOR_A_CONTAINER if self.name in _ENGINE else ''}"
 
 
 class Holders:

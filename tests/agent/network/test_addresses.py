@@ -72,3 +72,11 @@ def test_each_address_of_a_port_has_its_own_holder(kind: socket.SocketKind) -> N
             found = Holders("tcp" if is_tcp else "udp").of(places)
 
     assert found == {places[0]: Holder("cat", other.pid)}
+
+
+@pytest.mark.parametrize("name", ["dockerd", "docker-proxy"])
+def test_a_port_that_the_engine_holds_comes_with_a_remedy(name: str) -> None:
+    assert str(Holder(name, 7)) == (
+        f"{name} (7); `docker ps` there shows the container. If the engine chose the port for it, "
+        "`orbctl restart` its service; else publish another port"
+    )
