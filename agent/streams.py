@@ -85,7 +85,7 @@ class Streams:
         if len(self._open) < STREAMS_MAX:
             work = send_logs(self._runtime, exchange, wanted)
         else:
-            work = _refuse(exchange, pb.LogChunk(error=REFUSAL))
+            work = _refuse(exchange, pb.LogChunk(error=REFUSAL, busy=True))
         self._start(wanted.stream, exchange, work)
 
     def _start_search(self, wanted: pb.StartSearch) -> None:

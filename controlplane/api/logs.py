@@ -35,6 +35,10 @@ class _Refused(Conflict):
     """The agent cannot read the output, permanently or for now."""
 
 
+class _Busy(_Refused):
+    """The node is at its limit of streams."""
+
+
 @dataclass(slots=True)
 class _Reader:
     """The state of reading one task."""
@@ -178,7 +182,7 @@ class LogReader:
             all_refuse = all(isinstance(one.error, _Refused) for one in self._readers.values())
             if runs_on and all_refuse and not reader.last:
                 raise
-            if is_first and runs_on:
+            if is_first and (runs_on or (self._request.follow and isinstance(error, _Busy))):
                 await reader.source.put(self._word(reader.task, error.message))
             return not runs_on
         return not (self._request.follow and await self._runs(reader.task))
@@ -219,7 +223,8 @@ class LogReader:
                     if not is_older and reader.received.is_new((line.stream, line.text), line.time):
                         yield line
                 if chunk.error:
-                    raise _Refused(f"the output of {task.replica.name}: {chunk.error}")
+                    refusal = _Busy if chunk.busy else _Refused
+                    raise refusal(f"the output of {task.replica.name}: {chunk.error}")
 
     def _wish(self, reader: _Reader, *, from_start: bool) -> agent_pb2.StartLogs:
         task = reader.task
@@ -246,9 +251,14 @@ class LogReader:
         )
 
     def _raise_if_incomplete(self) -> None:
-        """Raises if output is missing. Earlier tasks do not count once any line was written."""
+        """Raises if output is missing. Once any line was written, earlier tasks only count if their
+        node was busy: the output of others is often gone."""
         readers = [reader for reader in self._readers.values() if reader.error is not None]
-        errors = [reader.error for reader in readers if not (reader.is_earlier and self._said)]
+        errors = [
+            reader.error
+            for reader in readers
+            if isinstance(reader.error, _Busy) or not (reader.is_earlier and self._said)
+        ]
         if first := next(filter(None, errors), None):
             others = f" (and {len(errors) - 1} more tasks)" if len(errors) > 1 else ""
             first.message += others

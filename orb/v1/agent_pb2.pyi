@@ -467,12 +467,14 @@ class OutputLine(_message.Message):
     def __init__(self, at: _Optional[int] = ..., stream: _Optional[str] = ..., text: _Optional[str] = ..., task: _Optional[int] = ...) -> None: ...
 
 class LogChunk(_message.Message):
-    __slots__ = ("lines", "error")
+    __slots__ = ("lines", "error", "busy")
     LINES_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    BUSY_FIELD_NUMBER: _ClassVar[int]
     lines: _containers.RepeatedCompositeFieldContainer[OutputLine]
     error: str
-    def __init__(self, lines: _Optional[_Iterable[_Union[OutputLine, _Mapping]]] = ..., error: _Optional[str] = ...) -> None: ...
+    busy: bool
+    def __init__(self, lines: _Optional[_Iterable[_Union[OutputLine, _Mapping]]] = ..., error: _Optional[str] = ..., busy: _Optional[bool] = ...) -> None: ...
 
 class SendLogsReply(_message.Message):
     __slots__ = ()

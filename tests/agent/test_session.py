@@ -539,7 +539,7 @@ def test_one_stream_too_many_is_refused_and_the_session_goes_on() -> None:
             start = pb.StartLogs(stream=number, task=1, follow=True)
             bench.link.say(pb.ServerMessage(start_logs=start))
         await asyncio.sleep(1)
-        assert bench.link.log_streams[STREAMS_MAX].sent == [pb.LogChunk(error=REFUSAL)]
+        assert bench.link.log_streams[STREAMS_MAX].sent == [pb.LogChunk(error=REFUSAL, busy=True)]
         assert bench.session.server == "a:1"
 
     with_bench(story)

@@ -156,9 +156,9 @@ def test_another_app_with_a_service_of_the_same_name_does_not_end_it() -> None:
 class Written:
     """Agents whose tasks wrote their own number, twice; some of them refuse."""
 
-    def __init__(self, *tasks: Task, refused: Collection[int] = ()) -> None:
+    def __init__(self, *tasks: Task, refused: Collection[int] = (), busy: bool = False) -> None:
         self.state = a_state_with(a_service(replicas=2), a_node("n1"), a_replica(), *tasks)
-        self._refused = refused
+        self._refused, self._busy = refused, busy
 
     async def look(self, *, stale: bool) -> SimpleNamespace:
         del stale
@@ -169,7 +169,7 @@ class Written:
         del node
         pipe: Pipe[agent_pb2.LogChunk] = Pipe(32)
         if wish.task in self._refused:
-            await pipe.put(agent_pb2.LogChunk(error="too many streams"))
+            await pipe.put(agent_pb2.LogChunk(error="too many streams", busy=self._busy))
         else:
             line = agent_pb2.OutputLine(text=str(wish.task), at=wish.task, stream="stdout")
             await pipe.put(agent_pb2.LogChunk(lines=[line, line]))
@@ -250,6 +250,15 @@ def test_a_task_whose_output_cannot_be_read_does_not_end_the_following_of_others
 
 def test_nobody_misses_the_output_of_earlier_tasks_that_is_gone() -> None:
     assert read(Written(*CRASHED, refused={1, 2})) == (["3", "3"], "")
+
+
+def test_earlier_tasks_that_a_busy_node_refuses_are_not_omitted_silently() -> None:
+    agents = Written(*CRASHED, refused={1}, busy=True)
+    refusal = "the output of web/1: too many streams"
+
+    assert read(agents) == (["2", "2", "3", "3"], refusal)
+    lines = run(followed(agents, 30))
+    assert [(line.task, line.text) for line in lines if line.stream == "orb"] == [("1", refusal)]
 
 
 def test_the_end_of_a_task_stands_before_what_its_successor_wrote_meanwhile() -> None:
