@@ -220,7 +220,7 @@ class Runner:
             self._record.say(f"waiting for {other}, whose network it joins")
             await run_until_set(self._changed, self._tools.clock.sleep(CHECK_AGAIN_MS / 1000))
             return
-        await self._tools.store.disks.check(self._assignment)
+        await self._tools.store.disks.check(self._assignment, self._failures)
         if not await self._write_files():
             return
         self._record.publish(replace(self._report, state=TaskState.STARTING, message=""))

@@ -24,6 +24,9 @@ from orb.work import Assignment
 
 NO_DISKS: Final = frozenset({*IN_MEMORY, "autofs"})
 """File systems that keep no data over a boot."""
+TRIES_BEFORE_MOVE: Final = 5
+"""A task without data of its own waits for this many retries, about 15 s. Then it fails as with a
+missing path, and the servers try other nodes."""
 
 
 class DataDisks:
@@ -33,10 +36,12 @@ class DataDisks:
         self._folder, self._table = folder, table
         self._lookups: Lookups[str] = Lookups()
 
-    async def check(self, assignment: Assignment) -> None:
-        """Remember the disks of a task. Raises RuntimeFailure if it would start without one."""
+    async def check(self, assignment: Assignment, tries: int) -> None:
+        """Remember the disks of a task, whose start has failed *tries* times. Raises RuntimeFailure
+        if it would start without one."""
         if why := await self.note(assignment):
-            raise RuntimeFailure(why, temporary=True)
+            moves = tries >= TRIES_BEFORE_MOVE and not _may_have_data(assignment)
+            raise RuntimeFailure(why, temporary=not moves, path_missing=moves)
 
     async def note(self, assignment: Assignment) -> str:
         """Remember the disks of a task; returns which one it lacks, else an empty text."""
@@ -77,6 +82,16 @@ class DataDisks:
                     "without its data"
                 )
         return ""
+
+
+def _may_have_data(assignment: Assignment) -> bool:
+    """Whether a task has a volume or writes to a bound path. Another node may have an empty folder
+    there."""
+    return any(
+        one.kind is MountKind.VOLUME
+        or (one.kind is MountKind.BIND and not (one.read_only or is_everywhere(one.source)))
+        for one in assignment.spec.container.mounts
+    )
 
 
 def _paths(assignment: Assignment) -> Iterator[tuple[str, bool]]:

@@ -8,7 +8,8 @@ from urllib.parse import quote
 
 import pytest
 
-from agent.runtime.data_disks import DataDisks
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.data_disks import TRIES_BEFORE_MOVE, DataDisks
 from agent.runtime.fake import FakeRuntime
 from agent.store import Kept
 from orb.lifecycle import TaskState
@@ -16,8 +17,8 @@ from orb.spec import Mount, MountKind, VolumeSpec
 from orb.work import Assignment, Report
 from tests.agent.builders import an_assignment
 from tests.agent.test_worker import Bench
-from tests.factories import a_task_spec
-from tests.virtual_time import LoopClock
+from tests.factories import a_task_spec, a_volume
+from tests.virtual_time import LoopClock, run
 
 
 class Machine:
@@ -121,6 +122,43 @@ def test_a_task_starts_once_its_disk_is_there(machine: Machine) -> None:
             return waiting
 
     assert asyncio.run(states()) == [TaskState.PREPARING]
+
+
+def test_a_task_that_only_reads_makes_way_for_one_on_another_node(machine: Machine) -> None:
+    """A file server may be missing on one node only."""
+
+    class Lacking(DataDisks):
+        async def note(self, assignment: Assignment) -> str:
+            return f"no disk for {assignment.task}"
+
+    async def story() -> list[tuple[TaskState, bool, str]]:
+        bench, seen = Bench(), []
+        bench.store.disks = Lacking()
+        path = machine.point / "{{.Task.Slot}}"  # no thread looks at it, so time can be virtual
+        async with bench.working() as worker:
+            worker.take([task(replace(bind(path), read_only=True))])
+            for _ in range(2):
+                await asyncio.sleep(10)
+                last = bench.reporter.last(1)
+                seen.append((last.state, last.path_missing, last.message))
+        return seen
+
+    assert run(story()) == [
+        (TaskState.PREPARING, False, "no disk for 1"),
+        (TaskState.FAILED, True, "no disk for 1"),
+    ]
+
+
+def test_a_task_that_may_have_data_on_the_node_keeps_waiting(machine: Machine) -> None:
+    read = replace(bind(machine.point), read_only=True)
+
+    def waits(other: Mount) -> bool:
+        with pytest.raises(RuntimeFailure) as caught:
+            asyncio.run(machine.disks().check(task(read, other), TRIES_BEFORE_MOVE))
+        return caught.value.temporary and not caught.value.path_missing
+
+    others = (bind(Path("/srv/db")), a_volume("data"), bind(Path("/var/run/docker.sock")))
+    assert [waits(other) for other in others] == [True, True, False]
 
 
 def test_the_disks_of_an_earlier_agent_s_tasks_are_remembered(tmp_path: Path) -> None:
