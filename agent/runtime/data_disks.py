@@ -22,8 +22,6 @@ from orb.host_paths import is_a_file, is_everywhere
 from orb.spec import MountKind
 from orb.work import Assignment
 
-NO_DISKS: Final = frozenset({*IN_MEMORY, "autofs"})
-"""File systems that keep no data over a boot."""
 TRIES_BEFORE_MOVE: Final = 5
 """A task without data of its own waits for this many retries, about 15 s. Then it fails as with a
 missing path, and the servers try other nodes."""
@@ -59,23 +57,25 @@ class DataDisks:
     def _look(self, folder: Path, path: str, *, may_make: bool) -> str:
         try:
             real = Path(os.path.realpath(path))
-        except ValueError:
+        except (OSError, ValueError):
             return ""
-        filled_s = _filled_at(real)  # first: a look mounts what is mounted on demand
+        changed_s = _changed_at(real)  # first: a look mounts what is mounted on demand
         entries = mount_entries(self._table())
-        mounted = {Path(one.point) for one in entries if one.kind not in NO_DISKS}
+        mounted = {Path(one.point): one.kind for one in entries if one.kind != "autofs"}
         known = _known(folder) if mounted else {}
         for point in (real, *real.parents)[:-1]:
             note = folder / quote(os.fsencode(point), safe="")
             if point in mounted:
-                if point not in known:
+                if point not in known and mounted[point] not in IN_MEMORY:
                     with contextlib.suppress(OSError):  # a full disk must not keep a task down
                         folder.mkdir(exist_ok=True)
                         note.touch()
                 break
-            # Older files lay hidden below the disk; newer ones were moved here. And a missing path
-            # that is not created lets the servers try other nodes.
-            if point in known and filled_s <= known[point] and (may_make or os.path.lexists(real)):
+            # A missing path that is not created lets the servers try other nodes.
+            if point not in known or not (may_make or os.path.lexists(real)):
+                continue
+            # Older files lay hidden below the disk; newer ones were moved here.
+            if changed_s <= known[point] or not _has_files(real):
                 return (
                     f"{path} was on a disk at {point}, which is not mounted: mount it. If it is "
                     f"gone for good, `rm {for_shell(str(note))}` on this node lets tasks start "
@@ -108,15 +108,26 @@ def _paths(assignment: Assignment) -> Iterator[tuple[str, bool]]:
             yield options["device"], False
 
 
-def _filled_at(path: Path) -> float:
-    """When a file, or a folder with files, last changed, in seconds since the epoch; else 0."""
+def _changed_at(path: Path) -> float:
+    """When a file or folder last changed, in seconds since the epoch; 0 if it is missing."""
+    with contextlib.suppress(OSError):
+        os.scandir(path).close()  # `stat` alone does not mount on demand
     try:
-        changed_s = path.stat().st_ctime
+        return path.stat().st_ctime
     except OSError:
         return 0
-    with contextlib.suppress(OSError), os.scandir(path) as entries:
-        return changed_s if any(entries) else 0
-    return changed_s
+
+
+def _has_files(path: Path) -> bool:
+    """Whether it is more than empty folders, which the binds of other containers create. One that
+    cannot be read may be."""
+    try:
+        with os.scandir(path) as entries:
+            return any(
+                not one.is_dir(follow_symlinks=False) or _has_files(Path(one)) for one in entries
+            )
+    except OSError:
+        return True
 
 
 def _known(folder: Path) -> dict[Path, float]:

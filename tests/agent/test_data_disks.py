@@ -1,6 +1,7 @@
 """A task does not start on the folder below a disk that is not mounted."""
 
 import asyncio
+import errno
 import os
 from dataclasses import replace
 from pathlib import Path
@@ -77,10 +78,17 @@ def test_each_way_to_a_missing_disk_waits(machine: Machine, tmp_path: Path) -> N
     ]
 
 
-@pytest.mark.parametrize(("kind", "waits"), [("xfs", False), ("autofs", True)])
+@pytest.mark.parametrize(("kind", "waits"), [("xfs", False), ("tmpfs", False), ("autofs", True)])
 def test_the_wait_ends_with_the_mount(machine: Machine, kind: str, *, waits: bool) -> None:
     machine.mounts = {machine.point: kind}
     assert bool(machine.lacks(bind(machine.point / "db"))) == waits
+
+
+def test_a_file_system_in_memory_is_not_waited_for(machine: Machine) -> None:
+    machine.note.unlink()
+    for mounts in ({machine.point: "tmpfs"}, {}):
+        machine.mounts = mounts
+        assert machine.lacks(bind(machine.point)) == ""
 
 
 def test_the_command_of_the_message_ends_the_wait(machine: Machine) -> None:
@@ -96,6 +104,29 @@ def test_files_count_if_they_were_moved_there_and_not_hidden_by_the_disk(
     noted_s = machine.point.stat().st_ctime - later_s
     os.utime(machine.note, (noted_s, noted_s))
     assert bool(machine.lacks(bind(machine.point))) == waits
+
+
+def test_empty_folders_that_others_have_created_are_no_data(machine: Machine) -> None:
+    """Docker creates the missing paths that other containers bind."""
+    os.utime(machine.note, (0, 0))
+    folder = machine.point / "backups/daily"
+    folder.mkdir(parents=True)
+    before = machine.lacks(bind(machine.point))
+    (folder / "rows").touch()
+    assert (before, machine.lacks(bind(machine.point))) == (machine.message(machine.point), "")
+
+
+def test_a_link_that_cannot_be_read_is_left_to_the_runtime(
+    machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The error would end an agent that takes over such a task."""
+
+    def stale(_: object) -> str:
+        raise OSError(errno.ESTALE, "Stale file handle")
+
+    (tmp_path / "link").symlink_to(machine.point)
+    monkeypatch.setattr(os, "readlink", stale)
+    assert machine.lacks(bind(tmp_path / "link")) == ""
 
 
 def test_a_path_that_is_not_created_is_looked_for_on_other_nodes(machine: Machine) -> None:
