@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import threading
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -181,6 +182,11 @@ class Asked(docker.APIClient):
     def __init__(self) -> None:
         super().__init__(base_url="unix:///nowhere", version="1.41")
         self.passwords: list[str] = []
+        self.readers: set[str] = set()
+
+    def reload_config(self, dockercfg_path: str | None = None) -> None:
+        self.readers.add(threading.current_thread().name.partition("_")[0])
+        super().reload_config(dockercfg_path)
 
     def request(self, *_: Any, **named: Any) -> Any:
         login = json.loads(base64.urlsafe_b64decode(named["headers"]["X-Registry-Auth"]))
@@ -210,3 +216,4 @@ def test_a_renewed_docker_login_needs_no_restart_of_the_agent(
     asyncio.run(engine.close())
 
     assert api.passwords == ["old", "new", "new"]
+    assert api.readers == {"docker-pull"}  # a home folder that hangs must not block inspections

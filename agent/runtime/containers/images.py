@@ -4,7 +4,7 @@ configuration."""
 import asyncio
 import json
 import re
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import takewhile
@@ -144,9 +144,9 @@ class Images:
     async def in_registry(self, image: str, login: Login | None) -> str:
         """The registry's current digest for that name. Raises RuntimeFailure."""
         api = await self._engine.pulls()
-        auth = await self._engine.read(_auth, api, login)
+        ask: Callable[..., Mapping[str, Any]] = api.inspect_distribution
         try:
-            found = await self._engine.pull(api.inspect_distribution, with_tag(image), auth)
+            found = await self._engine.pull(lambda: ask(with_tag(image), _auth(api, login)))
         except docker.errors.NotFound as missing:
             raise RuntimeFailure(str(missing.explanation), image_missing=True) from missing
         return f"{repository_of(image)}@{found['Descriptor']['digest']}"
@@ -310,9 +310,8 @@ class Images:
         """
         api = await self._engine.pulls()
 
-        auth = await self._engine.read(_auth, api, login)
-
         def pull() -> str:
+            auth = _auth(api, login)
             for step in api.pull(
                 image, stream=True, decode=True, platform=platform or None, auth_config=auth
             ):
