@@ -17,6 +17,8 @@ from orb.file_permissions import keep_folder_private
 
 LOCK: Final = "lock"
 """An empty file; the process that has locked it owns the folder."""
+_ITSELF: Final = "."
+_CLOSED: Final = -1
 
 Step = Callable[[object], object]
 """Converts the decoded content of a frame or header to the next format version."""
@@ -67,7 +69,11 @@ class Disk(Protocol):
 
 
 class FolderDisk:
-    """A folder of the real file system; only one thread at a time may use a file."""
+    """A folder of the real file system; only one thread at a time may use a file.
+
+    It stays the folder that was opened. A disk that is mounted late puts another one at its path,
+    whose log and snapshot must not be taken for former files of this one, and deleted.
+    """
 
     def __init__(self, directory: Path) -> None:
         """Lock the folder for this process, and restrict it to its user.
@@ -77,36 +83,44 @@ class FolderDisk:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         keep_folder_private(directory)
         self._directory = directory
-        lock = os.open(directory / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        self._open = {LOCK: lock}
+        self._folder = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        self._open = {_ITSELF: self._folder}
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            self._open[LOCK] = self._opened(LOCK, os.O_RDWR | os.O_CREAT)
+            fcntl.flock(self._open[LOCK], fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             self.close()
             raise Conflict(
                 f"another server uses {directory}",
                 remedy="stop it, or set another `data` folder for this one",
             ) from None
+        except OSError:
+            self.close()
+            raise
 
     def names(self) -> list[str]:
         """The names of all files, sorted."""
-        return sorted(path.name for path in self._directory.iterdir() if path.is_file())
+        listing = self._opened(_ITSELF, os.O_RDONLY)  # threads must not share its position
+        try:
+            with os.scandir(listing) as entries:
+                return sorted(entry.name for entry in entries if entry.is_file())
+        finally:
+            os.close(listing)
 
     def read(self, name: str, offset: int = 0, size: int = -1) -> bytes:
         """The bytes of a file from *offset*; all of them without *size*."""
-        with (self._directory / name).open("rb") as file:
+        with open(name, "rb", opener=self._opened) as file:
             file.seek(offset)
             return file.read(size)
 
     def size(self, name: str) -> int:
         """The length of a file in bytes."""
-        return (self._directory / name).stat().st_size
+        return os.stat(name, dir_fd=self._folder).st_size
 
     def create(self, name: str, allocate: int = 0) -> None:
         """Create a file and allocate *allocate* bytes, so that later writes have room."""
         self._close(name)
-        flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
-        descriptor = os.open(self._directory / name, flags, 0o600)
+        descriptor = self._opened(name, os.O_RDWR | os.O_CREAT | os.O_TRUNC)
         self._open[name] = descriptor
         if allocate:
             os.posix_fallocate(descriptor, 0, allocate)
@@ -131,29 +145,33 @@ class FolderDisk:
         """Give a file its final name, in one step."""
         self._close(old)
         self._close(new)
-        (self._directory / old).rename(self._directory / new)
+        os.rename(old, new, src_dir_fd=self._folder, dst_dir_fd=self._folder)
 
     def remove(self, name: str) -> None:
         """Delete a file."""
         self._close(name)
-        (self._directory / name).unlink()
+        os.unlink(name, dir_fd=self._folder)
 
     def sync_names(self) -> None:
         """Make creations, renames and removals durable."""
-        descriptor = os.open(self._directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+        os.fsync(self._descriptor(_ITSELF))
 
     def close(self) -> None:
-        """Close every file."""
+        """Close every file, and the folder."""
+        self._folder = _CLOSED
         for name in list(self._open):
             self._close(name)
 
+    def _opened(self, name: str, flags: int) -> int:
+        try:
+            return os.open(name, flags | os.O_CLOEXEC, 0o600, dir_fd=self._folder)
+        except OSError as error:
+            error.filename = str(self._directory / name)
+            raise
+
     def _descriptor(self, name: str) -> int:
         if name not in self._open:
-            self._open[name] = os.open(self._directory / name, os.O_RDWR | os.O_CLOEXEC)
+            self._open[name] = self._opened(name, os.O_RDWR)
         return self._open[name]
 
     def _close(self, name: str) -> None:
