@@ -1,4 +1,4 @@
-"""Remembers which volumes the node had on a machine or disk that this one has replaced."""
+"""Remembers which volumes the node had according to the servers, although they are not here."""
 
 from collections.abc import Iterable
 from pathlib import Path
@@ -9,7 +9,10 @@ import msgspec
 from orb.logs import Logger
 
 FILE: Final = "former-volumes.json"
-NOT_HERE: Final = "is not on this machine, which has replaced the one with its data"
+NOT_HERE: Final = (
+    "was on this node, but is not now: a disk is not mounted, or the machine was replaced or has "
+    "returned to a snapshot"
+)
 _NAMES: Final = msgspec.json.Decoder(list[str])
 
 log = Logger("volumes")

@@ -1,4 +1,5 @@
-"""Finds what a node has lost because another machine has taken its place. Pure functions."""
+"""Finds what a node has lost because another machine has taken its place, or its own has
+returned to a snapshot. Pure functions."""
 
 from collections.abc import Iterable, Iterator
 from itertools import chain
@@ -29,12 +30,13 @@ def ended_tasks(state: State, node: NodeName, now: Claim, known: Iterable[Report
 
 
 def lost_volumes(state: State, facts: NodeFacts, now: Claim) -> tuple[str, ...]:
-    """The volumes that had data on this node and that the machine does not have."""
+    """The volumes that had data on this node and that the machine does not have. An agent with the
+    same folder may not remember them either: that folder returns to a snapshot with its machine."""
     known = state.nodes.get(facts.name)
-    if known is not None and not now.has_other_folder(_before(state, facts.name)):
-        return ()  # the agent remembers them
-    before = () if known is None else known.facts.volumes
-    return tuple(sorted({*before, *_needed(state, facts.name)}.difference(facts.volumes)))
+    had = set(() if known is None else known.facts.volumes)
+    if known is None or now.has_other_folder(_before(state, facts.name)):
+        had.update(_needed(state, facts.name))
+    return tuple(sorted(had.difference(facts.volumes)))
 
 
 def _before(state: State, node: NodeName) -> Claim:

@@ -435,8 +435,9 @@ def test_a_machine_that_replaces_another_starts_no_process_without_its_data(
         with pytest.raises(RuntimeFailure) as failure:
             await runtime.start(running("/bin/sleep", "300", mounts=mounts))
         assert str(failure.value) == (
-            "the volume default.shop.my-data is not on this machine, which has replaced the one "
-            f"with its data; `install -d {folder}` there lets it start empty"
+            "the volume default.shop.my-data was on this node, but is not now: a disk is not "
+            "mounted, or the machine was replaced or has returned to a snapshot; `install -d "
+            f"{folder}` there lets it start empty"
         )
         assert failure.value.temporary
         folder.mkdir(parents=True)

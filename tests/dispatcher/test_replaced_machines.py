@@ -60,13 +60,25 @@ def test_what_ran_on_the_former_machine_has_ended(now: str, *, is_lost: bool) ->
 def test_its_volumes_are_lost_also_if_a_second_machine_follows(on: str | None) -> None:
     state = a_database(on=on)
     facts = some_facts("n1", volumes=("default.shop.logs",))
-    assert lost_volumes(state, facts, Claim(FIRST, "")) == ()
     assert lost_volumes(state, facts, Claim("bbbb-2222", "")) == ("default.shop.data",)
 
     indexes.put_node(state, a_node_of("bbbb-2222", "default.shop.logs"))
     assert lost_volumes(state, facts, Claim("cccc-3333", "")) == ("default.shop.data",)
     here = some_facts("n1", volumes=("default.shop.data", "default.shop.logs"))
     assert lost_volumes(state, here, Claim("cccc-3333", "")) == ()
+
+
+@pytest.mark.parametrize("now", [FIRST, "bbbb-1111"], ids=["with its memory", "and has booted"])
+def test_a_machine_that_returns_to_a_snapshot_has_lost_its_newer_volumes(now: str) -> None:
+    facts = some_facts("n1", volumes=("default.shop.logs",))
+    assert lost_volumes(a_database(), facts, Claim(now, "")) == ("default.shop.data",)
+
+
+def test_a_volume_that_a_replica_gets_while_its_agent_is_away_is_new() -> None:
+    state = a_database()
+    indexes.put_node(state, a_node_of(FIRST, "default.shop.logs"))
+    facts = some_facts("n1", volumes=("default.shop.logs",))
+    assert lost_volumes(state, facts, Claim("bbbb-1111", "")) == ()
 
 
 def test_a_task_of_a_deleted_service_keeps_no_machine_away() -> None:

@@ -11,7 +11,7 @@ import pytest
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import Owner
 from agent.runtime.containers.runtime import DockerRuntime
-from agent.runtime.former_volumes import FormerVolumes
+from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
 from agent.runtime.task_files import Places
 from orb.ids import AppKey, Millis, ReplicaKey, TaskId
 from orb.spec import Mount, MountKind
@@ -95,8 +95,7 @@ def test_a_machine_that_replaces_another_starts_no_task_without_its_data(
             await runtime.start(assignment(1, mounts=mounts))
         folder = Path(engine.info()["DockerRootDir"], "orb-volumes", name)
         assert str(failure.value) == (
-            f"the volume {name} is not on this machine, which has replaced the one with its data; "
-            f"`mkdir -p {folder}` there lets it start empty"
+            f"the volume {name} {NOT_HERE}; `mkdir -p {folder}` there lets it start empty"
         )
         assert failure.value.temporary
         folder.mkdir(parents=True)  # noqa: ASYNC240 - nothing else runs here
