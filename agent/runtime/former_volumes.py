@@ -19,8 +19,8 @@ log = Logger("volumes")
 
 
 class FormerVolumes:
-    """The full names of these volumes (`environment.app.volume`), in a file of *directory*. None:
-    they are not stored."""
+    """The full names of these volumes (`environment.app.volume`), and the paths of bound folders
+    that may be lost, in a file of *directory*. None: they are not stored."""
 
     def __init__(self, directory: Path | None = None) -> None:
         self._file = None if directory is None else directory / FILE
@@ -37,9 +37,14 @@ class FormerVolumes:
 
     def add(self, names: Iterable[str]) -> None:
         """Remember further ones."""
-        known = self.names()
-        wanted = known.union(names)
-        if self._file is None or wanted == known:
+        self._write(self.names().union(names))
+
+    def discard(self, path: str) -> None:
+        """Forget a bound folder that has turned up: whoever deletes it later wants a new one."""
+        self._write(self.names() - {path})
+
+    def _write(self, wanted: frozenset[str]) -> None:
+        if self._file is None or wanted == self.names():
             return
         fresh = self._file.with_suffix(".new")
         try:

@@ -17,7 +17,7 @@ from controlplane.dispatcher.lags import EVERY_S, Lags
 from controlplane.dispatcher.mesh import Mesh
 from controlplane.dispatcher.messages import Encoder
 from controlplane.dispatcher.relays import Relays
-from controlplane.dispatcher.replaced_machines import ended_tasks, lost_volumes
+from controlplane.dispatcher.replaced_machines import ended_tasks, lost_volumes, paths_in_doubt
 from controlplane.dispatcher.sessions import UNDATED, Certified, Claim, Session, Sessions
 from controlplane.dispatcher.traffic import Traffic
 from controlplane.dispatcher.unhealthy import Unhealthy
@@ -165,6 +165,7 @@ class Dispatcher:
             self.unknown.must_wait, reports_gone=cluster is not None
         )
         session.lost_volumes = lost_volumes(self.state, facts, claim)
+        session.lost_volumes += paths_in_doubt(self.state, facts, claim)
         session.certified = certified
         self.sessions.servers = _addresses(self._agreement.status())
         self.sessions.enter(session)

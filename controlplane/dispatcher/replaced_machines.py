@@ -8,6 +8,7 @@ from typing import Final
 from controlplane.dispatcher.sessions import Claim
 from controlplane.state.homes import tracked_volumes
 from controlplane.state.tables import State
+from orb.host_paths import is_everywhere
 from orb.ids import NodeName
 from orb.lifecycle import TaskState
 from orb.work import NodeFacts, Report
@@ -37,6 +38,22 @@ def lost_volumes(state: State, facts: NodeFacts, now: Claim) -> tuple[str, ...]:
     if known is None or now.has_other_folder(_before(state, facts.name)):
         had.update(_needed(state, facts.name))
     return tuple(sorted(had.difference(facts.volumes)))
+
+
+def paths_in_doubt(state: State, facts: NodeFacts, now: Claim) -> tuple[str, ...]:
+    """The bound folders to which replicas have written on this node, if its machine may lack them:
+    it has another folder of the agent, or has lost volumes."""
+    known = state.nodes.get(facts.name)
+    if known is None:
+        return ()
+    is_other = now.has_other_folder(_before(state, facts.name))
+    if not is_other and set(known.facts.volumes) <= set(facts.volumes):
+        return ()
+    owners = {one.key.owner for one in state.replicas.values() if one.bound == facts.name}
+    specs = (state.services[owner].spec for owner in owners if owner in state.services)
+    mounts = (one for spec in specs if not spec.is_global for one in spec.task.container.mounts)
+    paths = {one.source for one in mounts if one.create_host_path and not one.read_only}
+    return tuple(sorted(path for path in paths if not is_everywhere(path)))
 
 
 def _before(state: State, node: NodeName) -> Claim:

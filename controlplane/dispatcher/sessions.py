@@ -113,7 +113,8 @@ class Session:
         self.servers: tuple[str, ...] = ()
         """Where agents reach the servers."""
         self.lost_volumes: tuple[str, ...] = ()
-        """The volumes that the node had before, and that the agent's machine does not have."""
+        """The volumes that the node had before, and that the agent's machine does not have; and the
+        bound folders that it may lack."""
         self._welcomed: tuple[str, tuple[str, ...], tuple[str, ...]] | None = None
         """The cluster, its recoveries and the servers of which the agent was told."""
         self._blocks_told: tuple[tuple[str, ...], str] | None = None

@@ -18,7 +18,7 @@ import pytest
 from agent.files import DiskFiles
 from agent.runtime.base import OutputLine, Running, RuntimeFailure
 from agent.runtime.cgroups import Cgroups
-from agent.runtime.former_volumes import FormerVolumes
+from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
 from agent.runtime.processes.folder import Folder, check_not_copied
 from agent.runtime.processes.plan import signal_number
 from agent.runtime.processes.runtime import ProcessRuntime
@@ -974,3 +974,21 @@ def test_other_work_goes_on_between_tasks_that_have_ended(
         assert steps == ["search", "other work"] * 2
 
     with_runtime(tmp_path, story)
+
+
+def test_a_bound_folder_that_the_node_had_is_not_created_empty(tmp_path: Path) -> None:
+    folder = tmp_path / "db"
+    FormerVolumes(tmp_path).add([str(folder)])
+    bind = Mount(kind=MountKind.BIND, source=str(folder), target="/db", create_host_path=True)
+    task = replace(running("/bin/sleep", "300", mounts=(bind,)), make_paths=True)
+
+    async def story(runtime: ProcessRuntime) -> None:
+        with pytest.raises(RuntimeFailure) as failure:
+            await runtime.start(task)
+        why = f"{folder} {NOT_HERE}; `install -d {folder}` there lets it start empty"
+        assert (str(failure.value), failure.value.temporary) == (why, True)
+        folder.mkdir()
+        assert (await runtime.start(task)).exit_code is None
+        assert FormerVolumes(tmp_path).names() == set()
+
+    with_runtime(tmp_path, story, Places(tmp_path / "configs", None, tmp_path / "volumes.json"))

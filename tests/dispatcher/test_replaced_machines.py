@@ -5,7 +5,12 @@ from dataclasses import replace
 import pytest
 
 from controlplane.dispatcher.messages import Encoder
-from controlplane.dispatcher.replaced_machines import REPLACED, ended_tasks, lost_volumes
+from controlplane.dispatcher.replaced_machines import (
+    REPLACED,
+    ended_tasks,
+    lost_volumes,
+    paths_in_doubt,
+)
 from controlplane.dispatcher.sessions import Claim
 from controlplane.state import indexes
 from controlplane.state.tables import Node, State
@@ -81,6 +86,21 @@ def test_a_volume_that_a_replica_gets_while_its_agent_is_away_is_new() -> None:
     assert lost_volumes(state, facts, Claim("bbbb-1111", "")) == ()
 
 
+def test_bound_folders_are_in_doubt_with_another_folder_or_without_a_volume() -> None:
+    bind = Mount(kind=MountKind.BIND, source="/srv/db", target="/db", create_host_path=True)
+    others = (replace(bind, source="/srv/pages", read_only=True), replace(bind, source="/run/db"))
+    spec = a_service_spec("db", task=a_task_spec(mounts=(bind, *others)))
+    replica = replace(a_replica("db/1"), bound=N1)
+    state = a_state_with(a_node_of(FIRST, "default.shop.logs"), a_service("db", spec=spec), replica)
+    whole, bare = some_facts("n1", volumes=("default.shop.logs",)), some_facts("n1")
+    assert paths_in_doubt(state, whole, Claim("bbbb-1111", "")) == ()
+    assert paths_in_doubt(state, whole, Claim("bbbb-2222", "")) == ("/srv/db",)
+    assert paths_in_doubt(state, bare, Claim("bbbb-1111", "")) == ("/srv/db",)
+
+    indexes.put_replica(state, replace(replica, bound=None))
+    assert paths_in_doubt(state, bare, Claim("bbbb-2222", "")) == ()
+
+
 def test_a_task_of_a_deleted_service_keeps_no_machine_away() -> None:
     state = a_database()
     state.services.clear()
@@ -91,11 +111,15 @@ def test_a_task_of_a_deleted_service_keeps_no_machine_away() -> None:
 def test_the_agent_hears_of_them_before_its_tasks() -> None:
     async def story() -> None:
         state = a_database()
+        bind = Mount(kind=MountKind.BIND, source="/srv/a", target="/a", create_host_path=True)
+        files = a_service("files", spec=a_service_spec("files", task=a_task_spec(mounts=(bind,))))
+        state.services[files.key] = files
+        indexes.put_replica(state, replace(a_replica("files/1"), bound=N1))
         fall_silent(state, "n1", NodeStatus.DOWN)
         scene = Scene(state)
         facts = replace(some_facts("n1"), machine="bbbb-2222")
         session = await scene.dispatcher.enter(facts, [], "")
         first = next(iter(session.messages(scene.dispatcher.state, Encoder())))
-        assert first.welcome.lost_volumes == ["default.shop.data", "default.shop.logs"]
+        assert first.welcome.lost_volumes == ["default.shop.data", "default.shop.logs", "/srv/a"]
 
     run(story())

@@ -295,3 +295,27 @@ def test_a_prune_deletes_no_volume_that_the_engine_stores_itself(
     with older:
         assert not older.prune_volumes(ours)["VolumesDeleted"]
     assert asyncio.run(run(2)) == ["run", "run"]
+
+
+@pytest.mark.usefixtures("engine")
+def test_a_bound_folder_that_the_node_had_is_not_created_empty(
+    cluster: str, tmp_path: Path
+) -> None:
+    folder = tmp_path / "db"
+    bind = Mount(kind=MountKind.BIND, source=str(folder), target="/db", create_host_path=True)
+    task = replace(assignment(1, mounts=(bind,)), make_paths=True)
+
+    async def main() -> None:
+        places = Places(tmp_path / "configs", None, tmp_path / "volumes.json")
+        runtime = DockerRuntime(HOST, Owner(cluster, "n1"), "127.0.0.1", places)
+        FormerVolumes(tmp_path).add([str(folder)])
+        with pytest.raises(RuntimeFailure) as failure:
+            await runtime.start(task)
+        why = f"{folder} {NOT_HERE}; `mkdir -p {folder}` there lets it start empty"
+        assert (str(failure.value), failure.value.temporary) == (why, True)
+        folder.mkdir()
+        await runtime.start(task)
+        assert FormerVolumes(tmp_path).names() == set()
+        await runtime.close()
+
+    asyncio.run(main())

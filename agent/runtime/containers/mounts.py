@@ -4,8 +4,9 @@ Configs and secrets already exist as files on this machine. Each is bound read-o
 engine knows only its path.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from shlex import quote
 from typing import Final, cast
 
 import docker.errors
@@ -18,6 +19,7 @@ from agent.runtime.containers.engine import (
     Engine,
     at_least,
 )
+from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
 from agent.runtime.task_files import Places, is_needless
 from orb.host_paths import is_a_file
 from orb.spec import Mount, MountKind, VolumeSpec
@@ -73,19 +75,35 @@ def explain_missing_path(failure: RuntimeFailure) -> RuntimeFailure:
     return missing_path(path)
 
 
-async def check_paths(engine: Engine, mounts: tuple[Mount, ...]) -> None:
-    """Raise RuntimeFailure if a path is missing that must not be created. The engine would create
-    it if its mount needs the `Binds` format.
-
-    The agent may not see the paths of the engine. So it requests a container with these paths and
-    an image that does not exist: the engine checks the paths first, and creates nothing.
-    """
+async def check_paths(engine: Engine, mounts: tuple[Mount, ...], places: Places | None) -> None:
+    """Raise RuntimeFailure if a path is missing that the node had with data, or that must not be
+    created. The engine would create that if its mount needs the `Binds` format."""
     api = await engine.connect()
-    asked = [
-        {"Type": "bind", "Source": mount.source, "Target": mount.target}
-        for mount in mounts
-        if _is_old(mount, api.api_version) and not mount.create_host_path
-    ]
+    old = (mount for mount in mounts if _is_old(mount, api.api_version))
+    await _must_exist(engine, [mount for mount in old if not mount.create_host_path])
+    former = FormerVolumes(places.volumes.parent if places and places.volumes else None)
+    for mount in mounts:
+        if mount.create_host_path and mount.source in former.names():
+            await _check_not_lost(engine, mount)
+            former.discard(mount.source)
+
+
+async def _check_not_lost(engine: Engine, mount: Mount) -> None:
+    try:
+        await _must_exist(engine, [mount])
+    except RuntimeFailure as failure:
+        if not failure.path_missing:
+            raise
+        command = f"mkdir -p {quote(mount.source)}"
+        why = f"{mount.source} {NOT_HERE}; `{command}` there lets it start empty"
+        raise RuntimeFailure(why, temporary=True) from None
+
+
+async def _must_exist(engine: Engine, mounts: Sequence[Mount]) -> None:
+    """The agent may not see the paths of the engine. So it requests a container with these paths
+    and an image that does not exist: the engine checks the paths first, and creates nothing."""
+    api = await engine.connect()
+    asked = [{"Type": "bind", "Source": one.source, "Target": one.target} for one in mounts]
     if not asked:
         return
     body = {"Image": _NO_IMAGE, "HostConfig": {"Mounts": asked}}

@@ -307,7 +307,7 @@ class DockerRuntime:
     ) -> str:
         await self._reach.refuse(assignment)
         assignment = at_all_addresses(only_found(assignment), self._free_at, self._address)
-        await check_paths(self._engine, assignment.spec.container.mounts)
+        await check_paths(self._engine, assignment.spec.container.mounts, self._places)
         api = await self._engine.connect()
         container = assignment.spec.container
         joined = await joined_containers(self._containers, assignment)

@@ -113,12 +113,14 @@ class Place:
         found = (path.stat() for path in (self.data, *self.data.parents) if path.exists())
         return any(each.st_uid != user[0] and not each.st_mode & 0o011 for each in found)
 
-    def has_lost(self, volume: Path) -> bool:
-        """Whether its data is on a machine that this one has replaced."""
-        if volume.parent != self.volumes or volume.exists():
-            return False
+    def has_lost(self, folder: Path) -> bool:
+        """Whether the node had this volume or bound folder, which is missing."""
         book = None if self.files is None else self.files.volumes
-        return volume.name in FormerVolumes(None if book is None else book.parent).names()
+        former = FormerVolumes(None if book is None else book.parent)
+        if folder.exists():
+            former.discard(str(folder))
+            return False
+        return (folder.name if folder.parent == self.volumes else str(folder)) in former.names()
 
 
 def check(assignment: Assignment, place: Place) -> None:
@@ -323,8 +325,8 @@ def _mount_variables(
         if is_needless(mount):
             continue
         path = _mount_path(assignment, mount, place)
+        _check_new(path, place, user)
         if mount.kind is not MountKind.BIND or not path.exists():
-            _check_new(path, place, user)
             _make_folder(path, user)
         if mount.kind is MountKind.VOLUME:
             yield f"ORB_VOLUME_{_variable(mount.source)}", str(path)
@@ -336,9 +338,9 @@ def _check_new(path: Path, place: Place, user: User | None) -> None:
     if not place.has_lost(path):
         return
     owner = "" if user is None else f" -o {user[0]} -g {user[1]}"
+    what = f"the volume {path.name}" if path.parent == place.volumes else path
     raise RuntimeFailure(
-        f"the volume {path.name} {NOT_HERE}; `install -d{owner} {quote(str(path))}` there lets it "
-        "start empty",
+        f"{what} {NOT_HERE}; `install -d{owner} {quote(str(path))}` there lets it start empty",
         temporary=True,
     )
 
