@@ -319,3 +319,24 @@ def test_a_bound_folder_that_the_node_had_is_not_created_empty(
         await runtime.close()
 
     asyncio.run(main())
+
+
+@pytest.mark.usefixtures("engine")
+def test_the_book_of_a_disk_that_is_mounted_under_the_agent_counts(
+    cluster: str, tmp_path: Path
+) -> None:
+    name = Owner(cluster, "n1").volume("default", "shop", "data")
+    other = Mount(kind=MountKind.VOLUME, target="/other", source="other")
+
+    async def main() -> None:
+        places = Places(tmp_path / "configs", None, tmp_path / "volumes.json")
+        runtime = DockerRuntime(HOST, Owner(cluster, "n1"), "127.0.0.1", places)
+        (tmp_path / "volumes.json").write_text(f'{{"{name}": "default.shop.data"}}')
+        with pytest.raises(RuntimeFailure, match="its disk is not mounted"):
+            await runtime.start(assignment(1, mounts=MOUNTS[:1]))
+        await runtime.start(assignment(2, mounts=(other,)))
+        with pytest.raises(RuntimeFailure, match="its disk is not mounted"):
+            await runtime.start(assignment(3, mounts=MOUNTS[:1]))
+        await runtime.close()
+
+    asyncio.run(main())

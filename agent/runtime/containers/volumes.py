@@ -217,7 +217,7 @@ class Volumes:
 
     def _check_new(self, name: str, full: str, root: Path | None) -> None:
         """Raise RuntimeFailure if the node had this volume, whose data is not here."""
-        if name in self._book:
+        if name in self._book or name in _read(self._file):  # a late disk brings its own book
             why = (
                 "and its data were deleted on this node, by `docker volume prune` perhaps, or the "
                 "Docker Engine has another data folder now, or its disk is not mounted"
@@ -308,7 +308,7 @@ class Volumes:
         it."""
         if names.items() <= self._book.items() and not self._is_unsaved:
             return
-        self._book.update(names)
+        self._book = {**_read(self._file), **self._book, **names}
         if self._file is None:
             return
         fresh = self._file.with_suffix(".new")
