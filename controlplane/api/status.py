@@ -285,8 +285,9 @@ def _of_refused_agents(look: Look) -> Iterator[str]:
         names = listed(sorted(look.of_others, key=natural))
         yield (
             f"these nodes belong to another cluster and keep running its tasks: {names}; "
-            "if this cluster replaces that one, run `orb-agent change-cluster` on them before you "
-            "apply apps with volumes"
+            "if the servers have started without their disks, mount those and restart them; if "
+            "this cluster replaces that one, run `orb-agent change-cluster` on the nodes before "
+            "you apply apps with volumes"
         )
     for node in sorted(look.forgotten, key=natural):
         yield (
