@@ -238,7 +238,7 @@ class Successor:
         state = self.survey.state
         if not node.schedulable and node.name == self.next_home and keeps_data_users(state, node):
             coming = (task.replica for task, _ in self.followers if task.node != node.name)
-            if all(self.survey.named_homes.of_next_task(key) == node.name for key in coming):
+            if all(self.survey.named_homes.is_given(key, node.name) for key in (self.key, *coming)):
                 return True
         return takes(state, node, self.key, self.going)
 

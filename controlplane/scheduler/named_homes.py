@@ -7,8 +7,13 @@ engine would create an empty volume of that name.
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from controlplane.scheduler.data_nodes import data_node, home_of_group, node_of_sharers
-from controlplane.state import colocation, last_uses
+from controlplane.scheduler.data_nodes import (
+    counterparts,
+    data_node,
+    home_of_group,
+    node_of_sharers,
+)
+from controlplane.state import bound_paths, colocation, last_uses
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import OTHER_APPS_RULES, named_data
 from controlplane.state.left_data import creates_named_volume
@@ -51,11 +56,14 @@ class NamedHomes:
 
     def of_next_task(self, key: ReplicaKey) -> NodeName | None:
         """The home that a replica without one gets with its first task of the newest revision."""
-        replica, service = self._state.replicas.get(key), self._state.services[key.owner]
-        if replica is None or replica.home is not None:
-            return None
-        (home,) = self.by_home(service, service.revision, (key.number,))
-        return home
+        replica = self._state.replicas.get(key)
+        return None if replica is None or replica.home is not None else self._of_newest(key)
+
+    def is_given(self, key: ReplicaKey, node: NodeName) -> bool:
+        """Whether it gets that home as soon as the task is created: the data exists already."""
+        service = self._state.services[key.owner]
+        is_next = self.of_next_task(key) == node
+        return is_next and node in self.by_home(service, service.revision, (key.number,))
 
     def of_waiting_task(self, task: Task) -> NodeName | None:
         """The home of a task without one, if another app has got data for it since it was created,
@@ -64,10 +72,10 @@ class NamedHomes:
         state, key, spec = self._state, task.replica, self._state.spec_of(task)
         if not spec.local_volumes or task.revision != state.services[key.owner].revision:
             return None
-        node = self.of_next_task(key) or self.other_apps.node_of_first_start(task)
+        node = self.of_next_task(key)
         if node is None or not self._sharers_follow(key, spec, node):
             return None
-        own = home_of_group(state, key) or node_of_sharers(state, key)
+        own = home_of_group(state, key) or node_of_sharers(state, key) or _with_folder(state, key)
         if own is None:
             self.led.add(task.id)
             return node
@@ -87,12 +95,16 @@ class NamedHomes:
         state = self._state
         for one in colocation.all_followers(state, [key]):
             is_own = one.number == key.number and not is_outgoing(state, one.owner)
-            if is_own and one not in state.replicas:
-                service = state.services[one.owner]
-                (home,) = self.by_home(service, service.revision, (one.number,))
-                if home is not None:
-                    return home
+            if is_own and one not in state.replicas and (home := self._of_newest(one)):
+                return home
         return None
+
+    def _of_newest(self, key: ReplicaKey) -> NodeName | None:
+        """Also the node where another app is only about to create the data. A replica must not stop
+        for a task that will wait for that node, and a sidecar needs its service there."""
+        service = self._state.services[key.owner]
+        (home,) = self.by_home(service, service.revision, (key.number,))
+        return home or self.other_apps.node_of_first_start(key, service.spec.task)
 
     def _sharers_follow(self, key: ReplicaKey, spec: TaskSpec, node: NodeName) -> bool:
         """Whether the replica takes its sharers to the node. One with a lower number decides
@@ -151,6 +163,13 @@ def arrivals(state: State, between: Iterable[ReplicaKey]) -> Iterator[tuple[Repl
         home = None if colocation.leaders(state, key) else named.of_next_task(key)
         if home is not None and home_of_group(state, key) is None:
             yield from ((one, home) for one in (key, *colocation.all_followers(state, [key])))
+
+
+def _with_folder(state: State, key: ReplicaKey) -> NodeName | None:
+    """The node with the own copy of a bound folder of the replica, or of one of its sharers."""
+    keys = (one for one in (key, *counterparts(state, key)) if one in state.replicas)
+    nodes = (bound_paths.own_node(state, one, state.services[one.owner].spec.task) for one in keys)
+    return next(filter(None, nodes), None)
 
 
 def _has_own_data(state: State, service: Service, number: int) -> bool:

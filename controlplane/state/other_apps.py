@@ -53,11 +53,10 @@ class OtherApps:
         nodes = chain([first], good)
         return next((name for name in nodes if not any(self.missing_at(key, task, name))), first)
 
-    def node_of_first_start(self, task: Task) -> NodeName | None:
-        """The suitable node where a task of another app is about to create a volume of *task*. Its
+    def node_of_first_start(self, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
+        """The suitable node where a task of another app is about to create a volume of *spec*. Its
         replica only gets that home once it starts."""
-        state, key, spec = self._state, task.replica, self._state.spec_of(task)
-        for data in created_data(state, task):
+        for data in _created(self._state, key, spec):
             for other in self._starting.get(data, ()):
                 is_foreign = other.replica.owner.owner != key.owner.owner
                 if is_foreign and other.node and self._may_run(spec, other.node):
@@ -175,7 +174,10 @@ class OtherApps:
 def created_data(state: State, task: Task) -> list[str]:
     """The keys of the volumes with such names that the task creates on a node that lacks them. A
     global service has its own on each."""
-    key, spec = task.replica, state.spec_of(task)
+    return _created(state, task.replica, state.spec_of(task))
+
+
+def _created(state: State, key: ReplicaKey, spec: TaskSpec) -> list[str]:
     if not spec.local_volumes or state.rules < OTHER_APPS_RULES:
         return []
     mounts = () if state.services[key.owner].spec.is_global else spec.container.mounts

@@ -4,14 +4,17 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.state import indexes
 from controlplane.state.commands import ApplyApp, RegisterNode
 from controlplane.state.tables import Task
 from orb.lifecycle import Availability, TaskState
-from orb.spec import Mount, MountKind, Placement, ServiceSpec, VolumeSpec
+from orb.spec import Dependency, Mount, MountKind, Placement, ServiceSpec, VolumeSpec
 from orb.work import Report
-from tests.factories import a_service_spec, an_app_spec, some_facts
+from tests.factories import a_service_spec, an_app_spec, joining, some_facts
 from tests.reconcilers.settling import runs_well
 from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_mixed_runtimes import STOPS_FIRST
+from tests.reconcilers.test_shared_folders import DATA
 
 PGDATA = VolumeSpec(name="data", outside_name="pgdata")
 EXTERNAL = VolumeSpec(name="pgdata", external=True)
@@ -30,7 +33,9 @@ def service(name: str, *volumes: VolumeSpec, where: str = "", cpus: int = 1) -> 
 
 
 def apply(cluster: Real, app: str, *services: ServiceSpec) -> None:
-    volumes = {m.source: m.volume for one in services for m in one.task.container.mounts}
+    volumes = {
+        m.source: m.volume for one in services for m in one.task.container.mounts if m.volume
+    }
     spec = replace(an_app_spec(*services, name=app), volumes=tuple(volumes.values()))
     cluster.do(ApplyApp(environment="default", spec=spec))
 
@@ -130,3 +135,73 @@ def test_an_app_does_not_wait_for_another_one_that_has_no_node() -> None:
     apply(cluster, "shop", service("db", PGDATA, where="==n3"))
     cluster.run(5)
     assert cluster.living() == ["db/1@n3 r1 RUNNING", "store/1@None r1 NEW"]
+
+
+def with_mounts(spec: ServiceSpec, *mounts: Mount) -> ServiceSpec:
+    container = replace(spec.task.container, mounts=(*spec.task.container.mounts, *mounts))
+    return replace(spec, task=replace(spec.task, container=container), update=STOPS_FIRST)
+
+
+def sidecar(*volumes: VolumeSpec) -> ServiceSpec:
+    return with_mounts(joining(replicas=1), *service("side", *volumes).task.container.mounts)
+
+
+def start_pulling(cluster: Real, cpus: int = 1) -> None:
+    cluster.behaviour = pulls
+    apply(cluster, "blog", service("store", PGDATA, where="==n3", cpus=cpus))
+    cluster.run(5)
+
+
+def places(cluster: Real, app: str, *services: ServiceSpec) -> list[list[str]]:
+    """Where the services are once the app has been applied and the other one has started."""
+    apply(cluster, app, *services)
+    cluster.run(5)
+    cluster.behaviour = runs_well
+    cluster.run(20)
+    return [cluster.where(f"{one.name}/1") for one in services]
+
+
+@pytest.mark.parametrize("depends_on", [(), (Dependency(service="web"),)])
+def test_a_service_starts_where_its_sidecar_is_led(depends_on: tuple[Dependency, ...]) -> None:
+    cluster = Real()
+    places(cluster, "full", service("other", where="==n1", cpus=30))
+    start_pulling(cluster)
+    side = replace(sidecar(PGDATA), depends_on=depends_on)
+    assert places(cluster, "shop", service("web"), side) == [["n3"], ["n3"]]
+
+
+def test_a_sidecar_does_not_stop_for_a_volume_that_is_created_away_from_its_service() -> None:
+    cluster = Real()
+    places(cluster, "shop", service("web"), sidecar())
+    start_pulling(cluster)
+    assert places(cluster, "shop", service("web"), sidecar(PGDATA)) == [["n1"], ["n1"]]
+
+
+def test_a_replica_does_not_stop_for_a_volume_that_is_created_on_a_node_without_room() -> None:
+    cluster = Real()
+    places(cluster, "shop", with_mounts(service("db", cpus=10)))
+    start_pulling(cluster, cpus=60)
+    assert places(cluster, "shop", with_mounts(service("db", PGDATA, cpus=10))) == [["n1"]]
+    assert "StopTasks" not in cluster.log
+
+
+def test_it_only_stops_for_a_cordoned_node_once_the_volume_exists_there() -> None:
+    cluster = Real()
+    places(cluster, "shop", with_mounts(service("db")))
+    start_pulling(cluster)
+    cluster.set_availability("n3", Availability.CORDONED)
+    assert places(cluster, "shop", with_mounts(service("db", PGDATA))) == [["n3"]]
+
+
+@pytest.mark.parametrize("writer", ["db", "web"])
+def test_it_is_not_led_away_from_the_own_copy_of_a_bound_folder(writer: str) -> None:
+    def shop(web: ServiceSpec, db: ServiceSpec) -> list[ServiceSpec]:
+        return [with_mounts(one, *[DATA] * (one.name == writer)) for one in (web, db)]
+
+    cluster = Real()
+    assert places(cluster, "shop", *shop(service("web"), service("db"))) == [["n1"], ["n1"]]
+    for replica in [one for one in cluster.state.replicas.values() if one.key.service == writer]:
+        indexes.put_replica(cluster.state, replace(replica, local_paths=(DATA.source,)))
+    start_pulling(cluster)
+    new = shop(service("web", FILES), service("db", PGDATA, FILES))
+    assert places(cluster, "shop", *new) == [["n1"], ["n1"]]
