@@ -7,6 +7,7 @@ that the scheduler refuses, because of a sidecar that will never run again.
 from collections.abc import Sequence
 
 from controlplane.state.finishing import is_meant_to_end
+from controlplane.state.former_revisions import earlier_spec, retained_revision
 from controlplane.state.tables import ATTEMPTS_COUNTED_MAX, Service, State, Task
 from orb.ids import Millis, ReplicaKey, TaskId
 from orb.lifecycle import Desired, TaskState
@@ -21,7 +22,24 @@ def gets_no_next_task(state: State, service: Service, key: ReplicaKey) -> bool:
         return False
     ended = [task for task in tasks if task.ended and task.revision == service.revision]
     failures = 0 if service.spec.restart.window_ms else len(replica.failures)
-    return bool(ended) and is_final(service.spec, by_end(service, ended)[-1], failures)
+    if not ended or not is_final(service.spec, last := by_end(service, ended)[-1], failures):
+        return False
+    return has_completed_work(service.spec, last) or not _goes_on_as_before(state, service, last)
+
+
+def _goes_on_as_before(state: State, service: Service, failed: Task) -> bool:
+    """Whether an older version has outlasted the *failed* task of the newest one, as in a paused
+    release, and is started again by its own policy. Not after the loss of its node: a sidecar that
+    fits nowhere else would keep its service down."""
+    older = [task for task in state.tasks_in(failed.replica) if task.revision < failed.revision]
+    last = next((task for task in reversed(older) if task.served_since is not None), None)
+    if last is None or last.successor or (last.ended and last.since < failed.since):
+        return False
+    if last.state is TaskState.LOST or retained_revision(state, service) is None:
+        return False
+    spec = earlier_spec(state, service, last.revision) or service.spec
+    ends = [task for task in older if task.revision == last.revision and ended_by_itself(task)]
+    return not is_final(spec, older[-1], 0 if spec.restart.window_ms else len(ends))
 
 
 def is_final(spec: ServiceSpec, last: Task, failures: int) -> bool:

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.tables import Task
-from orb.ids import Millis
+from orb.ids import Millis, TaskId
 from orb.lifecycle import Availability
-from orb.spec import Condition, Dependency, Mode, RestartCondition, RestartPolicy
+from orb.spec import Condition, Dependency, FailureAction, Mode, RestartCondition, RestartPolicy
 from orb.work import Report
 from tests.factories import a_service_spec, joining
 from tests.reconcilers.settling import failed
@@ -92,3 +92,24 @@ def test_a_release_moves_both_although_the_update_of_the_sidecar_waits_for_its_s
     cluster.apply_app(moved, replace(FREE, depends_on=(Dependency(service="web"),)))
     cluster.run(60)
     assert cluster.living() == ["side/1@n2 r2 RUNNING", "web/1@n2 r2 RUNNING"]
+
+
+def test_a_drain_keeps_a_replica_whose_old_sidecar_restarts_in_a_paused_release() -> None:
+    def behaviour(task: Task) -> Report | None:
+        is_bad = task.revision == 2 or task.id in crashed
+        return failed(task) if is_bad and task.replica.service == "side" else None
+
+    crashed: list[TaskId] = []
+    pauses = replace(PINNED.update, failure_action=FailureAction.PAUSE)
+    side = replace(PINNED, restart=ONE_ATTEMPT, update=pauses)
+    cluster = Real(nodes=2, behaviour=behaviour)
+    cluster.apply_app(WEB, side)
+    cluster.run(40)
+    bad = replace(side.task.container, image="app:v2")
+    cluster.apply_app(WEB, replace(side, task=replace(side.task, container=bad)))
+    cluster.run(40)
+    crashed += cluster.state.tasks
+    cluster.run(0.5)
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(30)
+    assert running(cluster) == ["web/1@n1 r1"]
