@@ -17,15 +17,17 @@ def could_follow(survey: Survey, task: Task, node: Node, *, is_update: bool) -> 
     """Whether the replica of a sidecar's *task* would get a next one that suits the node.
     *is_update* says that a release moves the service, so that a rollback would move it back."""
     state, service = survey.state, survey.state.services[task.replica.owner]
+    present, suits_newest = state.spec_of(task), survey.could_run(service.spec.task, node)
+    if not suits_newest and not survey.could_run(present, node):
+        return False  # first, because it may be asked for each node in each pass
     place = place_of(state, service, task.replica)
     if place is None:
         return True
-    present = state.spec_of(task)
     kept = state.specs.get((service.key, next(survey.parts(place)).revision), present)
-    if not survey.could_run(service.spec.task, node):
-        return survey.could_run(present, node) and survey.could_run(kept, node)
     if survey.could_run(kept, node):
         return True
+    if not suits_newest:
+        return False
     if is_update and (service.stops_first or not survey.is_leaving(task)):
         return True  # no drain gives it an old task; its update may depend on that of the service
     if not service.is_open or survey.is_held(service):
