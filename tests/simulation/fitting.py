@@ -5,6 +5,7 @@ from math import inf
 
 from controlplane.state import colocation, homes
 from controlplane.state.former_revisions import retained_revision
+from controlplane.state.left_data import creates_named_volume
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Replica, Service, State, Task
 from orb.ids import NodeName, ReplicaKey, ServiceKey
@@ -97,20 +98,24 @@ def _has_no_node_with_its_sharers(state: State, key: ReplicaKey) -> bool:
 
 def nodes_with_its_data(state: State, key: ReplicaKey) -> set[NodeName]:
     """Where a replica without a home finds data: it has left a volume there before it was deleted,
-    or it waits for a node, and another app has had a volume with its explicit name there."""
+    or it waits for a node, and another app has had a volume with its explicit name there. That
+    node must suit its sharers too, and all of them must have the volume if it is external."""
     spec, suitability = state.services[key.owner].spec.task, Suitability(state.nodes)
     if key not in state.replicas:
         data = {f"{key.environment}.{key.app}.{one}/{key.number}" for one in spec.local_volumes}
         return {node.name for node in state.nodes.values() if data.intersection(node.left)}
     waits = any(task.wanted and task.node is None for task in state.tasks_in(key))
     names = _explicit_names(spec) if waits and state.rules >= homes.OTHER_APPS_RULES else set()
+    specs = [state.services[one.owner].spec.task for one in (key, *colocation.sharing(state, key))]
+    if not creates_named_volume(spec) and any(names - _explicit_names(one) for one in specs):
+        return set()
     return {
         node.name
         for other in (state.replicas.values() if names else ())
         if other.key.owner.owner != key.owner.owner and other.key.number == key.number
         if other.home is not None and (node := state.nodes.get(other.home)) is not None
         if names & _names_had_on(state, other.key, node)
-        if suitability.suits(spec.placement, node.name)
+        if all(suitability.suits(one.placement, node.name) for one in specs)
     }
 
 

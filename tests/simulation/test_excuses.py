@@ -5,14 +5,16 @@ from dataclasses import replace
 import pytest
 
 from controlplane.reconcilers import decide
-from controlplane.state.commands import DeleteApp
+from controlplane.state.commands import AssignTasks, DeleteApp, ReportTasks
 from controlplane.state.rules import FIRST_RELEASE
 from controlplane.state.tables import State, Task
 from controlplane.state.view import View
-from orb.ids import AppKey
+from orb.ids import AppKey, NodeName
+from orb.lifecycle import TaskState
 from orb.spec import Dependency, Placement, Port, PublishMode, ServiceSpec, VolumeSpec
+from orb.work import Report
 from tests.reconcilers.test_joiners import SIDE, WEB, Real
-from tests.reconcilers.test_waiting_for_named_volume import FILES, PGDATA, apply, service
+from tests.reconcilers.test_waiting_for_named_volume import EXTERNAL, FILES, PGDATA, apply, service
 from tests.simulation.fitting import fits_nowhere
 from tests.simulation.placements import may_go
 
@@ -97,3 +99,23 @@ def test_the_data_that_a_deleted_sidecar_has_left(key: str, expected: list[str])
     apply(cluster, "shop", service(WEB.name), waits)
     cluster.run(1)
     assert allowed(cluster, f"{WEB.name}/1") == expected
+
+
+@pytest.mark.parametrize(
+    ("volume", "where", "expected"),
+    [(PGDATA, "", ["n2"]), (PGDATA, "==n1", ["n1"]), (EXTERNAL, "", ["n1", "n2", "n3"])],
+)
+def test_the_volume_of_another_app_only_binds_a_waiting_task_whose_sharers_follow(
+    volume: VolumeSpec, where: str, expected: list[str]
+) -> None:
+    cluster = Real()
+    apply(cluster, "blog", service("store", volume, where="==n2"))
+    apply(cluster, "shop", service("a", FILES, where=where), service("db", volume, FILES))
+    for _ in range(3):
+        cluster.apply_all(decide(View(state=cluster.state, heard=cluster.heard), cluster.now))
+    store = oldest(cluster, "store/1").id
+    cluster.do(AssignTasks(tasks=(store,), nodes=(NodeName("n2"),)))
+    cluster.do(
+        ReportTasks(node=NodeName("n2"), reports=(Report(task=store, state=TaskState.RUNNING),))
+    )
+    assert allowed(cluster, "db/1") == expected
