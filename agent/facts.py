@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from agent.runtime.base import Runtime
+from agent.runtime.mount_table import MountEntry, mount_entries, mount_table
 from orb.ids import NodeName
 from orb.logs import Logger
 from orb.resources import Resources
@@ -86,15 +87,18 @@ class MachineFacts:
         version_here, volumes = await self._runtime.facts()
         answer = _Answer(self._machine, self._runtime.name, version_here, self._told(volumes))
         self._keep(answer)
-        return replace(await self._with(answer), disk_full=await self._is_full())
+        folders = await self._written_folders()
+        is_read_only = await asyncio.to_thread(_is_any_read_only, folders)
+        is_full = is_read_only or any(map(_lacks_room, folders))
+        return replace(await self._with(answer), disk_full=is_full, disk_read_only=is_read_only)
 
-    async def _is_full(self) -> bool:
-        """Whether the disk of the containers, or of their configs, has no room for another one."""
+    async def _written_folders(self) -> tuple[Path, ...]:
+        """The folders that a new container and its configs are written to."""
         images = self._runtime.images
         if images is not None and self._reads % ROOT_EVERY_READS == 0:
             self._folders = await images.folders()
         self._reads += 1
-        return any(map(_lacks_room, (*map(Path, self._folders), self._data)))
+        return (*map(Path, self._folders), self._data)
 
     async def last(self) -> NodeFacts | None:
         """The facts with the last answer that this runtime gave an earlier agent; None if there is
@@ -185,6 +189,28 @@ def meminfo(path: Path) -> Mapping[str, int]:
         number, _, unit = amount.strip().partition(" ")
         table[name] = int(number) * (1024 if unit == "kB" else 1)
     return table
+
+
+def _is_any_read_only(folders: Iterable[Path]) -> bool:
+    """Whether one of the folders is on a file system that takes no writes. Those of an engine that
+    this agent does not see are left out."""
+    mounts = {mount.point: mount for mount in mount_entries(mount_table())}
+    for folder in filter(os.path.isdir, folders):
+        real = folder.resolve()
+        points = (str(path) for path in (real, *real.parents))
+        mount = next((mounts[point] for point in points if point in mounts), None)
+        if mount is not None and _takes_no_writes(mount):
+            return True
+    return False
+
+
+def _takes_no_writes(mount: MountEntry) -> bool:
+    """The file system decides: a mount may be read-only for this agent alone. A root that was
+    mounted read-only is immutable, and the engine writes elsewhere; errors leave the mount's flags
+    as they were. Newer kernels mark ext4 with `emergency_ro` instead of `ro`."""
+    options = mount.options.split(",")
+    is_immutable = mount.point == "/" and "ro" in mount.flags.split(",")
+    return "emergency_ro" in options or ("ro" in options and not is_immutable)
 
 
 def _lacks_room(folder: Path) -> bool:

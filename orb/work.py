@@ -217,6 +217,13 @@ class NodeFacts:
     container_network: str = ""
     """The network of the cluster's address blocks, as the node was last told; empty: none. Servers
     that have lost their data return to it."""
+    disk_read_only: bool = False
+    """The reason for *disk_full* is a file system that has turned read-only."""
+
+    @property
+    def disk_fault(self) -> str:
+        """What is wrong with the disk if *disk_full* is set, for people."""
+        return "read-only" if self.disk_read_only else "full"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

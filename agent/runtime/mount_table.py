@@ -21,6 +21,8 @@ class MountEntry(NamedTuple):
     """What is mounted: `/dev/sda1`."""
     options: str = ""
     """Those of the file system, not of this mount of it: `rw,errors=remount-ro`."""
+    flags: str = ""
+    """Those of this mount: `ro,relatime`."""
 
 
 def mount_table(proc: Path = Path("/proc")) -> str:
@@ -39,4 +41,4 @@ def mount_entries(table: str) -> Iterator[MountEntry]:
         if system:
             words, (kind, source, *options) = mount.split(" "), system.split(" ")
             point = _OCTAL.sub(lambda code: chr(int(code[1], 8)), words[4])
-            yield MountEntry(point, words[2], kind, source, " ".join(options))
+            yield MountEntry(point, words[2], kind, source, " ".join(options), words[5])

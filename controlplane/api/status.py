@@ -327,10 +327,12 @@ def _of_nodes(look: Look) -> Iterator[str]:
         if usage is not None and usage.trouble and node.status is NodeStatus.READY:
             yield f"node {node.name}: {usage.trouble}"
         if node.facts.disk_full and node.status is NodeStatus.READY:
-            yield (
-                f"node {node.name}: the disk of its containers or agent is full; free some space, "
-                "or inodes (`df -i`)"
+            fault = (
+                "read-only; `dmesg` may say why: repair it, and mount it writable"
+                if node.facts.disk_read_only
+                else "full; free some space, or inodes (`df -i`)"
             )
+            yield f"node {node.name}: the disk of its containers or agent is {fault}"
         if node.squeezed:
             yield f"node {node.name} has less capacity than its tasks reserve"
 

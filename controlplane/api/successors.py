@@ -113,7 +113,7 @@ def _objection(suitability: Suitability, new: ServiceSpec, node: Node, *, is_ope
     if not is_open:
         return f"{node.name} takes no tasks now"
     if node.facts.disk_full:
-        return f"the disk of {node.name} is full"
+        return f"the disk of {node.name} is {node.facts.disk_fault}"
     if not suitability.suits(new.task.placement, node.name):
         return f"{node.name} does not satisfy its constraints or platform"
     if not new.task.reservations.fits(node.facts.capacity):

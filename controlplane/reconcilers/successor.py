@@ -218,7 +218,7 @@ class Successor:
         if not may_wait and not self.may_use(node):
             return f"{node.name} takes no tasks now"
         if not may_wait and node.facts.disk_full:
-            return f"the disk of {node.name} is full"
+            return f"the disk of {node.name} is {node.facts.disk_fault}"
         if why := self.why_unsuitable(node) or self.why_no_sidecar_follows(node):
             return why
         if not spec.reservations.fits(node.facts.capacity):

@@ -212,6 +212,39 @@ def test_a_disk_without_inodes_is_full(
     assert facts.disk_full is is_full
 
 
+@pytest.mark.parametrize(
+    ("mounts", "is_read_only"),
+    [
+        pytest.param(["/ rw rw", "ENGINE rw ro,errors=remount-ro"], True, id="after errors"),
+        pytest.param(["/ rw ro"], True, id="the only disk after errors"),
+        pytest.param(["/ ro rw,emergency_ro"], True, id="after errors on a newer kernel"),
+        pytest.param(["/ rw rw", "ENGINE ro ro"], True, id="remounted"),
+        pytest.param(["/ ro ro", "DATA rw ro"], True, id="ProtectSystem after errors"),
+        pytest.param(["/ rw rw,errors=remount-ro"], False, id="healthy"),
+        pytest.param(["/ ro rw", "ENGINE ro rw", "DATA rw rw"], False, id="read-only mounts"),
+        pytest.param(["/ ro ro", "DATA rw rw"], False, id="an immutable root"),
+        pytest.param(["/ rw rw", "ENGINE ro ro", "ENGINE rw rw"], False, id="mounted over"),
+        pytest.param(["/ rw rw", "ENGINE/below ro ro", "ENGINE2 ro ro"], False, id="other disks"),
+        pytest.param([], False, id="no table"),
+    ],
+)
+def test_a_file_system_that_has_turned_read_only_counts_as_full(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mounts: list[str], *, is_read_only: bool
+) -> None:
+    """Each mount has its path, its own flags and the options of its file system."""
+    engine, data, link = tmp_path / "engine", tmp_path / "data", tmp_path / "link"
+    engine.mkdir()
+    data.mkdir()
+    link.symlink_to(engine)
+    table = "".join("1 1 8:1 / {} {} - ext4 /dev/a {}\n".format(*one.split()) for one in mounts)
+    table = table.replace("ENGINE", str(engine)).replace("DATA", str(data))
+    monkeypatch.setattr("agent.facts.mount_table", lambda: table)
+    monkeypatch.setattr(Apart.images, "folder", str(link))
+    offer = Offer(name=NodeName("n1"), address="a")
+    facts = asyncio.run(MachineFacts(offer, Apart(SystemClock()), data).read())
+    assert (facts.disk_full, facts.disk_read_only) == (is_read_only, is_read_only)
+
+
 def test_a_disk_without_a_size_is_not_full(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A ramfs, or a tmpfs without a limit, reports 0 for everything."""
     disk = os.statvfs_result((1, 1, 0, 0, 0, 0, 0, 0, 0, 255))

@@ -524,6 +524,17 @@ def test_a_node_whose_engine_does_not_answer_is_a_problem() -> None:
     )
 
 
+def test_a_read_only_disk_is_not_called_full() -> None:
+    node = a_node("n1")
+    broken = replace(node, facts=replace(node.facts, disk_full=True, disk_read_only=True))
+    assert status(a_look(a_state_with(broken)), ALL).problems == (
+        (
+            "node n1: the disk of its containers or agent is read-only; `dmesg` may say why: "
+            "repair it, and mount it writable"
+        ),
+    )
+
+
 def test_a_full_disk_of_containers_is_a_problem() -> None:
     node = a_node("n1")
     full = replace(node, facts=replace(node.facts, disk_full=True))
