@@ -27,6 +27,9 @@ log = Logger("cluster")
 class Cluster(Protocol):
     """Remembers the identity of a cluster."""
 
+    index: int
+    """Where the log was at the last assignments; 0: unknown. It is not stored."""
+
     def known(self) -> str:
         """The identity of the remembered cluster; empty: none yet."""
         ...
@@ -44,6 +47,7 @@ class MemoryCluster:
     """Remembers the identity in memory."""
 
     def __init__(self, identity: str = "") -> None:
+        self.index = 0
         self._identity = identity
         self._recoveries: tuple[str, ...] = ()
 
@@ -64,6 +68,7 @@ class DiskCluster:
     """Remembers the identity in a file of *directory*, which a person may have deleted."""
 
     def __init__(self, directory: Path) -> None:
+        self.index = 0
         self._path = directory / FILE
         self._unsaved: list[str] = []
 
@@ -173,4 +178,5 @@ def accept(cluster: Cluster, said: str, recoveries: Sequence[str]) -> None:
     if said and not known:
         log.info("this machine belongs to a cluster now", cluster=said)
     if said and (said, tuple(recoveries)) != (known, before):
+        cluster.index = 0  # it is of another log
         cluster.remember(said, recoveries)

@@ -246,11 +246,10 @@ class Session:
         self._parts.metrics.restart()
         held = self._parts.reporter.take(TASKS_PER_NODE_MAX)
         reports = [to_message(report, types_pb2.Report) for report in held]
-        known = self._parts.cluster.known()
-        told = to_message(facts, types_pb2.NodeFacts)
-        blocks = self._parts.blocks.known
-        hello = pb.Hello(facts=told, reports=reports, cluster=known, blocks=blocks)
-        hello.recoveries.extend(self._parts.cluster.recoveries())
+        told, cluster = to_message(facts, types_pb2.NodeFacts), self._parts.cluster
+        hello = pb.Hello(facts=told, reports=reports, cluster=cluster.known(), index=cluster.index)
+        hello.blocks.extend(self._parts.blocks.known)
+        hello.recoveries.extend(cluster.recoveries())
         await call.send(pb.AgentMessage(hello=hello))
 
     def _check_cluster(self, welcome: pb.Welcome) -> None:
@@ -376,6 +375,7 @@ class Session:
 
     def _take(self, message: pb.Assignments, intake: Intake) -> None:
         taken = intake.take(message)
+        self._parts.cluster.index = message.index
         if isinstance(taken, WholeSet):
             self._warned_at = -WARN_EVERY_MS / 1000
             self._has_warned_of_cluster = False

@@ -65,6 +65,8 @@ class Look:
     """Nodes that try to connect but belong to another cluster."""
     of_recovery: Sequence[NodeName] = ()
     """Nodes that try to connect but have obeyed a server that was recovered from this cluster."""
+    ahead: Sequence[NodeName] = ()
+    """Nodes that have obeyed changes that the servers have lost."""
     forgotten: Sequence[NodeName] = ()
     """Removed nodes whose agents still try to connect."""
     twins: Sequence[Twins] = ()

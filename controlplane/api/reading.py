@@ -141,6 +141,7 @@ class Reading:
             unknown_lags=parts.dispatcher.lags.problems,
             of_others=parts.dispatcher.belonging.others,
             of_recovery=parts.dispatcher.belonging.recovered,
+            ahead=parts.dispatcher.lost.nodes,
             forgotten=parts.dispatcher.belonging.forgotten,
             twins=parts.dispatcher.names.twins,
             ends=parts.ends.accepted(parts.state),

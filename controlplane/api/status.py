@@ -273,6 +273,15 @@ def _fails_repeatedly(look: Look, view: ServiceView) -> str:
 
 
 def _of_refused_agents(look: Look) -> Iterator[str]:
+    if look.ahead:
+        names = listed(sorted(look.ahead, key=natural))
+        yield (
+            "the servers have lost changes, as after a return to a snapshot, so no node gets "
+            f"orders and all keep their tasks. These nodes have obeyed newer data: {names}. Start "
+            "the servers with that data if you have it. Otherwise see `orb-server recover` in "
+            "docs/install.md: services then return to their former releases, and newer ones end. "
+            "That also happens if you restart or stop these agents"
+        )
     if look.of_recovery:
         names = listed(sorted(look.of_recovery, key=natural))
         yield (

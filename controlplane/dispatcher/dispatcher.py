@@ -14,6 +14,7 @@ from controlplane.dispatcher.collector import Collector, Propose
 from controlplane.dispatcher.foreign_agents import Belonging
 from controlplane.dispatcher.images import Images
 from controlplane.dispatcher.lags import EVERY_S, Lags
+from controlplane.dispatcher.lost_changes import NOTHING, WHY, LostChanges, Obeyed
 from controlplane.dispatcher.mesh import Mesh
 from controlplane.dispatcher.messages import Encoder
 from controlplane.dispatcher.relays import Relays
@@ -28,7 +29,7 @@ from controlplane.state.blocks import unknown_blocks
 from controlplane.state.tables import RULES, State
 from orb import telemetry
 from orb.clock import Clock
-from orb.errors import NotLeader
+from orb.errors import NotLeader, Unavailable
 from orb.ids import Millis, NodeName, ServiceKey
 from orb.lifecycle import TaskState
 from orb.logs import Logger
@@ -86,6 +87,7 @@ class Dispatcher:
             state, self.relays, self.sessions.tell, lambda: self.sessions.nodes, clock
         )
         self.belonging: Final = Belonging(state, clock)
+        self.lost: Final = LostChanges(state, clock)
         self.names: Final = NodeNames(state, clock)
         self.unknown: Final = UnknownTasks(state, clock)
         self.usage: dict[NodeName, Usage] = {}
@@ -147,16 +149,18 @@ class Dispatcher:
         address: str = "",
         certified: Certified = UNDATED,
         *,
-        blocks: Sequence[str] = (),
+        obeyed: Obeyed = NOTHING,
     ) -> Session:
         """Open a session for an agent that connects from *address* and belongs to *cluster*; None
-        if the agent is too old to know its cluster. Its containers use addresses of these *blocks*.
+        if the agent is too old to know its cluster. It has *obeyed* an earlier leader.
 
         Raises NotLeader, Conflict if it belongs to another cluster, Forgotten if its node was
-        removed, Denied if another machine has the name of the node, or what `Log.barrier` raises.
+        removed, Denied if another machine has the name of the node, Unavailable if the servers have
+        lost changes, or what `Log.barrier` raises.
         """
         await self._be_sure()
         self.belonging.check(facts.name, cluster or "", certified.at, facts.volumes, certified.ends)
+        await self._check_changes(facts.name, obeyed)
         claim = Claim(facts.machine, address or facts.address)
         session = Session(facts.name, [report.task for report in reports], claim)
         self.names.take(session, is_connected=facts.name in self.sessions)
@@ -175,13 +179,28 @@ class Dispatcher:
             if report.state >= TaskState.STOPPING:
                 self.traffic.handover.let_go(report.task)
         self.heard(session, None)
-        self._collector.leave_blocks(facts.name, unknown_blocks(self.state, facts, blocks))
+        self._collector.leave_blocks(facts.name, unknown_blocks(self.state, facts, obeyed.blocks))
         ended = ended_tasks(self.state, facts.name, claim, reports)
         self.facts(session, facts)
         if session.is_first_release:
             self.mesh.withdraw(facts.name)
         await self._collector.report(facts.name, ended)
         return session
+
+    async def _check_changes(self, node: NodeName, obeyed: Obeyed) -> None:
+        """Raise Unavailable while a node has obeyed changes that the servers have lost."""
+        lost, recovery = self.lost, self.belonging.own_recovery
+        if lost.lacks(obeyed, recovery):  # or another server leads, and this one does not know yet
+            await self._agreement.barrier()
+            await self._be_sure()
+        was_any = lost.is_any
+        lost.note(node, obeyed, is_lost=lost.lacks(obeyed, recovery))
+        if lost.is_any:
+            refusal = Unavailable(f"{WHY}: no tasks are changed; see `orbctl status`")
+            if not was_any:
+                log.error(WHY, node=node, obeyed=obeyed.entry, last_entry=self.state.index)
+                self.sessions.end_all(refusal)
+            raise refusal
 
     def withheld(self) -> dict[NodeName, str]:
         """The nodes that do not get a task yet, though the state has placed it there, and why."""

@@ -18,6 +18,7 @@ from controlplane.dispatcher.checks import (
 )
 from controlplane.dispatcher.dispatcher import Dispatcher
 from controlplane.dispatcher.foreign_agents import Forgotten
+from controlplane.dispatcher.lost_changes import Obeyed
 from controlplane.dispatcher.relays import AnyRelay, lost
 from controlplane.dispatcher.sessions import Certified, Session
 from controlplane.edge import (
@@ -104,7 +105,7 @@ class Agents(AgentsServicer):
                 cluster,
                 host_of(context),
                 Certified(certified_at(context), certified_until(context)),
-                blocks=hello.blocks,
+                obeyed=Obeyed(hello.cluster, tuple(hello.recoveries), hello.index, hello.blocks),
             )
         except Conflict:
             await _write(context, self._identity())  # the agent logs the details
@@ -247,6 +248,8 @@ class _SessionStream:
             for message in session.messages(
                 dispatcher.state, dispatcher.encoder, traffic, dispatcher.mesh
             ):
+                if message.HasField("assignments"):
+                    message.assignments.index = dispatcher.state.index
                 await _write(context, message)
             await session.wake.wait()
         raise session.ended

@@ -333,7 +333,7 @@ class Sessions:
         session.command(message)
 
     def end_all(self, error: OrbError) -> None:
-        """End every session: this server no longer leads."""
+        """End every session, as when this server no longer leads."""
         for session in self._of_node.values():
             session.end(error)
 

@@ -40,18 +40,20 @@ class AgentMessage(_message.Message):
     def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., reports: _Optional[_Union[Reports, _Mapping]] = ..., facts: _Optional[_Union[_types_pb2.NodeFacts, _Mapping]] = ..., needs: _Optional[_Union[Needs, _Mapping]] = ..., seen: _Optional[_Union[_types_pb2.Seen, _Mapping]] = ..., traffic: _Optional[_Union[TrafficReport, _Mapping]] = ..., need_image: _Optional[_Union[NeedImage, _Mapping]] = ..., need_login: _Optional[_Union[NeedLogin, _Mapping]] = ..., image_found: _Optional[_Union[ImageFound, _Mapping]] = ..., registry_answer: _Optional[_Union[RegistryAnswer, _Mapping]] = ..., held_images: _Optional[_Union[HeldImages, _Mapping]] = ..., metrics: _Optional[_Union[_types_pb2.MetricsReport, _Mapping]] = ..., mesh: _Optional[_Union[MeshPart, _Mapping]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("facts", "reports", "cluster", "blocks", "recoveries")
+    __slots__ = ("facts", "reports", "cluster", "blocks", "recoveries", "index")
     FACTS_FIELD_NUMBER: _ClassVar[int]
     REPORTS_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     BLOCKS_FIELD_NUMBER: _ClassVar[int]
     RECOVERIES_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
     facts: _types_pb2.NodeFacts
     reports: _containers.RepeatedCompositeFieldContainer[_types_pb2.Report]
     cluster: str
     blocks: _containers.RepeatedScalarFieldContainer[str]
     recoveries: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, facts: _Optional[_Union[_types_pb2.NodeFacts, _Mapping]] = ..., reports: _Optional[_Iterable[_Union[_types_pb2.Report, _Mapping]]] = ..., cluster: _Optional[str] = ..., blocks: _Optional[_Iterable[str]] = ..., recoveries: _Optional[_Iterable[str]] = ...) -> None: ...
+    index: int
+    def __init__(self, facts: _Optional[_Union[_types_pb2.NodeFacts, _Mapping]] = ..., reports: _Optional[_Iterable[_Union[_types_pb2.Report, _Mapping]]] = ..., cluster: _Optional[str] = ..., blocks: _Optional[_Iterable[str]] = ..., recoveries: _Optional[_Iterable[str]] = ..., index: _Optional[int] = ...) -> None: ...
 
 class Needs(_message.Message):
     __slots__ = ("digests",)
@@ -256,18 +258,20 @@ class Contents(_message.Message):
     def __init__(self, contents: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class Assignments(_message.Message):
-    __slots__ = ("version", "full", "more", "set", "remove")
+    __slots__ = ("version", "full", "more", "set", "remove", "index")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     FULL_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     SET_FIELD_NUMBER: _ClassVar[int]
     REMOVE_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
     version: int
     full: bool
     more: bool
     set: _containers.RepeatedCompositeFieldContainer[_types_pb2.Assignment]
     remove: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, version: _Optional[int] = ..., full: _Optional[bool] = ..., more: _Optional[bool] = ..., set: _Optional[_Iterable[_Union[_types_pb2.Assignment, _Mapping]]] = ..., remove: _Optional[_Iterable[int]] = ...) -> None: ...
+    index: int
+    def __init__(self, version: _Optional[int] = ..., full: _Optional[bool] = ..., more: _Optional[bool] = ..., set: _Optional[_Iterable[_Union[_types_pb2.Assignment, _Mapping]]] = ..., remove: _Optional[_Iterable[int]] = ..., index: _Optional[int] = ...) -> None: ...
 
 class NeedImage(_message.Message):
     __slots__ = ("pin", "task")

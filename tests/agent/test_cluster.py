@@ -151,3 +151,21 @@ def test_only_a_member_of_a_cluster_with_containers_must_keep_its_ca(tmp_path: P
     forget(tmp_path)
     check_authority(tmp_path, "third", uses_docker=True)
     check_authority(tmp_path / "missing", "first", uses_docker=True)
+
+
+@pytest.mark.parametrize(
+    ("then", "index"), [(welcome("one"), 70), (welcome("one", "a"), 0)], ids=["same", "recovered"]
+)
+def test_a_hello_has_the_last_index_unless_that_is_of_another_log(
+    then: pb.ServerMessage, index: int
+) -> None:
+    async def story(bench: Bench) -> None:
+        assignments = whole(1)
+        assignments.assignments.index = 70
+        for message in (welcome("one"), assignments, then):
+            bench.link.say(message)
+        bench.link.say(LinkBroken("gone"))
+        await asyncio.sleep(2)
+        assert bench.link.call.sent[0].hello.index == index
+
+    with_bench(story)

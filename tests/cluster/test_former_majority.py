@@ -122,3 +122,32 @@ async def test_an_agent_obeys_a_server_that_is_recovered_from_older_data(
 
         await sessions_exceed(cluster, sessions)
         assert starts(cluster, "kept") == 1
+
+
+async def test_a_server_that_has_returned_to_a_snapshot_is_obeyed_only_after_a_recovery(
+    tmp_path: Path,
+) -> None:
+    with a_cluster(tmp_path, ("s1",)) as cluster:
+        await patiently(cluster.leader)
+        cluster.start_agent("n1", "--runtime=process")
+        assert await applied(cluster, "kept") == 0
+        copy_running(tmp_path / "s1", tmp_path / "copy")
+        for number in range(20):
+            await store(cluster, f"late{number}")
+        assert await applied(cluster, "late") == 0
+        cluster.kill("s1")
+        sessions = cluster.log("n1").count("in session")
+        shutil.rmtree(tmp_path / "s1")
+        shutil.copytree(tmp_path / "copy", tmp_path / "s1")
+        cluster.start("s1")
+
+        async def is_reported() -> bool:
+            return "have obeyed newer data: n1." in (await cluster.orbctl("status"))[1]
+
+        await patiently(is_reported)
+        assert cluster.log("n1").count("in session") == sessions
+
+        cluster.kill("s1")
+        recovered(cluster, "s1")
+        cluster.start("s1")
+        await sessions_exceed(cluster, sessions)

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from controlplane.dispatcher.dispatcher import Dispatcher
+from controlplane.dispatcher.lost_changes import Obeyed
 from controlplane.dispatcher.messages import Encoder
 from controlplane.dispatcher.sessions import SILENT_S_MAX
 from controlplane.raft.log import Role
@@ -163,7 +164,7 @@ def test_after_a_recovery_with_older_data_nodes_keep_the_addresses_of_their_cont
         async def part() -> None:
             for name, block in held.items():
                 facts = replace(some_facts(name), blocks=1)
-                await scene.dispatcher.enter(facts, [], blocks=[block])
+                await scene.dispatcher.enter(facts, [], obeyed=Obeyed(blocks=[block]))
             await asyncio.sleep(1)
             for command in scene.proposals.commands:
                 apply(state, Entry(command=command, now=NOW), state.index + 1)
@@ -189,7 +190,7 @@ def test_servers_without_data_take_over_the_network_and_the_blocks_of_a_node() -
 
         async def part() -> None:
             facts = replace(some_facts("n1"), blocks=1, container_network=network)
-            session = await scene.dispatcher.enter(facts, [], blocks=[block])
+            session = await scene.dispatcher.enter(facts, [], obeyed=Obeyed(blocks=[block]))
             await asyncio.sleep(1)
             store(scene.proposals.commands)
             for _ in range(3):
