@@ -145,6 +145,28 @@ def test_a_missing_credential_helper_is_not_blamed_on_the_engine(
     )
 
 
+@pytest.mark.parametrize("output", ["Please log in", "", "{}", "[]", '{"Username": "u"}'])
+def test_a_credential_helper_that_prints_no_login_is_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, output: str
+) -> None:
+    (tmp_path / "config.json").write_text('{"credsStore": "odd"}')
+    helper = tmp_path / "docker-credential-odd"
+    helper.write_text(f"#!/bin/sh\necho '{output}'\n")
+    helper.chmod(0o755)
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    engine = NeverAsked(f"unix://{tmp_path}/engine.sock")
+
+    with pytest.raises(RuntimeFailure) as caught:
+        asyncio.run(Images(engine).in_registry("web:1", None))
+    asyncio.run(engine.close())
+
+    assert str(caught.value) == (
+        "the credential helper in the agent's ~/.docker/config.json fails: it does not print a "
+        "login as JSON; repair it or remove it there"
+    )
+
+
 class Tagging(OneImage):
     """An engine that notes the tags that it is asked for, and may refuse them."""
 

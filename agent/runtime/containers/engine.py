@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import json
 import re
+import traceback
 from collections.abc import AsyncIterator, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, ParamSpec, TypeVar
@@ -244,11 +245,12 @@ class Engine:
             raise refusal(message, status, temporary=was_replaced) from error
         except (*_BROKEN, OSError) as error:
             if isinstance(error.__cause__, docker.credentials.StoreError):
-                raise RuntimeFailure(
-                    "the credential helper in the agent's ~/.docker/config.json fails: "
-                    f"{error.__cause__}; repair it or remove it there"
-                ) from error
+                raise _helper_failure(str(error.__cause__)) from error
             raise RuntimeFailure(self._silent(error), temporary=True) from error
+        except (ValueError, KeyError, TypeError) as error:
+            if _is_from_helper(error):  # its output is not quoted: it may be a password
+                raise _helper_failure("it does not print a login as JSON") from error
+            raise
 
     def _silent(self, error: Exception) -> str:
         cause: BaseException = error
@@ -256,6 +258,19 @@ class Engine:
             cause = cause.__context__
         why = (cause.strerror if isinstance(cause, OSError) else None) or error
         return f"the Docker Engine at {self.host} does not answer: {why}"
+
+
+def _helper_failure(why: str) -> RuntimeFailure:
+    return RuntimeFailure(
+        f"the credential helper in the agent's ~/.docker/config.json fails: {why}; repair it or "
+        "remove it there"
+    )
+
+
+def _is_from_helper(error: Exception) -> bool:
+    """Whether the SDK has failed to read a credential helper's output; it has no error for that."""
+    frames = traceback.walk_tb(error.__traceback__)
+    return any(frame.f_code.co_name == "_resolve_authconfig_credstore" for frame, _ in frames)
 
 
 def _first(kept: docker.APIClient | None, made: docker.APIClient) -> docker.APIClient:
