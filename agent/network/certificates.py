@@ -1,6 +1,7 @@
 """Fetches the certificates of a node's proxy like secrets, and keeps them in memory only."""
 
 import asyncio
+import contextlib
 import os
 import re
 import ssl
@@ -30,6 +31,8 @@ _NAME: Final = re.compile(r"([0-9a-f]{64})\.pem")
 KEEP_AGAIN_SECONDS: Final = 1.0
 """The wait before a failed write is retried; it doubles."""
 KEEP_AGAIN_SECONDS_MAX: Final = 60.0
+LOOK_SECONDS: Final = 5.0
+"""How often the files are looked for: cleaners delete them, and systemd does at a user's logout."""
 
 log = Logger("certificates")
 
@@ -97,11 +100,29 @@ class DiskCertificates:
                 for digest in list(self._fetches):
                     if digest not in self._wanted:
                         self._fetches.pop(digest).cancel()
-                known = self._here | self.bad.keys() | self._fetches.keys()
+                deleted = self._deleted()
+                known = (self._here - deleted) | self.bad.keys() | self._fetches.keys()
                 for digest in sorted(self._wanted - known):
                     self._fetches[digest] = group.create_task(self._fetch(digest))
-                await self._wake.wait()
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(LOOK_SECONDS if self._here else None):
+                        await self._wake.wait()
                 self._wake.clear()
+
+    def _deleted(self) -> frozenset[str]:
+        """The certificates whose files are gone; the proxy would refuse every configuration that
+        names one. Wanted ones stay in use, because the running proxy still has them."""
+        try:
+            there = os.listdir(self.folder)  # noqa: PTH208 - much faster for many files
+        except FileNotFoundError:
+            there = []
+        except OSError:
+            return frozenset()
+        gone = self._here - {name.removesuffix(".pem") for name in there}
+        if gone - self._wanted:
+            self._here -= gone - self._wanted
+            self.changed()
+        return gone
 
     async def _fetch(self, digest: str) -> None:
         found = await self._contents.fetch((digest,))
@@ -112,6 +133,7 @@ class DiskCertificates:
             self._note(digest, found[digest])
             self._here |= {digest}
             self.bad.pop(digest, None)
+            self._wake.set()
         self._fetches.pop(digest, None)
         self.changed()
 

@@ -1,6 +1,7 @@
 """Certificates on a node: fetched, checked, kept in memory, and taken away."""
 
 import asyncio
+import shutil
 import stat
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -148,3 +149,23 @@ def test_what_is_wanted_no_more_is_asked_for_no_more(tmp_path: Path) -> None:
         assert await bench.asked() == [digest_of(OTHER)]
 
     with_bench(tmp_path, story)
+
+
+def test_deleted_files_are_fetched_again_or_no_longer_used(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(certificates, "LOOK_SECONDS", 0.01)
+    folder = tmp_path / "keys"
+
+    async def story(bench: Bench) -> None:
+        for content in (OTHER, PAIR):
+            bench.certificates.want(wanted(content))
+            await bench.come(content)
+        shutil.rmtree(folder)
+        async with asyncio.timeout(5):
+            await bench.has_questions.wait()
+        assert bench.certificates.here == wanted(PAIR)
+        await bench.come(PAIR)
+
+    with_bench(folder, story)
+    assert [path.read_bytes() for path in folder.iterdir()] == [PAIR]
