@@ -84,6 +84,27 @@ def test_a_committed_copy_that_runs_does_not_keep_the_next_task_from_its_data(
     on(cluster, steps)
 
 
+def test_the_next_task_waits_for_a_recreated_container_and_then_has_its_data(
+    engine: docker.DockerClient, cluster: str, image: str
+) -> None:
+    async def steps(runtime: DockerRuntime) -> None:
+        first = (await runtime.start(assignment(1, image=image))).container_id
+        assert (await runtime.probe(TaskId(1), WRITE, LONG))[0]
+        was = engine.api.inspect_container(first)
+        engine.api.remove_container(first, force=True)
+        settings = {**was["Config"], "HostConfig": was["HostConfig"]}
+        copy = engine.api.create_container_from_config(settings)["Id"]
+        engine.api.start(copy)
+        with pytest.raises(RuntimeFailure, match=f"waiting for the container {copy[:12]}") as waits:
+            await runtime.start(assignment(2, image=image))
+        assert waits.value.temporary
+        engine.api.stop(copy, timeout=0)
+        await runtime.start(assignment(2, image=image))
+        assert await runtime.probe(TaskId(2), READ, LONG) == (True, "kept")
+
+    on(cluster, steps)
+
+
 def test_a_committed_copy_is_left_alone_after_its_image_was_removed(
     engine: docker.DockerClient, cluster: str, image: str
 ) -> None:

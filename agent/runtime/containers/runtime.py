@@ -141,7 +141,10 @@ class DockerRuntime:
             if resolver and lead_to_node(assignment.spec.container, networks):
                 assignment = asking(assignment, resolver, await asyncio.to_thread(inherited_dns))
             identity = found["Id"] if found else await self._create(assignment, networks, adjust)
-            await self._check_image(identity, assignment)
+            if why := await self._objection(identity, assignment):
+                await self._remove(identity)
+                self._containers.forget(assignment.task)
+                raise RuntimeFailure(why, temporary=True)
             if found:  # another writer may have started since it was created
                 declared = await self._images.volumes(assignment.spec.container)
                 await self._writers.refuse(assignment, declared)
@@ -306,6 +309,7 @@ class DockerRuntime:
         self, assignment: Assignment, networks: tuple[Attachment, ...], adjust: Adjust
     ) -> str:
         await self._reach.refuse(assignment)
+        await self._containers.refuse_beside_copy(assignment.replica)
         assignment = at_all_addresses(only_found(assignment), self._free_at, self._address)
         await check_paths(self._engine, assignment.spec.container.mounts, self._places)
         api = await self._engine.connect()
@@ -338,19 +342,16 @@ class DockerRuntime:
         self._containers.know(assignment.task, str(made["Id"]))
         return str(made["Id"])
 
-    async def _check_image(self, identity: str, assignment: Assignment) -> None:
-        """Check that the container has the right image: if the name was moved meanwhile, it is
-        created anew."""
-        pin = assignment.spec.container.image_digest
-        if not is_identity(pin):
-            return
-        api = await self._engine.connect()
-        found = await self._engine.read(api.inspect_container, identity)
-        if found["Image"] != await self._images.identity(pin):
-            await self._remove(identity)
-            self._containers.forget(assignment.task)
-            image = assignment.spec.container.image
-            raise RuntimeFailure(f"{image} became another image meanwhile", temporary=True)
+    async def _objection(self, identity: str, assignment: Assignment) -> str:
+        """Why a new container must be created anew later; empty: it may start. The name of its
+        image may have been moved meanwhile, or a copy of a former task may have its data."""
+        container = assignment.spec.container
+        if is_identity(container.image_digest):
+            api = await self._engine.connect()
+            found = await self._engine.read(api.inspect_container, identity)
+            if found["Image"] != await self._images.identity(container.image_digest):
+                return f"{container.image} became another image meanwhile"
+        return await self._containers.copy_with_data(assignment.replica)
 
     async def _remove(self, identity: str, state: str = "created") -> None:
         api = await self._engine.connect()

@@ -92,6 +92,26 @@ class TaskContainers:
         await self._end([copy for copy in copies if copy["State"] not in {*ENDED, "created"}])
         return chosen
 
+    async def copy_with_data(self, replica: ReplicaKey) -> str:
+        """Why the next task of a replica must wait: a second copy of one of its tasks still runs,
+        and may write to its mounts. Empty: none does. Raises RuntimeFailure."""
+        label = f"{LABEL_REPLICA}={replica.environment}/{replica.app}/{replica.name}"
+        _, copies = await self._sorted(await self._listed(label))
+        for copy in copies:
+            writes = any(mount.get("RW") for mount in copy.get("Mounts") or ())
+            if writes and copy["State"] not in {*ENDED, "created"}:
+                return (
+                    f"waiting for the container {copy['Id'][:12]} to stop, which has its data: "
+                    "another program has created it as a copy of a task"
+                )
+        return ""
+
+    async def refuse_beside_copy(self, replica: ReplicaKey) -> None:
+        """Raise RuntimeFailure while such a copy runs: a container that is created meanwhile gets
+        empty anonymous volumes, also if the copy ends before it starts."""
+        if why := await self.copy_with_data(replica):
+            raise RuntimeFailure(why, temporary=True)
+
     async def stop(self, task: TaskId, signal: str, grace_ms: Millis) -> None:
         """Stop the container, or wait for the stop that is under way. That goes on without its
         caller, so `pre_stop` runs once and the program gets one signal. Raises RuntimeFailure."""
