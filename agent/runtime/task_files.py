@@ -3,12 +3,14 @@
 An engine creates a folder for each missing bound file, which can break the machine's own programs.
 """
 
+import contextlib
 import os
 import stat
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from posixpath import normpath
+from shlex import quote
 from typing import Final
 
 from agent.runtime.mount_table import mount_entries
@@ -46,6 +48,21 @@ class Places:
         """The folder of one task."""
         root = self.root(kind)
         return None if root is None else root.absolute() / str(task)
+
+    def trouble(self) -> str:
+        """Why tasks that have configs here could not be replaced, as after a restore with other
+        owners; empty: they could. A release would stop a database before its successor fails."""
+        try:
+            root = Path(os.path.realpath(self.configs))
+            for above in reversed((root, *root.parents)):
+                _check_private(above)
+        except _OpenFolderError as error:
+            with contextlib.suppress(OSError):
+                if any(self.configs.iterdir()):
+                    return f"tasks with configs cannot start again: {error}"
+        except OSError:
+            pass
+        return ""
 
     def files(self, task: TaskId, grants: Sequence[Grant]) -> list[tuple[Grant, Path]]:
         """The files of the task, with their paths on this machine. The files of a task never
@@ -99,9 +116,22 @@ def own_folder(path: Path) -> None:
         if not above.is_dir():
             above.mkdir(mode=ROOT_MODE, exist_ok=True)  # another task may create it right now
             above.chmod(ROOT_MODE)
-        there = above.stat()
-        is_open = there.st_mode & 0o022 and not there.st_mode & stat.S_ISVTX
-        if is_open or there.st_uid not in {0, os.geteuid()}:
-            raise PermissionError(f"other users can change {above}")
+        _check_private(above)
     if not path.is_dir():
         path.mkdir(mode=TASK_FOLDER_MODE)
+
+
+def _check_private(folder: Path) -> None:
+    """Raise PermissionError if other users can change a folder."""
+    there = folder.stat()
+    if there.st_uid not in {0, os.geteuid()}:
+        command = f"chown {os.geteuid()}"
+    elif there.st_mode & 0o022 and not there.st_mode & stat.S_ISVTX:
+        command = "chmod go-w"
+    else:
+        return
+    raise _OpenFolderError(f"other users can change {folder}; run `{command} {quote(str(folder))}`")
+
+
+class _OpenFolderError(PermissionError):
+    """Other users can change a folder."""

@@ -145,6 +145,23 @@ async def test_a_way_that_others_can_change_is_refused(tmp_path: Path) -> None:
         await store.put(task(SECRET), CONTENTS)
 
 
+async def test_a_folder_that_others_can_change_is_named_while_tasks_have_configs_below_it(
+    tmp_path: Path,
+) -> None:
+    data = tmp_path / "data"
+    places = Places(data / "configs", None)
+    store = DiskFiles(places)
+    await store.put(task(CONFIG), CONTENTS)
+    assert places.trouble() == ""
+    data.chmod(0o775)
+    assert places.trouble() == (
+        f"tasks with configs cannot start again: other users can change {data}; "
+        f"run `chmod go-w {data}`"
+    )
+    await store.remove(task(CONFIG).task)
+    assert places.trouble() == ""
+
+
 SHM = "/dev/shm"  # noqa: S108 - nothing is written there
 MOUNTS = """\
 21 1 254:0 / / rw,relatime - ext4 /dev/vda rw
