@@ -200,6 +200,26 @@ def test_data_that_was_copied_while_tasks_write_it_is_not_used(tmp_path: Path) -
     with_runtime(before, story)
 
 
+@pytest.mark.parametrize("with_its_folder", [False, True])
+def test_a_task_whose_files_a_cleaner_has_deleted_is_not_started_again(
+    tmp_path: Path, *, with_its_folder: bool
+) -> None:
+    async def story(runtime: ProcessRuntime) -> None:
+        task = shell("exec sleep 60")
+        first = await runtime.start(task)
+        assert await runtime.list() == [first]
+        for name in ("task.json", "state.json", "lock"):
+            (tmp_path / "tasks" / "1" / name).unlink()
+        if with_its_folder:
+            shutil.rmtree(tmp_path / "tasks")
+        assert await runtime.list() == [first]
+        assert await runtime.start(task) == first
+        await runtime.remove(TASK)
+        assert await runtime.list() == []
+
+    with_runtime(tmp_path, story)
+
+
 def test_an_end_while_there_was_no_agent_is_known_later(tmp_path: Path) -> None:
     async def first() -> None:
         runtime = a_runtime(tmp_path)

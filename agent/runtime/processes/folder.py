@@ -6,7 +6,7 @@ import os
 import shutil
 import signal
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from pathlib import Path
 from typing import IO, Final, TypeVar
 
@@ -186,6 +186,29 @@ class Folder:
             with contextlib.suppress(OSError):
                 found.update((Path(group) / "cgroup.procs").read_text().split())
         return frozenset(found)
+
+
+class Spares:
+    """Copies of the plans and records of running tasks. A cleaner of old files deletes those of a
+    task that runs for long, which would then be started a second time."""
+
+    def __init__(self) -> None:
+        self._copies: dict[Path, bytes] = {}
+
+    def keep(self, running: Iterable[Folder]) -> None:
+        """Copy the files of these tasks, write deleted ones again, and forget other tasks."""
+        paths = [each.path / name for each in running for name in ("task.json", "state.json")]
+        self._copies = {path: self._copies[path] for path in paths if path in self._copies}
+        for path in paths:
+            with contextlib.suppress(OSError):
+                if path not in self._copies:
+                    self._copies[path] = path.read_bytes()
+                elif not path.exists():
+                    path.parent.mkdir(parents=True, exist_ok=True)
+                    # The supervisor may just have written the end, which must stay.
+                    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+                    with os.fdopen(descriptor, "wb") as file:
+                        file.write(self._copies[path])
 
 
 def folders(directory: Path) -> Iterator[Folder]:

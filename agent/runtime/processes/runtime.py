@@ -33,7 +33,7 @@ from agent.runtime.placeholders import with_placeholders
 from agent.runtime.probe_answers import cause_in
 from agent.runtime.processes import entering, supervisor
 from agent.runtime.processes import plan as process_plan
-from agent.runtime.processes.folder import OUTPUT, Folder, folders, read_lines
+from agent.runtime.processes.folder import OUTPUT, Folder, Spares, folders, read_lines
 from agent.runtime.processes.former_addresses import trouble_of
 from agent.runtime.processes.plan import Place
 from agent.runtime.processes.terminal import run_in_terminal, run_piped
@@ -75,7 +75,7 @@ class ProcessRuntime:
         self._node = owner.partition("-")[2]
         self._cgroups = Cgroups(owner)
         self._cgroups.sweep()
-        self._changed = asyncio.Event()
+        self._changed, self._spares = asyncio.Event(), Spares()
         self._watched: dict[TaskId, int] = {}
         self._ended: dict[TaskId, Running] = {}
         """Ended tasks, which never change and are read once."""
@@ -168,6 +168,7 @@ class ProcessRuntime:
 
     async def list(self) -> Sequence[Running]:
         """All tasks that have a folder here."""
+        self._spares.keep(map(self._folder, self._watched))
         here = []
         for folder in folders(self._place.data / "tasks"):
             if running := self._ended.get(folder.task) or self._look(folder):
@@ -269,8 +270,7 @@ class ProcessRuntime:
         return Folder(self._place.folder(task))
 
     async def _try_mounts(self, assignment: Assignment) -> None:
-        """Find out whether this machine permits the mounts that the task's user needs. Raises
-        RuntimeFailure."""
+        """Find out whether the mounts for the task's user are permitted. Raises RuntimeFailure."""
         if self._place.is_closed_to(process_plan.user_of(assignment.spec.container.user)):
             trying = await run_piped((*_PYTHON, entering.__file__), stdin=False)
             try:
