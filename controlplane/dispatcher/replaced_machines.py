@@ -11,6 +11,8 @@ from controlplane.state.tables import State
 from orb.host_paths import is_everywhere
 from orb.ids import NodeName
 from orb.lifecycle import TaskState
+from orb.spec import Mount
+from orb.volumes import binds_data, keeps_data
 from orb.work import NodeFacts, Report
 
 REPLACED: Final = "its machine was replaced"
@@ -41,8 +43,8 @@ def lost_volumes(state: State, facts: NodeFacts, now: Claim) -> tuple[str, ...]:
 
 
 def paths_in_doubt(state: State, facts: NodeFacts, now: Claim) -> tuple[str, ...]:
-    """The bound folders to which replicas have written on this node, if its machine may lack them:
-    it has another folder of the agent, or has lost volumes."""
+    """The bound folders in which replicas have kept data on this node, if its machine may lack
+    them: it has another folder of the agent, or has lost volumes."""
     known = state.nodes.get(facts.name)
     if known is None:
         return ()
@@ -52,8 +54,13 @@ def paths_in_doubt(state: State, facts: NodeFacts, now: Claim) -> tuple[str, ...
     owners = {one.key.owner for one in state.replicas.values() if one.bound == facts.name}
     specs = (state.services[owner].spec for owner in owners if owner in state.services)
     mounts = (one for spec in specs if not spec.is_global for one in spec.task.container.mounts)
-    paths = {one.source for one in mounts if one.create_host_path and not one.read_only}
-    return tuple(sorted(path for path in paths if not is_everywhere(path)))
+    return tuple(sorted({one.source for one in mounts if _may_have_data(one)}))
+
+
+def _may_have_data(mount: Mount) -> bool:
+    """Whether it is a bound folder that a node would create, and not one for temporary files."""
+    is_written = mount.create_host_path and not (mount.read_only or is_everywhere(mount.source))
+    return is_written and binds_data(mount.source, mount.target) and keeps_data(mount.target)
 
 
 def _before(state: State, node: NodeName) -> Claim:

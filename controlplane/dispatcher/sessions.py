@@ -114,7 +114,7 @@ class Session:
         """Where agents reach the servers."""
         self.lost_volumes: tuple[str, ...] = ()
         """The volumes that the node had before, and that the agent's machine does not have; and the
-        bound folders that it may lack."""
+        bound folders that it may lack. Empty once the agent was told."""
         self._welcomed: tuple[str, tuple[str, ...], tuple[str, ...]] | None = None
         """The cluster, its recoveries and the servers of which the agent was told."""
         self._blocks_told: tuple[tuple[str, ...], str] | None = None
@@ -198,6 +198,7 @@ class Session:
                 servers=self.servers,
                 lost_volumes=self.lost_volumes,
             )
+            self.lost_volumes = ()  # the agent forgets a folder that turns up
             yield pb.ServerMessage(welcome=welcome)
         while self._commands:
             yield self._commands.popleft()

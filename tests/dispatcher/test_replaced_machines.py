@@ -101,6 +101,32 @@ def test_bound_folders_are_in_doubt_with_another_folder_or_without_a_volume() ->
     assert paths_in_doubt(state, bare, Claim("bbbb-2222", "")) == ()
 
 
+def a_service_that_binds(source: str, target: str) -> State:
+    """One that runs on n1."""
+    bind = Mount(kind=MountKind.BIND, source=source, target=target, create_host_path=True)
+    service = a_service("db", spec=a_service_spec("db", task=a_task_spec(mounts=(bind,))))
+    replica = replace(a_replica("db/1"), bound=N1)
+    return a_state_with(a_node_of(FIRST), service, replica, a_task(1, "db/1", node="n1"))
+
+
+@pytest.mark.parametrize(
+    ("source", "target", "has_data"),
+    [
+        ("/srv/logs", "/var/log/nginx", False),
+        ("/srv/pages", "/app/cache", False),
+        ("/tmp/scratch", "/work", False),  # noqa: S108 - only a name
+        ("/tmp/shop/db", "/var/lib/mysql", True),  # noqa: S108 - only a name
+        ("/srv/uploads", "/app/uploads", True),
+    ],
+)
+def test_no_replica_waits_for_a_folder_of_temporary_files(
+    source: str, target: str, *, has_data: bool
+) -> None:
+    state = a_service_that_binds(source, target)
+    doubted = paths_in_doubt(state, some_facts("n1"), Claim("bbbb-2222", ""))
+    assert doubted == ((source,) if has_data else ())
+
+
 def test_a_task_of_a_deleted_service_keeps_no_machine_away() -> None:
     state = a_database()
     state.services.clear()
@@ -121,5 +147,9 @@ def test_the_agent_hears_of_them_before_its_tasks() -> None:
         session = await scene.dispatcher.enter(facts, [], "")
         first = next(iter(session.messages(scene.dispatcher.state, Encoder())))
         assert first.welcome.lost_volumes == ["default.shop.data", "default.shop.logs", "/srv/a"]
+
+        session.servers = ("s4:7400",)  # the folder may have turned up meanwhile
+        again = next(iter(session.messages(scene.dispatcher.state, Encoder())))
+        assert (again.welcome.servers, again.welcome.lost_volumes) == (["s4:7400"], [])
 
     run(story())
