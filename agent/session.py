@@ -232,6 +232,7 @@ class Session:
                 streams.run(),  # first, so that it is ready when the server requests a stream
                 self._send_changes(link, call, facts, intake),
                 self._receive(link, call, first, intake, streams),
+                self._parts.former_volumes.run(),
             )
         finally:
             call.cancel()
@@ -385,9 +386,8 @@ class Session:
             self._parts.duties.change(taken.assignments, taken.removed)
 
     def _note_failure(self, address: str, why: str) -> None:
-        self._silences = 0
+        self._silences, self._failed = 0, address
         self._unanswered += 1
-        self._failed = address
         log.debug("a session failed", server=address, why=why)
         now = self._parts.clock.monotonic()
         if now - self._warned_at >= WARN_EVERY_MS / 1000:

@@ -1,11 +1,16 @@
 """Remembers which volumes the node had according to the servers, although they are not here."""
 
+import asyncio
+import os
 from collections.abc import Iterable
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from agent.runtime.lookups import Lookups
 from orb.logs import Logger
 
 FILE: Final = "former-volumes.json"
@@ -24,6 +29,7 @@ class FormerVolumes:
 
     def __init__(self, directory: Path | None = None) -> None:
         self._file = None if directory is None else directory / FILE
+        self._lookups: Lookups[bool] = Lookups()
 
     def names(self) -> frozenset[str]:
         """All of them."""
@@ -42,6 +48,15 @@ class FormerVolumes:
     def discard(self, path: str) -> None:
         """Forget a bound folder that has turned up: whoever deletes it later wants a new one."""
         self._write(self.names() - {path})
+
+    async def run(self) -> None:
+        """Forget the bound folders that are here: their tasks may not start again for months.
+        Ends only if it is cancelled."""
+        with suppress(TimeoutError):  # a file system hangs: the start of each task decides
+            for path in sorted(name for name in self.names() if name.startswith("/")):
+                if await self._lookups.result(path, partial(os.path.isdir, path)):
+                    self.discard(path)
+        await asyncio.Event().wait()
 
     def _write(self, wanted: frozenset[str]) -> None:
         if self._file is None or wanted == self.names():

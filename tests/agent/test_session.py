@@ -332,6 +332,31 @@ def test_an_agent_remembers_the_volumes_of_the_machine_before_it(tmp_path: Path)
     with_bench(story)
 
 
+@pytest.mark.parametrize("hangs", [False, True])
+def test_an_agent_doubts_no_bound_folder_that_it_sees(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, hangs: bool
+) -> None:
+    def look(work: Callable[[], bool]) -> asyncio.Future[bool]:
+        answer: asyncio.Future[bool] = asyncio.Future()
+        if not hangs:
+            answer.set_result(work())
+        return answer
+
+    monkeypatch.setattr("agent.runtime.lookups._in_thread", look)
+    here, gone = str(tmp_path), str(tmp_path / "gone")
+
+    async def story(bench: Bench) -> None:
+        volumes = FormerVolumes(tmp_path)
+        bench.session._parts = replace(bench.session._parts, former_volumes=volumes)
+        bench.link.say(pb.ServerMessage(welcome=pb.Welcome(cluster="c", lost_volumes=[here, gone])))
+        bench.link.say(whole())
+        await asyncio.sleep(15)
+        assert volumes.names() == ({here, gone} if hangs else {gone})
+        assert bench.session.server == "a:1"
+
+    with_bench(story, "a:1")
+
+
 def test_a_server_that_says_nothing_is_given_up() -> None:
     async def story(bench: Bench) -> None:
         await asyncio.sleep(FIRST_ANSWER_SECONDS + 1)
