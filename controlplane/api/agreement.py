@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from controlplane.raft.log import Beginning, LogStatus, Member, NotMember, Role, Software
+from controlplane.raft.log import DISPLACED, Beginning, LogStatus, Member, NotMember, Role, Software
 from orb.errors import NoQuorum, NotLeader, Unavailable
 
 MAJORITY_LOST = "this server reaches no majority of the servers: nothing can be changed now"
@@ -26,16 +26,22 @@ def problems(agreement: LogStatus) -> Iterator[str]:
         yield "the servers have no leader: nothing can be changed until they elect one"
     if agreement.disk_full and agreement.role is Role.LEADER:
         yield "the disk under the leader is full: nothing can be written until there is room"
+    yield from _of_own_folder(agreement)
+    for member in agreement.members:
+        yield from _of_member(agreement, member)
+    yield from _of_versions(agreement.members)
+
+
+def _of_own_folder(agreement: LogStatus) -> Iterator[str]:
+    # Clients ask the leader, whichever server they name, unless they accept a stale answer.
+    who = f"server {agreement.leader}" if agreement.role is Role.LEADER else "this server"
+    if agreement.is_displaced:
+        yield f"{who} {DISPLACED}"
     if agreement.snapshot_trouble:
-        # Clients ask the leader, whichever server they name, unless they accept a stale answer.
-        who = f"server {agreement.leader}" if agreement.role is Role.LEADER else "this server"
         yield (
             f"{who} cannot write a snapshot ({agreement.snapshot_trouble}): its log "
             "grows, and once that is full nothing can be changed"
         )
-    for member in agreement.members:
-        yield from _of_member(agreement, member)
-    yield from _of_versions(agreement.members)
 
 
 def _of_data(agreement: LogStatus) -> Iterator[str]:

@@ -12,13 +12,17 @@ from typing import Final, Protocol
 
 from msgspec import msgpack
 
+from controlplane.raft.log import DISPLACED
 from orb.errors import Conflict
 from orb.file_permissions import keep_folder_private
+from orb.logs import Logger
 
 LOCK: Final = "lock"
 """An empty file; the process that has locked it owns the folder."""
 _ITSELF: Final = "."
 _CLOSED: Final = -1
+
+log = Logger("storage")
 
 Step = Callable[[object], object]
 """Converts the decoded content of a frame or header to the next format version."""
@@ -83,6 +87,8 @@ class FolderDisk:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         keep_folder_private(directory)
         self._directory = directory
+        self.is_displaced = False
+        """Whether its path led to another folder, or to none, at the last sync."""
         self._folder = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         self._open = {_ITSELF: self._folder}
         try:
@@ -136,6 +142,15 @@ class FolderDisk:
     def sync(self, name: str) -> None:
         """Make the file's content durable; releases the GIL meanwhile."""
         os.fdatasync(self._descriptor(name))
+        was, self.is_displaced = self.is_displaced, not self._is_at_its_path()
+        if self.is_displaced and not was:
+            log.error(f"this server {DISPLACED}", data=str(self._directory))
+
+    def _is_at_its_path(self) -> bool:
+        try:
+            return os.path.samestat(self._directory.stat(), os.fstat(self._folder))
+        except OSError as error:
+            return not isinstance(error, FileNotFoundError)
 
     def truncate(self, name: str, size: int) -> None:
         """Cut the file to *size* bytes."""

@@ -14,6 +14,13 @@ ENTRY_BYTES_MAX: Final = 4 * 1024 * 1024
 PROPOSALS_MAX: Final = 4_096
 """How many proposals may wait at once; one more is refused with Unavailable."""
 
+DISPLACED: Final = (
+    "writes to a data folder that was moved, deleted or covered by a mount: a restart loses these "
+    "changes. If its disk was mounted late, restart it. If `data` is now a copy, stop the server "
+    "and replace that copy by a new one"
+)
+"""What a server with `LogStatus.is_displaced` does."""
+
 
 class Role(IntEnum):
     """The role of a server in the current term."""
@@ -122,6 +129,8 @@ class LogStatus:
     claimed_by: tuple[ServerName, ...] = ()
     """While this server leads a cluster alone: the servers whose cluster has it as a member too,
     with another data folder."""
+    is_displaced: bool = False
+    """Whether the path of this server's data folder no longer leads to the one that it writes."""
 
 
 class StateMachine(Protocol):

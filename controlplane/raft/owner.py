@@ -149,6 +149,7 @@ class ClusterLog:
             beginning=self._beginning(),
             last=(server.journal.last_term, server.journal.last_index),
             claimed_by=self._claimed_by(),
+            is_displaced=self._disk.is_displaced,
         )
 
     async def changes(self) -> AsyncIterator[LogStatus]:

@@ -36,6 +36,11 @@ def test_a_log_that_cannot_be_shortened_is_a_problem() -> None:
     assert problem.startswith("server s1 cannot write a snapshot (no space left on device): its")
 
 
+def test_a_server_whose_folder_has_left_its_path_is_a_problem() -> None:
+    (problem,) = told(replace(an_agreement(), is_displaced=True))
+    assert problem.startswith("server s1 writes to a data folder that was moved, deleted or")
+
+
 def test_a_server_whose_disk_hangs_is_a_problem() -> None:
     assert told(an_agreement([S1, S2, replace(S3, is_stuck=True)])) == [
         "server s3 answers, but stores no changes: check whether its disk hangs"

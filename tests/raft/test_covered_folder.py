@@ -39,3 +39,24 @@ def test_the_server_leaves_the_files_of_that_disk_alone(tmp_path: Path) -> None:
     below.close()
     assert snapshot is not None
     assert snapshot.config == CONFIG
+
+
+def test_a_server_notices_that_it_writes_to_a_folder_that_has_left_its_path(tmp_path: Path) -> None:
+    folder, link, former = tmp_path / "data", tmp_path / "link", tmp_path / "former"
+    folder.mkdir()
+    link.symlink_to(folder)
+    disk = FolderDisk(link)
+    disk.create("log")
+
+    def is_displaced() -> bool:
+        disk.sync("log")
+        return disk.is_displaced
+
+    assert not is_displaced()
+    folder.rename(former)
+    assert is_displaced()
+    folder.mkdir()
+    assert is_displaced()
+    former.replace(folder)
+    assert not is_displaced()
+    disk.close()
