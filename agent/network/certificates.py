@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from agent.contents import Contents
+from agent.runtime.task_files import own_folder
 from orb.contents import digest_of
 from orb.ids import Millis
 from orb.logs import Logger
@@ -164,6 +165,8 @@ class DiskCertificates:
         """Write the certificate if it is valid, else return the reason. Raises OSError."""
         path = self._path(digest)
         partial = path.with_suffix(".partial")
+        with contextlib.suppress(OSError):  # secrets need these modes above; certificates do not
+            own_folder(path.parent)
         path.parent.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
         partial.unlink(missing_ok=True)
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW

@@ -1,6 +1,7 @@
 """Certificates on a node: fetched, checked, kept in memory, and taken away."""
 
 import asyncio
+import os
 import shutil
 import stat
 from collections.abc import Awaitable, Callable
@@ -169,3 +170,33 @@ def test_deleted_files_are_fetched_again_or_no_longer_used(
 
     with_bench(folder, story)
     assert [path.read_bytes() for path in folder.iterdir()] == [PAIR]
+
+
+@pytest.mark.parametrize("mask", [0o002, 0o077])
+def test_the_folders_above_suit_the_secrets_beside_them_with_any_umask(
+    tmp_path: Path, mask: int
+) -> None:
+    folder = tmp_path / "orb" / "n1" / "keys"
+
+    async def story(bench: Bench) -> None:
+        bench.certificates.want(wanted(PAIR))
+        await bench.come(PAIR)
+
+    before = os.umask(mask)
+    try:
+        with_bench(folder, story)
+    finally:
+        os.umask(before)
+    made = (folder.parent.parent, folder.parent, folder)
+    assert [stat.S_IMODE(each.stat().st_mode) for each in made] == [0o711, 0o711, 0o700]
+
+
+def test_a_folder_above_that_others_can_change_does_not_end_https(tmp_path: Path) -> None:
+    tmp_path.chmod(0o775)
+
+    async def story(bench: Bench) -> None:
+        bench.certificates.want(wanted(PAIR))
+        await bench.come(PAIR)
+        assert bench.certificates.here == wanted(PAIR)
+
+    with_bench(tmp_path / "n1" / "keys", story)
