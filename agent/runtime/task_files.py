@@ -130,7 +130,11 @@ def _check_private(folder: Path) -> None:
         command = "chmod go-w"
     else:
         return
-    raise _OpenFolderError(f"other users can change {folder}; run `{command} {quote(str(folder))}`")
+    # It may be somebody's home, or hold the data of a server: the command would lock them out.
+    raise _OpenFolderError(
+        f"other users can change {folder}; if only the agent uses it, run "
+        f"`{command} {quote(str(folder))}`, else give the agent a folder outside of it"
+    )
 
 
 class _OpenFolderError(PermissionError):

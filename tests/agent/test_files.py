@@ -156,7 +156,8 @@ async def test_a_folder_that_others_can_change_is_named_while_tasks_have_configs
     data.chmod(0o775)
     assert places.trouble() == (
         f"tasks with configs cannot start again: other users can change {data}; "
-        f"run `chmod go-w {data}`"
+        f"if only the agent uses it, run `chmod go-w {data}`, "
+        "else give the agent a folder outside of it"
     )
     await store.remove(task(CONFIG).task)
     assert places.trouble() == ""
