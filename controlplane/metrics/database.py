@@ -103,6 +103,8 @@ class Database:
         self._places = lru_cache(LISTS_CACHED)(self._places_of)
 
     def _prepare(self) -> None:
+        # Otherwise SQLite maps a file into memory, and a disk that refuses writes causes SIGBUS.
+        self._file.execute("PRAGMA locking_mode = EXCLUSIVE")
         version = self._one("PRAGMA user_version")
         if version > FORMAT:
             raise TooNew(f"its format is {version}; this version of Orb knows {FORMAT}")

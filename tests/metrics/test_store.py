@@ -266,3 +266,18 @@ def test_a_clock_that_is_set_back_for_a_while_replaces_no_average() -> None:
     database.condense(T0 + COARSE_S)
 
     assert database.tables(Moment(COARSE_S, T0)) == cpu(n1=1.0)
+
+
+def test_no_file_is_mapped_into_memory_where_a_failed_write_would_kill_the_server(
+    tmp_path: Path,
+) -> None:
+    def mapped() -> list[str]:
+        lines = Path("/proc/self/maps").read_text().splitlines()
+        return [line for line in lines if str(tmp_path) in line]
+
+    async def work(store: Store) -> None:
+        await write_one(store)
+        assert mapped() == []
+
+    with_store(tmp_path, work)
+    with_store(tmp_path, work)
