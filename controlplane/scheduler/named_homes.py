@@ -75,8 +75,9 @@ class NamedHomes:
         node = self.of_next_task(key)
         if node is None or not self._sharers_follow(key, spec, node):
             return None
-        own = home_of_group(state, key) or node_of_sharers(state, key) or _with_folder(state, key)
-        if own is None:
+        volumes = home_of_group(state, key) or node_of_sharers(state, key)
+        own = volumes or _with_folder(state, key) or node
+        if volumes is None and own == node:
             self.led.add(task.id)
             return node
         return own if any(self.other_apps.missing_at(key, spec, own)) else None

@@ -14,7 +14,7 @@ from tests.factories import a_service_spec, an_app_spec, joining, some_facts
 from tests.reconcilers.settling import runs_well
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_mixed_runtimes import STOPS_FIRST
-from tests.reconcilers.test_shared_folders import DATA
+from tests.reconcilers.test_shared_folders import DATA, without_paths
 
 PGDATA = VolumeSpec(name="data", outside_name="pgdata")
 EXTERNAL = VolumeSpec(name="pgdata", external=True)
@@ -205,3 +205,20 @@ def test_it_is_not_led_away_from_the_own_copy_of_a_bound_folder(writer: str) -> 
     start_pulling(cluster)
     new = shop(service("web", FILES), service("db", PGDATA, FILES))
     assert places(cluster, "shop", *new) == [["n1"], ["n1"]]
+
+
+def test_it_is_led_if_the_bound_folder_of_a_sharer_is_on_that_node_too() -> None:
+    def one_per_node(spec: ServiceSpec) -> ServiceSpec:
+        placement = replace(spec.task.placement, max_replicas_per_node=1)
+        task = replace(spec.task, placement=placement)
+        return with_mounts(replace(spec, replicas=2, task=task), DATA)
+
+    cluster = Real()
+    without_paths(cluster)
+    db = with_mounts(service("db", where="==n2"))
+    apply(cluster, "shop", one_per_node(service("web", where="!=n1")), db)
+    cluster.run(40)
+    assert [cluster.where(one) for one in ("web/1", "web/2")] == [["n3"], ["n2"]]
+    start_pulling(cluster)
+    new = one_per_node(service("web", FILES)), with_mounts(service("db", PGDATA, FILES))
+    assert places(cluster, "shop", *new) == [["n3"], ["n3"]]
