@@ -10,6 +10,7 @@ from controlplane.api import reading
 from controlplane.api.reading import LOOK_AGAIN_S, LOOK_ANYWAY_S, WATCHERS_MAX, Parts, Reading
 from controlplane.dispatcher.cloned_machines import NodeNames
 from controlplane.dispatcher.foreign_agents import Belonging
+from controlplane.dispatcher.lost_changes import LostChanges
 from controlplane.dispatcher.sessions import Sessions
 from controlplane.dispatcher.traffic import Traffic
 from controlplane.metrics.advice import Advice
@@ -53,6 +54,7 @@ class NoDispatcher:
     def __init__(self) -> None:
         self.traffic = Traffic(State(), LoopClock(), Sessions(lambda _: None), lambda _: None)
         self.belonging = Belonging(State(), LoopClock())
+        self.lost = LostChanges(State(), LoopClock())
         self.names = NodeNames(State(), LoopClock())
 
     def withheld(self) -> dict[Any, str]:
