@@ -341,7 +341,8 @@ class Changes:
     async def _measured(
         self, command: Command, request: _Numbered, author: str, parent: str
     ) -> Applied:
-        """Like `_proposed`, with a trace span and a measured duration."""
+        """Like `_proposed`, with a trace span and a measured duration; for changes of apps."""
+        checks.check_nothing_lost(await self._reading.look(stale=True))
         started = self._clock.monotonic()
         with telemetry.span(type(command).__name__, parent, author=author) as span:
             applied = await self._proposed(command, request, author, span.traceparent)

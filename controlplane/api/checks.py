@@ -17,6 +17,7 @@ from controlplane.api.requests import app_named
 from controlplane.api.successors import check_successors
 from controlplane.certificates.web import off_the_loop
 from controlplane.proposer import not_yet
+from controlplane.raft.log import Role
 from controlplane.state import diffs, externals, releases, restored, written_volumes
 from controlplane.state.codec import decode_entry, encode_entry
 from controlplane.state.commands import (
@@ -46,6 +47,16 @@ ORIGIN_CHARACTERS_MAX: Final = 1_000
 ORIGINS_RULES: Final = 2
 """Since these rules (controlplane.state.rules), servers store the origin of an app."""
 NAMES_SHOWN_MAX: Final = 5
+
+
+def check_nothing_lost(look: Look) -> None:
+    """Raises Conflict while the leader serves no agent because it has lost changes. It does not
+    know the newer volumes, so new replicas would start empty on the first node that returns."""
+    if look.ahead and look.agreement.role is Role.LEADER:
+        raise Conflict(
+            "the servers have lost changes and do not know where newer data is: no app is changed",
+            remedy="follow `orbctl status`, and try again once it shows all nodes as ready",
+        )
 
 
 async def check_declared(state: State, command: ApplyApp, request: pb.ApplyRequest) -> None:

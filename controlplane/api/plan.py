@@ -9,6 +9,7 @@ from controlplane.api.changes import Looks
 from controlplane.api.checks import (
     as_understood,
     check_declared,
+    check_nothing_lost,
     check_undo,
     notes_on_data_elsewhere,
     notes_on_same_project,
@@ -49,6 +50,7 @@ class Plans:
         notes: tuple[str, ...] = ()
         async with self._turn:
             look = await self._reading.look(stale=False)
+            check_nothing_lost(look)
             if isinstance(command, ApplyApp):
                 command = with_kept_settings(look.state, command, request.apply)
                 await check_declared(look.state, command, request.apply)

@@ -280,7 +280,8 @@ def _of_refused_agents(look: Look) -> Iterator[str]:
             f"orders and all keep their tasks. These nodes have obeyed newer data: {names}. Start "
             "the servers with that data if you have it. Otherwise see `orb-server recover` in "
             "docs/install.md: services then return to their former releases, and newer ones end. "
-            "That also happens if you restart or stop these agents"
+            "That also happens if you restart or stop these agents, but then a database with "
+            "shared data may run twice"
         )
     if look.of_recovery:
         names = listed(sorted(look.of_recovery, key=natural))
