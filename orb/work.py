@@ -59,6 +59,8 @@ class Assignment:
     """The task replaces one that answers for that ingress, so the delay has no time limit."""
     starting: bool = False
     """The servers know that its start has begun, but not that it has finished."""
+    has_few_attempts: bool = False
+    """For a task with mounts: a missing path would use up one of a limited number of attempts."""
 
     def may_make(self, path: str) -> bool:
         """Whether the servers let this node create the bound path."""

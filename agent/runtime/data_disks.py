@@ -38,7 +38,8 @@ class DataDisks:
         """Remember the disks of a task, whose start has failed *tries* times. Raises RuntimeFailure
         if it would start without one."""
         if why := await self.note(assignment):
-            moves = tries >= TRIES_BEFORE_MOVE and not _may_have_data(assignment)
+            stays = assignment.has_few_attempts or _may_have_data(assignment)
+            moves = tries >= TRIES_BEFORE_MOVE and not stays
             raise RuntimeFailure(why, temporary=not moves, path_missing=moves)
 
     async def note(self, assignment: Assignment) -> str:

@@ -233,8 +233,7 @@ def begin_anew(state: State, old: Service, now: Service) -> None:
 def start_stopped(state: State, service: Service) -> int:
     """Let the replicas start again that failed and that the restart policy may have given up;
     returns how many. Completed work is not repeated."""
-    policy = service.spec.restart
-    is_limited = policy.condition is RestartCondition.NONE or policy.attempts_max > 0
+    policy, is_limited = service.spec.restart, _is_limited(service)
     if state.rules < STARTS_STOPPED_RULES or not (is_limited or policy.ends_if_lost):
         return 0
     stopped = [
@@ -275,12 +274,26 @@ def _reset(state: State, replica: Replica) -> None:
 def has_only_looked(state: State, task: Task, report: Report) -> bool:
     """Whether the task has found that one more node lacks its paths. That is no attempt: its
     program has not run, and a node only creates a folder once the others are known to lack it."""
+    has_run = task.started_at is not None or task.exit_code is not None
+    return report.path_missing and task.ended and not has_run and _looks_freely(state, task)
+
+
+def _looks_freely(state: State, task: Task) -> bool:
     replica = state.replicas.get(task.replica)
     if state.rules < LOOKS_FREELY_RULES or replica is None:
         return False
-    is_news = task.node not in replica.lacks and len(replica.lacks) < LACKING_NODES_MAX
-    has_run = task.started_at is not None or task.exit_code is not None
-    return report.path_missing and task.ended and is_news and not has_run
+    return task.node not in replica.lacks and len(replica.lacks) < LACKING_NODES_MAX
+
+
+def has_few_attempts(state: State, task: Task) -> bool:
+    """Whether a missing path on its node would use up one of a limited number of attempts."""
+    service = state.services.get(task.replica.owner)
+    return service is not None and _is_limited(service) and not _looks_freely(state, task)
+
+
+def _is_limited(service: Service) -> bool:
+    policy = service.spec.restart
+    return policy.condition is RestartCondition.NONE or policy.attempts_max > 0
 
 
 def reap(state: State, command: ReapReplicas) -> Answer:

@@ -192,6 +192,13 @@ def test_a_task_that_may_have_data_on_the_node_keeps_waiting(machine: Machine) -
     assert [waits(other) for other in others] == [True, True, False]
 
 
+def test_a_task_spends_no_limited_attempt_on_a_late_disk(machine: Machine) -> None:
+    made = replace(task(replace(bind(machine.point), read_only=True)), has_few_attempts=True)
+    with pytest.raises(RuntimeFailure) as caught:
+        asyncio.run(machine.disks().check(made, TRIES_BEFORE_MOVE))
+    assert (caught.value.temporary, caught.value.path_missing) == (True, False)
+
+
 def test_the_disks_of_an_earlier_agent_s_tasks_are_remembered(tmp_path: Path) -> None:
     machine = Machine(tmp_path)
     made = task(bind(machine.point))

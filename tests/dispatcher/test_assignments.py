@@ -14,8 +14,10 @@ from controlplane.dispatcher.assignments import (
 from controlplane.dispatcher.messages import encoded
 from controlplane.state.apply import apply
 from controlplane.state.commands import Entry, ReportTasks
+from controlplane.state.tables import RULES
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, TaskState
+from orb.spec import Mount, MountKind, RestartCondition, RestartPolicy
 from orb.v1 import types_pb2
 from orb.wire import to_message
 from orb.work import Assignment, BoundPort
@@ -149,6 +151,28 @@ def test_data_without_a_name_is_news_until_the_state_knows_where_it_lies() -> No
     assert not is_news(state, N1, found)
 
 
+def test_a_task_learns_whether_a_missing_path_would_use_up_a_limited_attempt() -> None:
+    """The first look at a node is no attempt."""
+    spec = a_task_spec(mounts=(Mount(kind=MountKind.BIND, source="/mnt/site", target="/site"),))
+
+    def is_told(policy: RestartPolicy, *lacks: NodeName) -> bool:
+        service = a_service(spec=replace(a_service().spec, task=spec, restart=policy))
+        state = a_state_with(service, replace(a_replica(), lacks=lacks), a_task(1, node="n1"))
+        state.rules = RULES
+        return assignment(state, TaskId(1), RUN).has_few_attempts
+
+    policies = (
+        RestartPolicy(),
+        RestartPolicy(attempts_max=3),
+        RestartPolicy(condition=RestartCondition.NONE),
+    )
+    assert [(is_told(one), is_told(one, N1)) for one in policies] == [
+        (False, False),
+        (False, True),
+        (False, True),
+    ]
+
+
 def test_a_node_is_told_all_of_an_assignment() -> None:
     spec = a_task_spec()
     record = Assignment(
@@ -168,6 +192,7 @@ def test_a_node_is_told_all_of_an_assignment() -> None:
         starting=True,
         ingress_port=81,
         ingress_answers=True,
+        has_few_attempts=True,
     )
     message = encoded(record, to_message(spec, types_pb2.TaskSpec))
 
