@@ -3,12 +3,14 @@
 import asyncio
 import errno
 import os
+import threading
 from dataclasses import replace
 from pathlib import Path
 from urllib.parse import quote
 
 import pytest
 
+from agent.runtime import lookups
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.data_disks import TRIES_BEFORE_MOVE, DataDisks
 from agent.runtime.fake import FakeRuntime
@@ -222,3 +224,20 @@ def test_the_disks_of_an_earlier_agent_s_tasks_are_remembered(tmp_path: Path) ->
     asyncio.run(story())
     machine.mounts = {}
     assert machine.lacks(bind(machine.point)) == machine.message(machine.point)
+
+
+def test_a_file_system_that_hangs_keeps_no_task_down(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    answers = threading.Event()
+
+    def hangs() -> str:
+        answers.wait()
+        return ""
+
+    monkeypatch.setattr(lookups, "SECONDS_MAX", 0)
+    disks = DataDisks(machine.note.parent, hangs)
+    try:
+        assert asyncio.run(disks.note(task(bind(machine.point / "db")))) == ""
+    finally:
+        answers.set()

@@ -8,8 +8,10 @@ from controlplane.scheduler import schedule
 from orb.lifecycle import Availability
 from orb.spec import Mode, Priority, ServiceSpec
 from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_process_volumes import runs_processes
 from tests.reconcilers.test_room_of_newcomers import crash, with_data
 from tests.reconcilers.test_room_of_returning import after_releases, only, plain
+from tests.scheduler.test_process_volumes import with_command
 
 DB = with_data("db", 30)
 LOGS = plain("logs", 20, Mode.GLOBAL)
@@ -70,3 +72,14 @@ def test_of_two_that_fit_only_alone_one_starts() -> None:
 )
 def test_it_starts_if_it_takes_no_room_that_is_due_to_another(everywhere: ServiceSpec) -> None:
     assert drained(everywhere, with_data("backup", 20)).where("backup/1") == ["n1"]
+
+
+def test_a_node_that_runs_processes_keeps_no_room_for_a_service_that_needs_its_image() -> None:
+    cluster, db = Real(nodes=2), only("node.name == n1", with_command(DB))
+    runs_processes(cluster, "n1")
+    cluster.apply_app(db, LOGS)
+    cluster.run(60)
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.apply_app(db, LOGS, with_command(with_data("backup", 20)))
+    cluster.run(10)
+    assert cluster.where("backup/1") == ["n1"]
