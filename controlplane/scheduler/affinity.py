@@ -20,7 +20,6 @@ from controlplane.scheduler.data_nodes import (
     node_of_old_sidecars,
     node_of_sharers,
     node_of_successor,
-    node_with_folders,
     shares_nothing_yet,
 )
 from controlplane.scheduler.named_homes import NamedHomes
@@ -231,7 +230,6 @@ class Units:
         else:
             if home is None and not (request.returns or request.current_nodes):
                 home = self.named.of_new_sidecars(key)
-            home = home or node_with_folders(self.state, key)
             request.preferred_node = node_of_old_sidecars(self.state, key) or home
 
     def finish(self) -> list[PlacementRequest]:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from itertools import chain
 
-from controlplane.state import bound_paths, colocation, homes, last_uses
+from controlplane.state import colocation, homes, last_uses
 from controlplane.state.former_folders import covered
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.left_data import node_with_external, unnamed_left
@@ -126,17 +126,6 @@ def node_of_sharers(state: State, key: ReplicaKey) -> NodeName | None:
     tasks = (task for other in counterparts(state, key) for task in state.tasks_in(other))
     nodes = (task.node for task in tasks if task.wanted and has_its_data(state, task))
     return next(filter(None, nodes), None)
-
-
-def node_with_folders(state: State, key: ReplicaKey) -> NodeName | None:
-    """Where the replica or a counterpart has run with folders that it still binds. With their new
-    volume on another node, that one could not start."""
-    others = counterparts(state, key)
-    for one in filter(None, map(state.replicas.get, (key, *others) if others else ())):
-        spec = state.services[one.key.owner].spec.task
-        if one.bound in state.nodes and bound_paths.created(spec):
-            return one.bound
-    return None
 
 
 def node_of_successor(state: State, key: ReplicaKey) -> NodeName | None:

@@ -71,7 +71,7 @@ class PlacementRequest:
     cordoned_node: NodeName | None = None
     """Its cordoned node, to which it may return although new tasks are refused there."""
     preferred_node: NodeName | None = None
-    """The node with its sidecars' data or its sharers' folders, which it gets if it fits there."""
+    """The node with the data of its sidecars, which it gets if it fits there."""
     alone: bool = False
     """Whether no other task of the service has a node."""
     reserved_node: NodeName | None = None

@@ -222,16 +222,3 @@ def test_it_is_led_if_the_bound_folder_of_a_sharer_is_on_that_node_too() -> None
     start_pulling(cluster)
     new = one_per_node(service("web", FILES)), with_mounts(service("db", PGDATA, FILES))
     assert places(cluster, "shop", *new) == [["n3"], ["n3"]]
-
-
-@pytest.mark.parametrize("other", ["api", "web"])
-def test_a_new_shared_volume_is_created_beside_the_only_copy_of_a_bound_folder(other: str) -> None:
-    cluster = Real()
-    having = without_paths(cluster)
-    having.update({("n3", DATA.source), *((node, FILES.name) for node in cluster.state.nodes)})
-    apply(cluster, "shop", with_mounts(service("db"), DATA), with_mounts(service(other)))
-    cluster.run(40)
-    assert [cluster.where(one) for one in ("db/1", f"{other}/1")] == [["n3"], ["n1"]]
-    apply(cluster, "shop", with_mounts(service("db", FILES), DATA), service(other, FILES))
-    cluster.run(80)
-    assert cluster.living() == sorted(f"{one}/1@n3 r2 RUNNING" for one in ("db", other))
