@@ -41,6 +41,11 @@ class FormerVolumes:
             log.warning("cannot read which volumes the node had", file=self._file, why=str(error))
             return frozenset()
 
+    def at_or_above(self, path: str) -> list[str]:
+        """The bound folders that creating *path* would create, the innermost first."""
+        folders = (name for name in self.names() if name.startswith("/"))
+        return sorted(filter(Path(path).is_relative_to, folders), key=len, reverse=True)
+
     def add(self, names: Iterable[str]) -> None:
         """Remember further ones."""
         self._write(self.names().union(names))

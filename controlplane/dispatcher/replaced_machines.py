@@ -43,7 +43,7 @@ def lost_volumes(state: State, facts: NodeFacts, now: Claim) -> tuple[str, ...]:
 
 
 def paths_in_doubt(state: State, facts: NodeFacts, now: Claim) -> tuple[str, ...]:
-    """The bound folders in which replicas have kept data on this node, if its machine may lack
+    """The bound folders in which replicas have had data on this node, if its machine may lack
     them: it has another folder of the agent, or has lost volumes."""
     known = state.nodes.get(facts.name)
     if known is None:
@@ -59,8 +59,8 @@ def paths_in_doubt(state: State, facts: NodeFacts, now: Claim) -> tuple[str, ...
 
 def _may_have_data(mount: Mount) -> bool:
     """Whether it is a bound folder that a node would create, and not one for temporary files."""
-    is_written = mount.create_host_path and not (mount.read_only or is_everywhere(mount.source))
-    return is_written and binds_data(mount.source, mount.target) and keeps_data(mount.target)
+    is_created = mount.create_host_path and not is_everywhere(mount.source)
+    return is_created and binds_data(mount.source, mount.target) and keeps_data(mount.target)
 
 
 def _before(state: State, node: NodeName) -> Claim:

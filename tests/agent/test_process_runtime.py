@@ -996,10 +996,12 @@ def test_other_work_goes_on_between_tasks_that_have_ended(
     with_runtime(tmp_path, story)
 
 
-def test_a_bound_folder_that_the_node_had_is_not_created_empty(tmp_path: Path) -> None:
+@pytest.mark.parametrize("below", ["", "dumps/daily"])
+def test_a_bound_folder_that_the_node_had_is_not_created_empty(tmp_path: Path, below: str) -> None:
     folder = tmp_path / "db"
     FormerVolumes(tmp_path).add([str(folder)])
-    bind = Mount(kind=MountKind.BIND, source=str(folder), target="/db", create_host_path=True)
+    source = str(folder / below)
+    bind = Mount(kind=MountKind.BIND, source=source, target="/db", create_host_path=True)
     task = replace(running("/bin/sleep", "300", mounts=(bind,)), make_paths=True)
 
     async def story(runtime: ProcessRuntime) -> None:

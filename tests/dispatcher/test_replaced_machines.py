@@ -94,8 +94,8 @@ def test_bound_folders_are_in_doubt_with_another_folder_or_without_a_volume() ->
     state = a_state_with(a_node_of(FIRST, "default.shop.logs"), a_service("db", spec=spec), replica)
     whole, bare = some_facts("n1", volumes=("default.shop.logs",)), some_facts("n1")
     assert paths_in_doubt(state, whole, Claim("bbbb-1111", "")) == ()
-    assert paths_in_doubt(state, whole, Claim("bbbb-2222", "")) == ("/srv/db",)
-    assert paths_in_doubt(state, bare, Claim("bbbb-1111", "")) == ("/srv/db",)
+    assert paths_in_doubt(state, whole, Claim("bbbb-2222", "")) == ("/srv/db", "/srv/pages")
+    assert paths_in_doubt(state, bare, Claim("bbbb-1111", "")) == ("/srv/db", "/srv/pages")
 
     indexes.put_replica(state, replace(replica, bound=None))
     assert paths_in_doubt(state, bare, Claim("bbbb-2222", "")) == ()

@@ -298,11 +298,13 @@ def test_a_prune_deletes_no_volume_that_the_engine_stores_itself(
 
 
 @pytest.mark.usefixtures("engine")
+@pytest.mark.parametrize("below", ["", "dumps/daily"])
 def test_a_bound_folder_that_the_node_had_is_not_created_empty(
-    cluster: str, tmp_path: Path
+    cluster: str, tmp_path: Path, below: str
 ) -> None:
     folder = tmp_path / "db"
-    bind = Mount(kind=MountKind.BIND, source=str(folder), target="/db", create_host_path=True)
+    source = str(folder / below)
+    bind = Mount(kind=MountKind.BIND, source=source, target="/db", create_host_path=True)
     task = replace(assignment(1, mounts=(bind,)), make_paths=True)
 
     async def main() -> None:

@@ -83,9 +83,9 @@ async def check_paths(engine: Engine, mounts: tuple[Mount, ...], places: Places 
     await _must_exist(engine, [mount for mount in old if not mount.create_host_path])
     former = FormerVolumes(places.volumes.parent if places and places.volumes else None)
     for mount in mounts:
-        if mount.create_host_path and mount.source in former.names():
-            await _check_not_lost(engine, mount)
-            former.discard(mount.source)
+        for folder in former.at_or_above(mount.source) if mount.create_host_path else ():
+            await _check_not_lost(engine, replace(mount, source=folder))
+            former.discard(folder)
 
 
 async def _check_not_lost(engine: Engine, mount: Mount) -> None:

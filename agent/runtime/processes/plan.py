@@ -113,14 +113,16 @@ class Place:
         found = (path.stat() for path in (self.data, *self.data.parents) if path.exists())
         return any(each.st_uid != user[0] and not each.st_mode & 0o011 for each in found)
 
-    def has_lost(self, folder: Path) -> bool:
-        """Whether the node had this volume or bound folder, which is missing."""
+    def lost(self, folder: Path) -> Path | None:
+        """The volume or bound folder, at or above this one, that the node had and is missing."""
         book = None if self.files is None else self.files.volumes
         former = FormerVolumes(None if book is None else book.parent)
-        if folder.exists():
-            former.discard(str(folder))
-            return False
-        return (folder.name if folder.parent == self.volumes else str(folder)) in former.names()
+        for name in former.at_or_above(str(folder)):
+            if not Path(name).exists():
+                return Path(name)
+            former.discard(name)
+        is_former = folder.parent == self.volumes and folder.name in former.names()
+        return folder if is_former and not folder.exists() else None
 
 
 def check(assignment: Assignment, place: Place) -> None:
@@ -333,9 +335,9 @@ def _mount_variables(
         yield f"{MOUNT_PREFIX}{_variable(mount.target)}", str(path)
 
 
-def _check_new(path: Path, place: Place, user: User | None) -> None:
+def _check_new(folder: Path, place: Place, user: User | None) -> None:
     """Raise RuntimeFailure if the data that belongs there is on another machine."""
-    if not place.has_lost(path):
+    if (path := place.lost(folder)) is None:
         return
     owner = "" if user is None else f" -o {user[0]} -g {user[1]}"
     what = f"the volume {path.name}" if path.parent == place.volumes else path
