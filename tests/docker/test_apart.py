@@ -12,6 +12,7 @@ import pytest
 
 from tests.cluster.harness import Cluster, a_cluster, patiently
 from tests.cluster.wires import wired
+from tests.docker.commands import run_in
 from tests.docker.conftest import IMAGE
 from tests.docker.engines import Engine, an_engine
 
@@ -50,7 +51,7 @@ class Lab:
     def run(self, *words: str) -> str:
         """What a command says in the container on n1."""
         (container,) = self.engines[0].client.containers.list()
-        return str(container.exec_run(list(words)).output.decode())
+        return str(run_in(container, *words).output.decode())
 
     def address(self, name: str) -> str:
         found = self.run("nslookup", name).split("Address:")

@@ -15,6 +15,7 @@ from agent.runtime.containers.body import LABEL_CLUSTER, LABEL_REPLICA
 from orb.errors import OrbError
 from orb.tls import cluster_mark
 from tests.cluster.harness import Cluster, a_cluster, patiently
+from tests.docker.commands import run_in
 from tests.docker.standins import BUSYBOX, images
 from tests.docker.test_cluster import removed  # noqa: F401 - a fixture
 
@@ -152,7 +153,7 @@ class Node:
     def run(self, container: str, *words: str) -> str:
         """What a command inside a container writes, or why it fails."""
         try:
-            code, output = self.engine.containers.get(container).exec_run(list(words))
+            code, output = run_in(self.engine.containers.get(container), *words)
         except docker.errors.APIError as error:
             return f"[{error}]"
         text = output.decode()

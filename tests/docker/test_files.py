@@ -17,6 +17,7 @@ from orb.cluster import ReplicaView
 from orb.manifest import load
 from orb.tls import cluster_mark
 from tests.cluster.harness import Cluster, a_cluster, patiently
+from tests.docker.commands import run_in
 from tests.docker.test_cluster import Lab, removed  # noqa: F401 - a fixture
 
 pytestmark = [pytest.mark.docker]
@@ -88,7 +89,7 @@ class Bench:
 
     def run(self, view: ReplicaView, line: str) -> str:
         container = self.lab.engine.containers.get(view.container_id)
-        code, output = container.exec_run(["sh", "-c", line])
+        code, output = run_in(container, "sh", "-c", line)
         assert code == 0, output
         return bytes(output).decode()
 

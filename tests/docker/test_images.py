@@ -15,6 +15,7 @@ from agent.runtime.containers.images import CONTAINERD
 from cli.client import Client
 from orb.tls import cluster_mark
 from tests.cluster.harness import SERVERS, Cluster, a_cluster, patiently
+from tests.docker.commands import run_in
 from tests.docker.conftest import IMAGE
 from tests.docker.engines import HOST, Engine, an_engine, limited_answers
 
@@ -174,7 +175,7 @@ async def building_and_bringing_is_one_command(made: Lab) -> None:
     identity = str(made.here.images.get(made.image).id)
     await patiently(lambda: running(there, [identity]))
     (container,) = there.client.containers.list()
-    assert container.exec_run(["cat", "/word"]).output == b"hello\n"
+    assert run_in(container, "cat", "/word").output == b"hello\n"
     assert "nothing has changed" in await made.apply(path, "--build")
 
 

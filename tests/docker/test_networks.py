@@ -14,6 +14,7 @@ from agent.runtime.containers.body import LABEL_REPLICA
 from cli.queries import Query
 from tests.cluster.harness import Cluster, a_cluster, patiently
 from tests.cluster.wires import wired
+from tests.docker.commands import run_in
 from tests.docker.conftest import IMAGE
 from tests.docker.engines import Engine, an_engine
 
@@ -77,7 +78,7 @@ class Lab:
         """What a command in a container on n1 says."""
         ours = {"label": f"{LABEL_REPLICA}=default/shop/{replica}"}
         (container,) = self.engine.client.containers.list(filters=ours)
-        said = await asyncio.to_thread(container.exec_run, list(words))
+        said = await asyncio.to_thread(run_in, container, *words)
         return str(said.output.decode()).strip()
 
     async def place_of(self, service: str, target: int) -> str:

@@ -15,6 +15,7 @@ from agent.runtime.containers.body import LABEL_CLUSTER, LABEL_REPLICA
 from cli.client import Client
 from orb.tls import cluster_mark
 from tests.cluster.harness import Cluster, a_cluster, free_port, patiently
+from tests.docker.commands import run_in
 
 pytestmark = [
     pytest.mark.docker,
@@ -58,7 +59,7 @@ class Node:
 
     def run(self, container: str, *words: str) -> str:
         identity = self.containers()[container]
-        code, output = self.engine.containers.get(identity).exec_run(list(words))
+        code, output = run_in(self.engine.containers.get(identity), *words)
         return output.decode() if code == 0 else f"[{code}] {output.decode()}"
 
     def get(self, container: str, place: str) -> str:
