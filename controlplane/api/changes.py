@@ -9,6 +9,7 @@ from controlplane.api.checks import (
     check_declared,
     notes_on_data_elsewhere,
     notes_on_same_project,
+    notes_on_shared_folders,
 )
 from controlplane.api.former_images import check_former_images
 from controlplane.api.former_secrets import still_restored
@@ -140,6 +141,7 @@ class Changes:
         await check_declared(state, command, request)
         notes = notes_on_same_project(state, app_named(command), request)
         notes += notes_on_data_elsewhere(state, app_named(command), command.spec)
+        notes += notes_on_shared_folders(state, app_named(command), command.spec)
         if request.origin and state.rules >= ORIGINS_RULES:
             command = replace(command, origin=request.origin)
         reply = await self._released(state, app_named(command), command, request, author, trace)

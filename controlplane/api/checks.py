@@ -1,7 +1,7 @@
 """Checks of an app that both `plan` and `apply` make, so `plan` refuses what `apply` would refuse.
 
 * An app may be replaced only from the project that created it: two folders can share a name.
-* One manifest in two environments must not share the data of named volumes.
+* One manifest in two environments must not share the data of named volumes or databases.
 * A secret that serves as a certificate must contain a valid certificate.
 * A service must not stop for a successor that cannot start (`successors`).
 """
@@ -35,10 +35,11 @@ from orb.contents import SecretSpec, digest_of
 from orb.errors import Conflict, InvalidInput
 from orb.ids import AppKey, NodeName, ServiceKey
 from orb.sidecars import owners_of
-from orb.spec import AppSpec
+from orb.spec import AppSpec, MountKind, TaskSpec
 from orb.traffic import TLS_AUTO, TLS_OFF
 from orb.trust import needs
 from orb.v1 import control_pb2 as pb
+from orb.volumes import binds_data
 
 C = TypeVar("C", bound=Command)
 
@@ -201,6 +202,32 @@ def notes_on_data_elsewhere(state: State, app: AppKey, spec: AppSpec) -> tuple[s
     )[:NAMES_SHOWN_MAX]
 
 
+def notes_on_shared_folders(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
+    """Notes about bound folders that a service begins to share with itself in other environments,
+    which look separate."""
+    keys = (AppKey(environment, app.app) for environment in sorted(state.environments))
+    others = {key: now.spec for key in keys if (now := releases.current(state, key)) is not None}
+    had = _written_folders(others.pop(app)) if app in others else {}
+    new = {use: task for use, task in _written_folders(spec).items() if use not in had}
+    return tuple(
+        f"{name} shares the folder {path} with {name} in {key.environment}: a bind is the same "
+        "in all environments"
+        for key, other in (others.items() if new else ())
+        for (name, path), task in _written_folders(other).items()
+        if written_volumes.may_meet(new.get((name, path)), task)
+    )[:NAMES_SHOWN_MAX]
+
+
+def _written_folders(spec: AppSpec) -> dict[tuple[str, str], TaskSpec]:
+    return {
+        (service.name, mount.source): service.task
+        for service in spec.services
+        for mount in service.task.container.mounts
+        if mount.kind is MountKind.BIND and not mount.read_only and "{{" not in mount.source
+        if binds_data(mount.source, mount.target)
+    }
+
+
 def _lost(now: AppSpec, then: AppSpec) -> str:
     """The effect on the services of *now*, such as `remove web and change db`; empty for none."""
     before, after = diffs.by_name(now), diffs.by_name(then)
@@ -272,7 +299,14 @@ def check_volumes(state: State, app: AppKey, spec: AppSpec) -> None:
         return
     if found.free_after:
         name, number = found.holder.app, found.free_after
-        remedy = f"the volume is free once release {number} of {name} is done"
+        kind = "folder" if found.use.is_folder else "volume"
+        remedy = f"the {kind} is free once release {number} of {name} is done"
+    elif found.use.is_folder:
+        remedy = (
+            "two databases on one folder destroy it: use another path or a named volume, or "
+            "`constraints` that exclude each other. To use the existing data, delete the other "
+            "app first (the folder stays)"
+        )
     else:
         remedy = (
             "without `name`, each app has its own volume in each environment. To use the existing "

@@ -13,6 +13,7 @@ from controlplane.api.checks import (
     check_undo,
     notes_on_data_elsewhere,
     notes_on_same_project,
+    notes_on_shared_folders,
 )
 from controlplane.api.former_images import check_former_images
 from controlplane.api.kept_settings import with_kept_settings
@@ -56,6 +57,7 @@ class Plans:
                 await check_declared(look.state, command, request.apply)
                 notes = notes_on_same_project(look.state, app, request.apply)
                 notes += notes_on_data_elsewhere(look.state, app, command.spec)
+                notes += notes_on_shared_folders(look.state, app, command.spec)
             else:
                 await check_former_images(look.state, self._images, command)
                 await check_undo(look.state, command)

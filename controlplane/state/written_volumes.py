@@ -2,6 +2,7 @@
 on one volume destroy it.
 
 Volumes with an explicit `name` are the same for all apps. `external: true` declares one as shared.
+So are bound folders, but programs often share those on purpose: only that of a database counts.
 """
 
 from collections.abc import Iterator, Mapping
@@ -12,7 +13,9 @@ from controlplane.state.tables import Service, State
 from orb.constraints import contradiction, parse
 from orb.errors import InvalidInput
 from orb.ids import AppKey, ServiceKey
-from orb.spec import AppSpec, ServiceSpec, TaskSpec
+from orb.images import repository_of
+from orb.spec import AppSpec, Mount, MountKind, ServiceSpec, TaskSpec
+from orb.volumes import DATABASE, binds_data, is_for_database
 
 CHECKS_VOLUMES_RULES: Final = 3
 """Since these rules, every release is checked, also a rollback and one of two at the same time."""
@@ -24,6 +27,11 @@ class Use(NamedTuple):
     volume: str
     service: str
     target: str
+
+    @property
+    def is_folder(self) -> bool:
+        """Whether it is a bound folder, named by its path."""
+        return self.volume.startswith("/")
 
 
 Uses = Mapping[Use, TaskSpec]
@@ -40,9 +48,9 @@ class Conflict(NamedTuple):
     @property
     def why(self) -> str:
         """The conflict as text."""
-        key = self.holder
+        key, kind = self.holder, "folder" if self.use.is_folder else "volume"
         return (
-            f"{self.use.service} would write to the volume {self.use.volume} of {key.app}."
+            f"{self.use.service} would write to the {kind} {self.use.volume} of {key.app}."
             f"{key.service} in the environment {key.environment}"
         )
 
@@ -94,15 +102,29 @@ def _free_after(state: State, service: Service, use: Use) -> int:
 
 
 def _uses(service: ServiceSpec, task: TaskSpec) -> Iterator[Use]:
-    """Writable local volumes that a *task* of the service creates under an explicit name."""
+    """Writable local volumes that a *task* of the service creates under an explicit name, and
+    the bound folders of its database."""
     if is_off(service):
         return
     for mount in task.container.mounts:
+        if _binds_database(task, mount):
+            yield Use(mount.source, service.name, mount.target)
         volume = mount.volume
         if volume is None or not volume.outside_name or mount.read_only:
             continue
         if not (volume.external or volume.driver or volume.driver_opts):
             yield Use(volume.outside_name, service.name, mount.target)
+
+
+def _binds_database(task: TaskSpec, mount: Mount) -> bool:
+    """Whether a known database has its files in that folder. A path with placeholders may be
+    another one in each app."""
+    if mount.kind is not MountKind.BIND or mount.read_only or "{{" in mount.source:
+        return False
+    program = repository_of(task.container.image).rpartition("/")[2]
+    is_known = DATABASE.search(program) or DATABASE.search(mount.target)
+    is_data = binds_data(mount.source, mount.target) and is_for_database(mount.target)
+    return bool(is_known) and is_data
 
 
 def may_meet(first: TaskSpec | None, second: TaskSpec) -> bool:

@@ -12,11 +12,11 @@ from controlplane.state.tables import App
 from orb import manifest
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
-from orb.spec import VolumeSpec
+from orb.spec import Mount, MountKind, VolumeSpec
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from tests.api.test_service import apply_request, told
-from tests.factories import NOW, a_node, a_state_with, an_app_spec
+from tests.factories import NOW, a_node, a_service_spec, a_state_with, an_app_spec
 from tests.serving import Serving, serve
 
 SHOP = """
@@ -181,3 +181,63 @@ def test_an_app_that_moves_to_another_environment_is_told_where_its_data_is() ->
     )
     state.apps[shop] = state.apps[AppKey("test", "shop")] = App(key=shop, release=1, created_at=NOW)
     assert notes_on_data_elsewhere(state, prod, spec) == (), "that app still uses it"
+
+
+def a_shop_with_bind(bind: str, image: str, nodes: str = "all") -> pb.ApplyRequest:
+    source, target, *mode = bind.split(":")
+    mount = Mount(kind=MountKind.BIND, source=source, target=target, read_only=bool(mode))
+    service = a_service_spec("db", replicas=1, image=image, mounts=(mount,))
+    placement = replace(service.task.placement, constraints=(f"node.labels.for=={nodes}",))
+    service = replace(service, task=replace(service.task, placement=placement))
+    return apply_request(an_app_spec(service))
+
+
+def in_staging(request: pb.ApplyRequest) -> pb.ApplyRequest:
+    request.environment = "staging"
+    return request
+
+
+@pytest.mark.parametrize(
+    ("bind", "image"),
+    [("/srv/shop:/var/lib/postgresql/data", "own"), ("/srv/shop:/data", "redis:7")],
+)
+def test_two_environments_do_not_run_databases_on_one_folder(
+    tmp_path: Path, bind: str, image: str
+) -> None:
+    async def story(served: Serving) -> tuple[str, str]:
+        control = served.control()
+        await control.Apply(a_shop_with_bind(bind, image), timeout=10)
+        with pytest.raises(grpc.aio.AioRpcError) as caught:
+            await control.Apply(in_staging(a_shop_with_bind(bind, image)), timeout=10)
+        return told(caught.value)[:2]
+
+    assert serve(tmp_path, story) == (
+        "Conflict",
+        "db would write to the folder /srv/shop of shop.db in the environment default",
+    )
+
+
+@pytest.mark.parametrize(
+    ("bind", "image", "nodes", "is_told"),
+    [
+        ("/srv/shop:/data", "photos", "all", True),
+        ("/srv/shop:/backups", "postgres", "all", True),
+        ("/srv/shop:/data", "redis", "staging", False),
+        ("/srv/shop:/data:ro", "redis", "all", False),
+        ("/run/postgresql:/var/run/postgresql", "postgres", "all", False),
+    ],
+)
+def test_other_folders_may_be_shared_and_the_second_environment_is_told_once(
+    tmp_path: Path, bind: str, image: str, nodes: str, *, is_told: bool
+) -> None:
+    async def story(served: Serving) -> list[list[str]]:
+        control = served.control()
+        second = in_staging(a_shop_with_bind(bind, image, nodes))
+        requests = (a_shop_with_bind(bind, image), second, second)
+        replies = [await control.Apply(request, timeout=10) for request in requests]
+        return [[line for line in reply.changes if "shares" in line] for reply in replies]
+
+    note = (
+        "db shares the folder /srv/shop with db in default: a bind is the same in all environments"
+    )
+    assert serve(tmp_path, story) == [[], [note] if is_told else [], []]
