@@ -44,6 +44,13 @@ def without_finished(state: State, app: AppKey, names: Iterable[str]) -> tuple[s
     )
 
 
+def has_completed(state: State, service: Service) -> bool:
+    """Whether the service has completed, and no replica of it is still at work."""
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    is_at_work = any(_is_at_work(state, service, task) for task in tasks)
+    return not is_at_work and next(_finished(state, service), None) is not None
+
+
 def count_for(state: State, tasks: Iterable[Task], revision: int) -> None:
     """Change the revision of completed tasks to a newer one."""
     for task in tasks:

@@ -21,6 +21,7 @@ from controlplane.state import (
     own_copies,
     redeclared,
     release_tasks,
+    removed_work,
     replicas,
     scaling,
     tasks,
@@ -288,6 +289,7 @@ def _take_effect(
 def _remove(state: State, stamp: Stamp, release: Release, names: Iterable[str]) -> None:
     for name in list(names):
         service = state.services[ServiceKey(*release.app, name)]
+        removed_work.remember(state, release.number, service)
         drop(state, stamp, service, f"release {release.number} removes the service")
 
 

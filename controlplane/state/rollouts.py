@@ -11,6 +11,7 @@ from controlplane.state import (
     externals,
     objections,
     releases,
+    removed_work,
 )
 from controlplane.state.commands import (
     Answer,
@@ -76,15 +77,16 @@ def undo(state: State, stamp: Stamp, command: UndoRelease) -> Answer:
         return Refused(complete)
     found = replace(found, spec=complete)
     spec = found.spec if command.with_secrets else with_current_secrets(state, found)
+    spec = spec if command.services else removed_work.left_out(state, found, spec)
+    work = tuple(removed_work.notes(found, spec))
     refused = objections.to_spec(state, command.app, spec, command.reason)
     if not refused and command.services:
         refused = _why_not_alone(spec, now, state.releases[now.app][found.number])
     if refused:
         return Refused(refused)
     if spec == now.spec:
-        return Applied(
-            number=now.number, changed=False, details=tuple(_note_on_secrets(now, found))
-        )
+        notes = work or tuple(_note_on_secrets(now, found))
+        return Applied(number=now.number, changed=False, details=notes)
     reason = command.reason or _undo_reason(command, found)
     origin = Origin(restores=found.number)
     made = releases.release(state, stamp, command.app, spec, reason, origin)
@@ -92,7 +94,7 @@ def undo(state: State, stamp: Stamp, command: UndoRelease) -> Answer:
     then = spec if state.rules >= IGNORES_NOTATION_RULES else found.spec
     stays = _note_on_version(state, now, replace(found, spec=then)) if command.to is None else ()
     data = _notes_on_data(now.spec, found.spec)
-    return replace(made, details=(*made.details, *data, *late, *stays))
+    return replace(made, details=(*made.details, *work, *data, *late, *stays))
 
 
 def _why_not_alone(spec: AppSpec, now: Release, then: Release) -> str | None:
@@ -263,6 +265,7 @@ def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
         is_enough = not diffs.same(part, spec) and not any(second_writers(part, now.spec, spec))
         if is_enough and not _objection_to_return(state, good, part):
             spec, who = part, f"{command.service} "
+    spec = removed_work.left_out(state, good, spec)
     if state.rules >= externals.KEEPS_SECRETS_RULES:
         spec = externals.as_stored(state, now.app.environment, spec)
         if state.rules >= externals.KEEPS_RESTORED_RULES:

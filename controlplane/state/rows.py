@@ -70,6 +70,8 @@ class Release:
     """When that last ended."""
     silent_ms: int = 0
     """For how long the nodes that have returned under the present brake were silent meanwhile."""
+    removed_work: tuple[str, ...] = ()
+    """The services that it has removed after they had completed. Since rules 3."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

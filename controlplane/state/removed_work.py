@@ -1,0 +1,42 @@
+"""Remembers completed work that a release has removed, so that going back does not repeat it: it
+may have been a task that empties a database or restores a dump."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from controlplane.state import diffs, release_tasks
+from controlplane.state.tables import Release, Service, State
+from orb.combined_specs import needed_by
+from orb.ids import ServiceKey
+from orb.spec import AppSpec
+
+STAYS_REMOVED_RULES: Final = 3
+"""Since these rules, an undo or rollback leaves out completed work that was removed since."""
+
+
+def remember(state: State, number: int, service: Service) -> None:
+    """Note in the release with that number if the service, which it removes, has completed."""
+    if state.rules >= STAYS_REMOVED_RULES and release_tasks.has_completed(state, service):
+        kept = state.releases[service.key.owner]
+        names = (*kept[number].removed_work, service.key.service)
+        kept[number] = replace(kept[number], removed_work=names)
+
+
+def left_out(state: State, then: Release, spec: AppSpec) -> AppSpec:
+    """*spec*, which restores the release *then*, without such work that no other service needs."""
+    later = (one for one in state.releases[then.app].values() if one.number > then.number)
+    removed = {name for one in later for name in one.removed_work}
+    gone = {name for name in removed if ServiceKey(*then.app, name) not in state.services}
+    known = diffs.by_name(spec)
+    staying = frozenset(needed_by(known.keys() - gone, known))
+    if not staying or len(staying) == len(known):
+        return spec
+    return replace(spec, services=tuple(one for one in spec.services if one.name in staying))
+
+
+def notes(then: Release, spec: AppSpec) -> Iterator[str]:
+    """Messages about the services of *then* that are left out of *spec*."""
+    for name in sorted(diffs.by_name(then.spec).keys() - diffs.by_name(spec).keys()):
+        how = f"`orbctl undo {then.app.app} {name} {then.number}` runs it again"
+        yield f"{name} is left out: it had completed before it was removed; {how}"

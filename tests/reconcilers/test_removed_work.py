@@ -1,0 +1,75 @@
+"""Going back does not repeat completed work that was removed since."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.commands import Applied, RollBack, UndoRelease
+from orb.ids import AppKey
+from orb.lifecycle import ReleaseStatus, TaskState
+from orb.spec import Condition, Dependency, Mode, ServiceSpec
+from orb.work import Report
+from tests.factories import a_service_spec
+from tests.reconcilers.settling import Toy
+from tests.reconcilers.test_one_time import ONCE
+from tests.state.test_rollouts import do
+
+SHOP = AppKey("default", "shop")
+WEB = a_service_spec(replicas=1)
+SEED = a_service_spec("seed", replicas=1, restart=ONCE)
+JOB = a_service_spec("seed", replicas=1, mode=Mode.REPLICATED_JOB)
+NOTE = (
+    "seed is left out: it had completed before it was removed; "
+    "`orbctl undo shop seed 1` runs it again"
+)
+
+
+def after_removal(seed: ServiceSpec, web: ServiceSpec = WEB, *, completes: bool = True) -> Toy:
+    """Release 2 has changed web and removed seed."""
+    toy = Toy()
+    toy.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.STOPPED, exit_code=0, container_id="c")
+        if completes and task.replica.service == "seed"
+        else None
+    )
+    toy.apply_app(seed, web)
+    toy.run(60)
+    toy.apply_app(a_service_spec(replicas=1, image="app:v2"))
+    toy.run(60)
+    assert toy.release() == (2, ReleaseStatus.DONE, "")
+    return toy
+
+
+def images(toy: Toy) -> dict[str, str]:
+    return {key.service: one.spec.task.container.image for key, one in toy.state.services.items()}
+
+
+@pytest.mark.parametrize("seed", [SEED, JOB])
+def test_an_undo_leaves_it_out_unless_it_is_named(seed: ServiceSpec) -> None:
+    toy = after_removal(seed)
+    answer = do(toy.state, UndoRelease(app=SHOP))
+    assert isinstance(answer, Applied)
+    assert (images(toy), NOTE in answer.details) == ({"web": "app:v1"}, True)
+    do(toy.state, UndoRelease(app=SHOP, to=1, services=("seed",)))
+    assert images(toy) == {"web": "app:v1", "seed": "app:v1"}
+
+
+@pytest.mark.parametrize("service", ["", "web"])
+def test_a_rollback_of_a_release_that_was_done_leaves_it_out(service: str) -> None:
+    toy = after_removal(SEED)
+    do(toy.state, RollBack(app=SHOP, number=2, cause="web/1 died", service=service))
+    toy.run(60)
+    assert (images(toy), toy.release()) == ({"web": "app:v1"}, (3, ReleaseStatus.DONE, ""))
+
+
+def test_a_service_that_still_ran_returns() -> None:
+    toy = after_removal(SEED, completes=False)
+    do(toy.state, UndoRelease(app=SHOP))
+    assert images(toy) == {"web": "app:v1", "seed": "app:v1"}
+
+
+def test_a_migration_that_another_service_waits_for_returns() -> None:
+    waits = Dependency(service="seed", condition=Condition.COMPLETED)
+    toy = after_removal(SEED, replace(WEB, depends_on=(waits,)))
+    do(toy.state, UndoRelease(app=SHOP))
+    assert images(toy) == {"web": "app:v1", "seed": "app:v1"}
