@@ -110,7 +110,7 @@ def set_(scope: Scope, *, name: str, file: Path | None, from_env: str | None) ->
 
     A change makes a release of every app that uses the secret and updates its services. The content
     is not an argument, because other users and the shell's history could see it. On a terminal you
-    are asked for it; the final line break is then not part of it.
+    are asked for it: one line, without its line break.
     """
     content = _content(file, from_env)
     if ends_with_a_line_break(content):
@@ -176,7 +176,7 @@ def _content(file: Path | None, variable: str | None) -> bytes:
         except OSError as error:
             raise NotFound(f"cannot read {file}: {error.strerror}") from error
     if sys.stdin.isatty():
-        return str(click.prompt("Secret", hide_input=True, err=True)).encode()
+        return _typed()
     content = sys.stdin.buffer.read(READ_BYTES_MAX)
     if content in {b"\n", b"\r\n"}:
         raise InvalidInput(
@@ -184,3 +184,15 @@ def _content(file: Path | None, variable: str | None) -> bytes:
             remedy="check whether a variable is unset; `--file` stores a file as it is",
         )
     return content
+
+
+def _typed() -> bytes:
+    """The content from the terminal. Raises InvalidInput rather than store a part of a key."""
+    from cli.terminal import hidden_line  # imports asyncio, which help does without
+
+    if (line := hidden_line("Secret: ")) is None:
+        raise InvalidInput(
+            "the secret has several lines, or is too long for a terminal: nothing was stored",
+            remedy="save it in a file, and pass that with --file",
+        )
+    return line

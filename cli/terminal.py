@@ -5,6 +5,7 @@ import codecs
 import contextlib
 import fcntl
 import os
+import select
 import shutil
 import signal
 import stat
@@ -19,6 +20,10 @@ CHUNK_BYTES: Final = 32 * 1024
 """The input in one message, in bytes."""
 CHUNKS_WAITING_MAX: Final = 16
 """Chunks of input in the queue; at the limit, stdin is not read."""
+LINE_BYTES_MAX: Final = 4095
+"""A terminal drops the rest of a longer line."""
+PASTE_SECONDS: Final = 0.2
+"""Input that follows within this time belongs to the same paste."""
 
 
 def size() -> tuple[int, int]:
@@ -37,6 +42,24 @@ def raw() -> Iterator[None]:
         yield
     finally:
         termios.tcsetattr(descriptor, termios.TCSADRAIN, before)
+
+
+def hidden_line(prompt: str) -> bytes | None:
+    """Ask for a line without showing it; None if more was pasted than a line can hold."""
+    descriptor = sys.stdin.fileno()
+    before, quiet = termios.tcgetattr(descriptor), termios.tcgetattr(descriptor)
+    quiet[tty.LFLAG] &= ~termios.ECHO
+    termios.tcsetattr(descriptor, termios.TCSAFLUSH, quiet)
+    try:
+        write("stderr", prompt.encode())
+        line, rest = _read(descriptor).removesuffix(b"\n"), b""
+        tty.setcbreak(descriptor, termios.TCSANOW)  # the last line may have no end
+        while select.select([descriptor], [], [], PASTE_SECONDS)[0] and (more := _read(descriptor)):
+            rest += more  # it must not reach the shell
+    finally:
+        termios.tcsetattr(descriptor, termios.TCSAFLUSH, before)
+        write("stderr", b"\n")
+    return None if rest.strip() or len(line) >= LINE_BYTES_MAX else line
 
 
 @contextlib.contextmanager
@@ -105,7 +128,8 @@ def write(stream: str, data: bytes) -> None:
     if not data:
         return
     target = sys.stderr.buffer if stream == "stderr" else sys.stdout.buffer
-    target.write(data)
+    while data:  # with PYTHONUNBUFFERED, a disk that fills up takes only a part, without an error
+        data = data[target.write(data) :]
     target.flush()
 
 

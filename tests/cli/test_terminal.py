@@ -1,10 +1,15 @@
-"""Standard streams that another program has made non-blocking, as Node.js does."""
+"""Standard streams: a terminal, a full disk, and those that Node.js has made non-blocking."""
 
 import json
 import os
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from cli import terminal
 
 ORBCTL = (sys.executable, "-m", "cli.main")
 
@@ -56,3 +61,45 @@ def test_input_that_a_command_does_not_read_is_dropped_without_a_word() -> None:
             [sys.executable, "-c", program], stdin=endless, capture_output=True, check=False
         )
     assert (ended.returncode, ended.stderr) == (0, b"")
+
+
+@pytest.mark.parametrize(
+    ("pasted", "taken"),
+    [
+        (b"pass word\r", b"pass word"),
+        (b"pass word\r\n", b"pass word"),
+        (b"-----BEGIN KEY-----\rabc\r-----END KEY-----\r", None),
+        (b"first\rlast without an end", None),
+        (b"x" * 5000 + b"\r", None),
+    ],
+    ids=["line", "windows", "key", "open end", "long"],
+)
+def test_a_pasted_secret_is_taken_whole_or_not_at_all(
+    monkeypatch: pytest.MonkeyPatch, pasted: bytes, taken: bytes | None
+) -> None:
+    outer, inner = os.openpty()
+
+    def paste_at_the_prompt(_stream: str, data: bytes) -> None:
+        os.write(outer, pasted if data == b"Secret: " else b"")
+
+    with os.fdopen(outer), os.fdopen(inner) as stdin:
+        monkeypatch.setattr(sys, "stdin", stdin)
+        monkeypatch.setattr(terminal, "write", paste_at_the_prompt)
+        assert terminal.hidden_line("Secret: ") == taken
+
+
+def test_the_end_of_a_dump_is_not_lost_silently_on_a_full_disk(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    written = bytearray()
+
+    def write(data: bytes) -> int:
+        if written:
+            raise OSError("no space")
+        written.extend(data[:2])
+        return 2
+
+    unbuffered = SimpleNamespace(buffer=SimpleNamespace(write=write, flush=lambda: None))
+    monkeypatch.setattr(terminal, "sys", SimpleNamespace(stdout=unbuffered))
+    with pytest.raises(OSError, match="no space"):
+        terminal.write("stdout", b"dump")
