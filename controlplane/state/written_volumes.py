@@ -6,6 +6,7 @@ So are bound folders, but programs often share those on purpose: only that of a 
 """
 
 from collections.abc import Iterator, Mapping
+from posixpath import normpath
 from typing import Final, NamedTuple
 
 from controlplane.state.former_revisions import is_off, is_outgoing, retained_revision
@@ -107,8 +108,8 @@ def _uses(service: ServiceSpec, task: TaskSpec) -> Iterator[Use]:
     if is_off(service):
         return
     for mount in task.container.mounts:
-        if _binds_database(task, mount):
-            yield Use(mount.source, service.name, mount.target)
+        if (folder := _folder(mount)) and _has_database(task, folder, mount.target):
+            yield Use(folder, service.name, mount.target)
         volume = mount.volume
         if volume is None or not volume.outside_name or mount.read_only:
             continue
@@ -116,15 +117,20 @@ def _uses(service: ServiceSpec, task: TaskSpec) -> Iterator[Use]:
             yield Use(volume.outside_name, service.name, mount.target)
 
 
-def _binds_database(task: TaskSpec, mount: Mount) -> bool:
-    """Whether a known database has its files in that folder. A path with placeholders may be
-    another one in each app."""
-    if mount.kind is not MountKind.BIND or mount.read_only or "{{" in mount.source:
-        return False
+def _folder(mount: Mount) -> str:
+    """The folder of the node to which a bind, or a volume with a `device`, writes; else empty. A
+    path with placeholders may be another one in each app."""
+    path, volume = mount.source if mount.kind is MountKind.BIND else "", mount.volume
+    if volume is not None and "bind" in volume.driver_opts.get("o", ""):
+        path = normpath(f"{volume.driver_opts.get('device') or '.'}/{mount.subpath}")
+    return path if path.startswith("/") and not (mount.read_only or "{{" in path) else ""
+
+
+def _has_database(task: TaskSpec, folder: str, target: str) -> bool:
+    """Whether a known database has its files in the folder."""
     program = repository_of(task.container.image).rpartition("/")[2]
-    is_known = DATABASE.search(program) or DATABASE.search(mount.target)
-    is_data = binds_data(mount.source, mount.target) and is_for_database(mount.target)
-    return bool(is_known) and is_data
+    is_known = DATABASE.search(program) or DATABASE.search(target)
+    return bool(is_known) and binds_data(folder, target) and is_for_database(target)
 
 
 def may_meet(first: TaskSpec | None, second: TaskSpec) -> bool:

@@ -241,3 +241,18 @@ def test_other_folders_may_be_shared_and_the_second_environment_is_told_once(
         "db shares the folder /srv/shop with db in default: a bind is the same in all environments"
     )
     assert serve(tmp_path, story) == [[], [note] if is_told else [], []]
+
+
+def test_a_volume_that_shows_a_folder_counts_as_that_folder(tmp_path: Path) -> None:
+    data = "driver_opts: {type: none, o: bind, device: /srv/shop/}"
+
+    async def story(served: Serving) -> str:
+        control = served.control()
+        await control.Apply(a_shop(tmp_path, data=data), timeout=10)
+        with pytest.raises(grpc.aio.AioRpcError) as caught:
+            await control.Apply(in_staging(a_shop(tmp_path, data=data)), timeout=10)
+        return told(caught.value)[1]
+
+    assert serve(tmp_path, story) == (
+        "db would write to the folder /srv/shop of shop.db in the environment default"
+    )
