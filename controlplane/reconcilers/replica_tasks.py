@@ -12,6 +12,7 @@ from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.finishing import may_still_finish
 from controlplane.state.former_folders import contents_of
 from controlplane.state.last_tasks import (
+    attempts,
     by_end,
     ended_by_itself,
     has_completed_work,
@@ -158,9 +159,11 @@ def is_over(place: Place, now: Millis) -> bool:
 
 def _failures_in_window(place: Place, now: Millis) -> int:
     window_ms = place.service.spec.restart.window_ms
-    if place.stays_at or not window_ms:
+    if place.stays_at:
         return failures_of(place)
-    return sum(at >= now - window_ms for at in place.replica.failures)
+    return sum(
+        not window_ms or at >= now - window_ms for at in attempts(place.replica, place.ended)
+    )
 
 
 def has_completed(place: Place, now: Millis) -> bool:

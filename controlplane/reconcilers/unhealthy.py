@@ -12,7 +12,7 @@ from typing import Final
 from controlplane.reconcilers.replica_tasks import repeats_work
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import earlier_spec, last_done
-from controlplane.state.last_tasks import has_succeeded
+from controlplane.state.last_tasks import attempts, has_succeeded
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.tables import (
     ATTEMPTS_COUNTED_MAX,
@@ -93,7 +93,7 @@ def _would_be_replaced(state: State, service: Service, task: Task) -> bool:
     allowed = min(spec.restart.attempts_max, ATTEMPTS_COUNTED_MAX - 1)
     if is_old or not allowed or spec.restart.window_ms:
         return True
-    return len(state.replicas[task.replica].failures) < allowed
+    return len(attempts(state.replicas[task.replica], state.tasks_in(task.replica))) < allowed
 
 
 def _prepares_data(state: State, service: Service, task: Task, failing_ms: Millis) -> bool:

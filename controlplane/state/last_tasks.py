@@ -4,12 +4,12 @@ The scheduler and the reconcilers must agree on this. Otherwise a reconciler sto
 that the scheduler refuses, because of a sidecar that will never run again.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import earlier_spec, retained_revision
-from controlplane.state.tables import ATTEMPTS_COUNTED_MAX, Service, State, Task
-from orb.ids import Millis, ReplicaKey, TaskId
+from controlplane.state.tables import ATTEMPTS_COUNTED_MAX, Replica, Service, State, Task
+from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.spec import RestartCondition, ServiceSpec
 
@@ -21,7 +21,7 @@ def gets_no_next_task(state: State, service: Service, key: ReplicaKey) -> bool:
     if replica is None or any(task.wanted for task in tasks):
         return False
     ended = [task for task in tasks if task.ended and task.revision == service.revision]
-    failures = 0 if service.spec.restart.window_ms else len(replica.failures)
+    failures = 0 if service.spec.restart.window_ms else len(attempts(replica, tasks))
     if not ended or not is_final(service.spec, last := by_end(service, ended)[-1], failures):
         return False
     return has_completed_work(service.spec, last) or not _goes_on_as_before(state, service, last)
@@ -40,6 +40,22 @@ def _goes_on_as_before(state: State, service: Service, failed: Task) -> bool:
     spec = earlier_spec(state, service, last.revision) or service.spec
     ends = [task for task in older if task.revision == last.revision and ended_by_itself(task)]
     return not is_final(spec, older[-1], 0 if spec.restart.window_ms else len(ends))
+
+
+def attempts(replica: Replica, tasks: Iterable[Task]) -> Sequence[Millis]:
+    """The failures that count for the restart policy. Those on other nodes that lack its paths only
+    delay the next of its *tasks*: it must outlast a reboot of the node where it had them."""
+    asked = only_asked(replica, tasks)
+    failures = zip(replica.failures, replica.failed_on, strict=False)
+    return [at for at, node in failures if node not in asked] if asked else replica.failures
+
+
+def only_asked(replica: Replica, tasks: Iterable[Task]) -> set[NodeName]:
+    """The nodes that lack the paths that it had on another one, and ran none of its *tasks*."""
+    if not replica.lacks or replica.bound is None:
+        return set()
+    ran = (task.node for task in tasks if task.started_at is not None or task.exit_code is not None)
+    return {*replica.lacks}.difference(ran, [replica.bound])
 
 
 def is_final(spec: ServiceSpec, last: Task, failures: int) -> bool:

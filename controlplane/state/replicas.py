@@ -22,6 +22,7 @@ from controlplane.state.commands import (
 )
 from controlplane.state.drafts import changed
 from controlplane.state.kept_folders import has_better_copy
+from controlplane.state.last_tasks import only_asked
 from controlplane.state.left_data import creates_named_volume, node_with_external
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import (
@@ -287,8 +288,12 @@ def _looks_freely(state: State, task: Task) -> bool:
 
 def has_few_attempts(state: State, task: Task) -> bool:
     """Whether a missing path on its node would use up one of a limited number of attempts."""
-    service = state.services.get(task.replica.owner)
-    return service is not None and _is_limited(service) and not _looks_freely(state, task)
+    service, replica = state.services.get(task.replica.owner), state.replicas.get(task.replica)
+    if service is None or replica is None or not _is_limited(service):
+        return False
+    is_once = service.spec.restart.condition is RestartCondition.NONE
+    is_asked = not is_once and task.node in only_asked(replica, state.tasks_in(task.replica))
+    return not (is_asked or _looks_freely(state, task))
 
 
 def _is_limited(service: Service) -> bool:

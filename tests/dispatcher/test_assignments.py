@@ -1,6 +1,7 @@
 """What a node must have, and what changes of it."""
 
 from dataclasses import replace
+from typing import Any
 
 from controlplane.dispatcher.assignments import (
     Difference,
@@ -149,6 +150,20 @@ def test_data_without_a_name_is_news_until_the_state_knows_where_it_lies() -> No
     apply(state, Entry(command=ReportTasks(node=N1, reports=(found,)), now=NOW), state.index + 1)
     assert state.services[a_service_key()].keeps == ("/var/lib/db",)
     assert not is_news(state, N1, found)
+
+
+def has_few_attempts(**fields: Any) -> bool:
+    """What a task on n1 with a bind and a limited restart policy is told."""
+    spec = a_task_spec(mounts=(Mount(kind=MountKind.BIND, source="/mnt/db", target="/db"),))
+    policy = RestartPolicy(attempts_max=3)
+    service = a_service(spec=replace(a_service().spec, task=spec, restart=policy))
+    state = a_state_with(service, replace(a_replica(), **fields), a_task(1, node="n1"))
+    state.rules = RULES
+    return assignment(state, TaskId(1), RUN).has_few_attempts
+
+
+def test_a_missing_path_is_no_attempt_away_from_the_node_that_had_it() -> None:
+    assert [has_few_attempts(lacks=(N1,), bound=node) for node in (N1, "n2")] == [True, False]
 
 
 def test_a_task_learns_whether_a_missing_path_would_use_up_a_limited_attempt() -> None:

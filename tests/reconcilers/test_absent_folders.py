@@ -1,0 +1,73 @@
+"""A limited restart policy, and a bound folder whose node is off."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.last_tasks import gets_no_next_task
+from controlplane.state.tables import Task
+from orb.ids import Millis, NodeName, TaskId
+from orb.lifecycle import TaskState
+from orb.spec import RestartPolicy
+from orb.work import Report
+from tests.factories import a_service_spec
+from tests.reconcilers.settling import Toy
+from tests.reconcilers.test_shared_folders import DATA, without_paths
+
+ONCE = RestartPolicy(attempts_max=1)
+
+
+def without_its_node(toy: Toy, policy: RestartPolicy) -> str:
+    """Run a replica with a bound folder, and switch its node off for a while; return that."""
+    without_paths(toy)
+    spec = a_service_spec(replicas=1, mounts=(DATA,))
+    toy.apply_app(replace(spec, restart=policy))
+    toy.run(30)
+    (node,) = toy.where("web/1")
+    toy.silent.append(NodeName(node))
+    toy.run(300, step_ms=1000)
+    return node
+
+
+def is_given_up(toy: Toy) -> bool:
+    (key,) = toy.state.replicas
+    return gets_no_next_task(toy.state, toy.state.services[key.owner], key)
+
+
+@pytest.mark.parametrize("policy", [ONCE, replace(ONCE, window_ms=Millis(3_600_000))])
+@pytest.mark.parametrize("nodes", [2, 4])
+def test_a_replica_outlasts_a_reboot_of_the_node_with_its_folder(
+    nodes: int, policy: RestartPolicy
+) -> None:
+    toy = Toy(nodes=nodes)
+    node = without_its_node(toy, policy)
+    assert (toy.living(), is_given_up(toy)) == ([], False)
+    toy.silent.clear()
+    toy.run(70)
+    assert toy.living() == [f"web/1@{node} r1 RUNNING"]
+
+
+def test_it_asks_the_other_nodes_as_rarely_as_one_without_a_limit() -> None:
+    limited, unlimited = Toy(nodes=3), Toy(nodes=3)
+    without_its_node(limited, ONCE)
+    without_its_node(unlimited, RestartPolicy())
+    assert limited.log == unlimited.log
+
+
+@pytest.mark.parametrize(("is_back", "tries"), [(True, 2), (False, 1)])
+def test_a_program_that_crashes_then_still_uses_up_its_attempts(
+    tries: int, *, is_back: bool
+) -> None:
+    """Also on a node that has got the folder since, before it is reported as running."""
+    toy, tried = Toy(nodes=2), set[TaskId]()
+    without_its_node(toy, ONCE)
+
+    def crashes(task: Task) -> Report:
+        tried.add(task.id)
+        return Report(task=task.id, state=TaskState.FAILED, exit_code=1)
+
+    toy.behaviour = crashes
+    if is_back:
+        toy.silent.clear()
+    toy.run(300, step_ms=1000)
+    assert (len(tried), is_given_up(toy)) == (tries, True)
