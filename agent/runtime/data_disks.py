@@ -46,16 +46,18 @@ class DataDisks:
         """Remember the disks of a task; returns which one it lacks, else an empty text."""
         if self._folder is None:
             return ""
+        must_not_fail = assignment.has_few_attempts and _may_have_data(assignment)
         for path, may_make in _paths(assignment):
-            look = partial(self._look, self._folder, path, may_make=may_make)
+            is_awaited = may_make or must_not_fail
+            look = partial(self._look, self._folder, path, is_awaited=is_awaited)
             try:
-                if why := await self._lookups.result((path, may_make), look):
+                if why := await self._lookups.result((path, is_awaited), look):
                     return why
             except TimeoutError:  # its file system is mounted; more threads could hang
                 break
         return ""
 
-    def _look(self, folder: Path, path: str, *, may_make: bool) -> str:
+    def _look(self, folder: Path, path: str, *, is_awaited: bool) -> str:
         try:
             real = Path(os.path.realpath(path))
         except (OSError, ValueError):
@@ -73,7 +75,7 @@ class DataDisks:
                         note.touch()
                 break
             # A missing path that is not created lets the servers try other nodes.
-            if point not in known or not (may_make or os.path.lexists(real)):
+            if point not in known or not (is_awaited or os.path.lexists(real)):
                 continue
             # Older files lay hidden below the disk; newer ones were moved here.
             if changed_s <= known[point] or not _has_files(real):

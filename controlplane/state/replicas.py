@@ -287,13 +287,14 @@ def _looks_freely(state: State, task: Task) -> bool:
 
 
 def has_few_attempts(state: State, task: Task) -> bool:
-    """Whether a missing path on its node would use up one of a limited number of attempts."""
+    """Whether a missing path on its node would use up one of a limited number of attempts. At its
+    home, the path may be the `device` of a volume, for which no first look is free."""
     service, replica = state.services.get(task.replica.owner), state.replicas.get(task.replica)
     if service is None or replica is None or not _is_limited(service):
         return False
     is_once = service.spec.restart.condition is RestartCondition.NONE
     is_asked = not is_once and task.node in only_asked(replica, state.tasks_in(task.replica))
-    return not (is_asked or _looks_freely(state, task))
+    return replica.home == task.node or not (is_asked or _looks_freely(state, task))
 
 
 def _is_limited(service: Service) -> bool:

@@ -201,6 +201,19 @@ def test_a_task_spends_no_limited_attempt_on_a_late_disk(machine: Machine) -> No
     assert (caught.value.temporary, caught.value.path_missing) == (True, False)
 
 
+def test_a_task_with_data_and_few_attempts_waits_for_a_path_that_is_not_created(
+    machine: Machine,
+) -> None:
+    path = machine.point / "db"
+    volume = VolumeSpec(name="data", driver_opts={"o": "bind", "device": str(path)})
+    named = Mount(kind=MountKind.VOLUME, source="data", target="/data", volume=volume)
+    written = replace(bind(path), create_host_path=False)
+    mounts = (named, written, replace(written, read_only=True))
+    tasks = (replace(task(one), has_few_attempts=True) for one in mounts)
+    said = [asyncio.run(machine.disks().note(one)) for one in tasks]
+    assert said == [machine.message(path), machine.message(path), ""]
+
+
 def test_the_disks_of_an_earlier_agent_s_tasks_are_remembered(tmp_path: Path) -> None:
     machine = Machine(tmp_path)
     made = task(bind(machine.point))

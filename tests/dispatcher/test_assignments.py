@@ -166,6 +166,10 @@ def test_a_missing_path_is_no_attempt_away_from_the_node_that_had_it() -> None:
     assert [has_few_attempts(lacks=(N1,), bound=node) for node in (N1, "n2")] == [True, False]
 
 
+def test_a_missing_device_is_an_attempt_at_the_home_of_a_volume() -> None:
+    assert [has_few_attempts(home=node) for node in (N1, None)] == [True, False]
+
+
 def test_a_task_learns_whether_a_missing_path_would_use_up_a_limited_attempt() -> None:
     """The first look at a node is no attempt."""
     spec = a_task_spec(mounts=(Mount(kind=MountKind.BIND, source="/mnt/site", target="/site"),))
