@@ -6,6 +6,7 @@ that the scheduler refuses, because of a sidecar that will never run again.
 
 from collections.abc import Iterable, Sequence
 
+from controlplane.state.bound_paths import NODES_MAX
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import earlier_spec, retained_revision
 from controlplane.state.tables import ATTEMPTS_COUNTED_MAX, Replica, Service, State, Task
@@ -55,7 +56,8 @@ def only_asked(replica: Replica, tasks: Iterable[Task]) -> set[NodeName]:
     if not replica.lacks or replica.bound is None:
         return set()
     ran = (task.node for task in tasks if task.started_at is not None or task.exit_code is not None)
-    return {*replica.lacks}.difference(ran, [replica.bound])
+    dropped = replica.failed_on if len(replica.lacks) >= NODES_MAX else ()  # *lacks* is full
+    return {*replica.lacks, *dropped}.difference(ran, [replica.bound])
 
 
 def is_final(spec: ServiceSpec, last: Task, failures: int) -> bool:

@@ -35,7 +35,7 @@ def is_given_up(toy: Toy) -> bool:
 
 
 @pytest.mark.parametrize("policy", [ONCE, replace(ONCE, window_ms=Millis(3_600_000))])
-@pytest.mark.parametrize("nodes", [2, 4])
+@pytest.mark.parametrize("nodes", [2, 4, 23])
 def test_a_replica_outlasts_a_reboot_of_the_node_with_its_folder(
     nodes: int, policy: RestartPolicy
 ) -> None:
