@@ -116,14 +116,20 @@ def retained_revision(state: State, service: Service) -> int | None:
     if left is not None and not has_started(state, service):
         return left
     if is_in_steps(service) or status in HELD:
-        was_off = _was_off(state, service)
-        return None if was_off else max(good_revisions(state, service), default=None)
+        older = () if _was_off(state, service) else good_revisions(state, service)
+        return max(older) if older else _fallback(state, service)
     if state.rules < PROVEN_FIRST_RULES or status is not ReleaseStatus.ROLLING:
         return None
     good = _like_last_done(state, service)
     if service.revision in good or _was_off(state, service):
         return None
     return max(good or _once_ready(state, service), default=None)
+
+
+def _fallback(state: State, service: Service) -> int | None:
+    found = service.rollout.fallback
+    is_known = found != service.revision and (service.key, found) in state.specs
+    return found if is_known and is_in_steps(service) else None
 
 
 def left_by_rollback(state: State, service: Service) -> int | None:

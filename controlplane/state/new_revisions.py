@@ -12,6 +12,7 @@ from controlplane.state import (
     service_addresses,
 )
 from controlplane.state.drafts import changed
+from controlplane.state.fallbacks import with_fallback
 from controlplane.state.former_folders import has_good_contents, with_former_folders
 from controlplane.state.former_revisions import (
     NOT_FROM_ZERO_RULES,
@@ -78,6 +79,7 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
         was_off = old is None or (state.rules >= NOT_FROM_ZERO_RULES and is_off(old.spec))
         has_run = inherits or not was_off
         rollout = next_rollout(state, old, running or made.number, stamp.now)
+        rollout = with_fallback(state, old, spec, rollout)
         service = Service(key=key, spec=spec, release=0, revision=0, created_at=stamp.now)
         if old is not None:
             was_good = has_good_contents(state, old)

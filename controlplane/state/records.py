@@ -120,6 +120,8 @@ class Rollout:
     has taken some; 0 if neither is known. A new leader has no earlier counts."""
     inherits_steps: bool = False
     """Whether it only restarts a revision that still needed an approval, or has its new secrets."""
+    fallback: int = 0
+    """The revision that stays during the steps if no good one does; 0 if there is none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
