@@ -1,6 +1,6 @@
 """Apps and their releases: a change of all services in one atomic step."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Final
 
@@ -34,15 +34,20 @@ from controlplane.state.commands import (
 )
 from controlplane.state.former_revisions import (
     CLOSES_AGAIN_RULES,
+    in_last_done,
     is_outgoing,
     retained_revision,
 )
+from controlplane.state.shares import is_in_steps, step_count
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, Service, State
 from orb.contents import digest_of
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import REPLICAS_MAX, AppSpec
+
+NAMES_SKIPPED_STEPS_RULES: Final = 3
+"""Since these rules, scaling to 0 warns if it ends the steps of a canary."""
 
 OPENING_BEGINS_RULES: Final = 3
 """Since these rules, the deadline of a revision counts from its opening. The task for whose stop it
@@ -152,7 +157,24 @@ def scale(state: State, stamp: Stamp, command: ScaleService) -> Answer:
     if is_changed:
         made = releases.release(state, stamp, key, spec, command.reason)
     lacking = scaling.lacking_sidecars(state, key, counts) if is_changed or told else ()
-    return replace(made, details=(*made.details, *told, *lacking))
+    skipped = _skipped_steps(state, key, counts) if is_changed or told else ()
+    return replace(made, details=(*made.details, *told, *lacking, *skipped))
+
+
+def _skipped_steps(state: State, app: AppKey, scaled: Iterable[str]) -> Iterator[str]:
+    """Warnings about canaries that are accepted because their services now have no replicas."""
+    rolls = state.releases[app][state.apps[app].release].status is ReleaseStatus.ROLLING
+    for name in scaled if rolls and state.rules >= NAMES_SKIPPED_STEPS_RULES else ():
+        service = state.services[ServiceKey(*app, name)]
+        spec, is_approved = service.spec, service.rollout.approved >= step_count(service)
+        is_unjudged = is_in_steps(service) and not is_approved and not spec.replicas
+        if is_unjudged and spec.rollout is not None and not spec.rollout.approve:
+            good = in_last_done(state, service)
+            back = f"`orbctl undo {app.app} {name}`" if good else "apply the former version"
+            yield (
+                f"warning: without replicas, the new version of {name} skips its remaining steps, "
+                f"and gets all requests when you scale up; if it may be bad, first {back}"
+            )
 
 
 def _objection_to_count(state: State, key: ServiceKey, count: int) -> Refused | None:

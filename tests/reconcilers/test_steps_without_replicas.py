@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import (
+    Applied,
     ApplyApp,
     RemoveNode,
     RestartServices,
@@ -155,3 +156,25 @@ def test_without_a_canary_they_need_no_approval(renewal: RestartServices | SetSe
     toy.do(renewal)
     toy.run(5)
     assert toy.release() == (3, S.DONE, "")
+
+
+@pytest.mark.parametrize(
+    ("rollout", "wish", "warns"),
+    [
+        (CANARY, Steering.RESUME, True),
+        (CANARY, Steering.PAUSE, False),
+        (CANARY, Steering.FINISH, False),
+        (ASKED, Steering.RESUME, False),
+    ],
+)
+def test_scaling_to_zero_warns_if_it_skips_steps(
+    rollout: RolloutSpec, wish: Steering, *, warns: bool
+) -> None:
+    toy = at_first_step(rollout, Mode.REPLICATED)
+    steer(toy, wish)
+    warning = (
+        "warning: without replicas, the new version of web skips its remaining steps, and gets "
+        "all requests when you scale up; if it may be bad, first `orbctl undo shop web`"
+    )
+    details = ("web: replicas 5 -> 0", *[warning] * warns)
+    assert toy.do(ScaleService(service=WEB, replicas=0)) == Applied(number=3, details=details)
