@@ -1,6 +1,7 @@
 """Moves a service without data to the data of a sidecar that is down.
 
-They get apart if the service is replaced while a release ties it to other data, or to none.
+They get apart if the service is replaced while a release ties it to other data, or to none, or if
+another app creates a named volume of the sidecar elsewhere while that waits for the service.
 """
 
 from collections.abc import Iterator
@@ -21,6 +22,7 @@ from controlplane.scheduler.data_nodes import data_node
 from controlplane.state import colocation
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import has_local_data, home_of, ties_to_node
+from controlplane.state.other_apps import created_data
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName, ReplicaKey
 
@@ -53,10 +55,21 @@ def _is_down(survey: Survey, task: Task) -> bool:
 
 
 def _former_home(state: State, task: Task) -> NodeName | None:
-    """The node with its data, if the replica has served there last. After a move to other data, an
-    undo could not bring it back."""
+    """The node with its data, if the replica has served there last, or came too late to lead its
+    service there. After a move to other data, an undo could not bring it back."""
+    if _came_late(state, task):
+        return home_of(state, task)
     served = last_served(state, task.replica)
     return served.node if served is not None and served.node == home_of(state, task) else None
+
+
+def _came_late(state: State, task: Task) -> bool:
+    """Whether the replica has never had a node, has a volume that other apps can create, and its
+    release has changed the service that it joins too."""
+    is_new = not any(one.node for one in state.tasks_in(task.replica))
+    firsts = (state.services[key.owner] for key in colocation.firsts(state, task.replica))
+    is_together = all(service.revision >= task.revision for service in firsts)
+    return is_new and is_together and bool(created_data(state, task))
 
 
 def _may_move(survey: Survey, place: Place, home: NodeName) -> bool:

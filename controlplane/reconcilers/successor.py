@@ -89,13 +89,15 @@ class Successor:
         if self.place.service.spec.is_global:
             return self.place.replica.home
         state, former = self.survey.state, _former_home(self.survey, self.place, self.revision)
-        own = former or data_home(state, self.key)
+        service = self.place.service  # the home is for the data of its newest revision
+        is_tied = self.revision == service.revision or self.spec.local_volumes or service.keeps
+        own = former or (data_home(state, self.key) if is_tied else None)
         leaders = (state.tasks_in(each) for each in colocation.leaders(state, self.key))
         joined = {task.node: None for tasks in leaders for task in tasks if task.wanted}
         node = next(iter(joined)) if len(joined) == 1 else None
         if node is not None and own in {None, node}:  # the data of others may be elsewhere
             return node
-        home = former or self.survey.data_home(self.key)
+        home = former or (self.survey.data_home(self.key) if is_tied else None)
         return home or bound_paths.own_node(state, self.key, self.spec)
 
     @cached_property

@@ -170,6 +170,7 @@ def test_a_waiting_task_of_an_ended_release_creates_no_empty_copy(
     toy.stops_slowly = True
     apply_all(toy, "blog", having("web", PGDATA))
     toy.run(1)
+    toy.set_availability("n1", Availability.CORDONED)  # or the old version would return at once
     filler = a_service_spec("filler", replicas=1, needs=free, priority=Priority.HIGH)
     apply_all(toy, "wiki", on("n2", filler))
     toy.run(20)
@@ -178,6 +179,8 @@ def test_a_waiting_task_of_an_ended_release_creates_no_empty_copy(
     if ends_by == "undo":
         toy.do(UndoRelease(app=BLOG, to=1))
     toy.run(700, step_ms=20_000)
+    toy.set_availability("n1", Availability.ACTIVE)
+    toy.run(20)
     tasks = toy.state.tasks_in(ReplicaKey(*BLOG, "web", 1))
     assert [(task.revision, task.node) for task in tasks] == [(1, "n1"), (2, None), (3, "n1")]
 

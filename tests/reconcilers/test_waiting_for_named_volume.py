@@ -222,3 +222,26 @@ def test_it_is_led_if_the_bound_folder_of_a_sharer_is_on_that_node_too() -> None
     start_pulling(cluster)
     new = one_per_node(service("web", FILES)), with_mounts(service("db", PGDATA, FILES))
     assert places(cluster, "shop", *new) == [["n3"], ["n3"]]
+
+
+@pytest.mark.parametrize("names", [["db"], ["db", "a"]])
+def test_the_old_version_returns_if_the_other_app_fills_the_node_while_it_stops(
+    names: list[str],
+) -> None:
+    cluster = Real()
+    places(cluster, "shop", *(with_mounts(service(name, cpus=3)) for name in names))
+    apply(cluster, "blog", service("store", PGDATA, where="==n3", cpus=62))
+    new = [with_mounts(service(name, PGDATA, cpus=3)) for name in names]
+    places(cluster, "shop", *new)
+    tasks = [t for t in cluster.state.tasks.values() if t.wanted and t.replica.app == "shop"]
+    assert [(task.revision, task.ready) for task in tasks] == [(1, True)] * len(names)
+    cluster.do(RegisterNode(facts=some_facts("n3", cpus=256, memory_gib=64)))
+    assert places(cluster, "shop", *new) == [["n3"]] * len(names)
+
+
+def test_a_service_moves_to_the_volume_that_is_created_before_its_sidecar_has_a_task() -> None:
+    cluster = Real()
+    places(cluster, "full", service("other", where="==n1", cpus=30))
+    apply(cluster, "blog", service("store", PGDATA, where="==n3"))
+    side = replace(sidecar(PGDATA), depends_on=(Dependency(service="web"),))
+    assert places(cluster, "shop", service("web"), side) == [["n3"], ["n3"]]
