@@ -73,8 +73,8 @@ def _gets_data_on_unfit_node(state: State, service: Service, task: Task) -> bool
 
 def _has_no_node_with_its_sharers(state: State, key: ReplicaKey) -> bool:
     """Whether no node takes the successor together with the sharers that are due with it: one of
-    them waits, and its service allows fewer on a node; or one gets a copy of the volume at its
-    home, while an updated one has another copy on a second node."""
+    them waits, and its service or that of the successor allows fewer on a node; or one gets a copy
+    of the volume at its home, while an updated one has another copy on a second node."""
     sharers = [one for one in colocation.sharing(state, key) if one in state.replicas]
     tasks = [task for one in sharers for task in state.tasks_in(one) if task.wanted]
     volumes = {*state.services[key.owner].spec.task.local_volumes}
@@ -83,12 +83,15 @@ def _has_no_node_with_its_sharers(state: State, key: ReplicaKey) -> bool:
         is_ours = task.replica.owner.owner == key.owner.owner
         return is_ours and not volumes.isdisjoint(state.spec_of(task).local_volumes)
 
+    def are_too_many(owner: ServiceKey) -> bool:
+        most = state.services[owner].spec.task.placement.max_replicas_per_node
+        return 0 < most < sum(one.owner == owner for one in (key, *sharers))
+
     new = (one for one in tasks if one.revision == state.services[one.replica.owner].revision)
     used = {one.node for one in new if one.node and has_it(one)}
     for task in tasks:
         service, home = state.services[task.replica.owner], state.replicas[task.replica].home
-        most = service.spec.task.placement.max_replicas_per_node
-        if task.node is None and 0 < most < sum(one.owner == service.key for one in sharers):
+        if task.node is None and (are_too_many(service.key) or are_too_many(key.owner)):
             return True
         is_due = task.revision != service.revision and service.is_open
         if is_due and home and used and home not in used and any(map(has_it, state.tasks_at(home))):

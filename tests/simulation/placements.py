@@ -97,11 +97,7 @@ def apart(state: State) -> Iterator[str]:
 
 
 def _split_data(state: State) -> Iterator[str]:
-    several = {
-        service.key.owner
-        for service in state.services.values()
-        if len(service.spec.task.local_volumes) > 1
-    }
+    several = {one.key.owner for one in state.services.values() if _volumes(one.spec.task) > 1}
     for key, replica in state.replicas.items():
         if replica.home is None or key.number > 1 or key.owner.owner in several:
             continue  # the others are paired again on scaling; several volumes may lie apart
@@ -112,6 +108,11 @@ def _split_data(state: State) -> Iterator[str]:
                 continue
             if _homes(state, key).isdisjoint(_homes(state, other)):
                 yield f"the data of {key.name} is on {replica.home}, and also on {there.home}"
+
+
+def _volumes(spec: TaskSpec) -> int:
+    """The number of its volumes with data on one node; anonymous ones give a replica a home too."""
+    return sum(one.is_local or one.kind is MountKind.ANONYMOUS for one in spec.container.mounts)
 
 
 def _homes(state: State, key: ReplicaKey) -> set[NodeName | None]:

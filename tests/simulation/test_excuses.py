@@ -61,6 +61,20 @@ def test_sharers_of_which_too_few_may_be_on_one_node(most: int, *, expected: boo
     assert is_excused(cluster, "db/1") is expected
 
 
+@pytest.mark.parametrize(("most", "expected"), [(1, True), (2, False)])
+def test_too_few_of_its_own_replicas_may_be_with_a_sharer(most: int, *, expected: bool) -> None:
+    def db(*volumes: VolumeSpec) -> ServiceSpec:
+        spec = service("db", *volumes)
+        task = replace(spec.task, placement=Placement(max_replicas_per_node=most))
+        return replace(spec, replicas=2, task=task)
+
+    cluster, waits = Real(), service("a", FILES, cpus=100)
+    apply(cluster, "shop", waits, db())
+    cluster.run(10)
+    apply(cluster, "shop", waits, db(FILES))
+    assert is_excused(cluster, "db/1") is expected
+
+
 @pytest.mark.parametrize(
     ("node", "copies", "expected"), [("n2", 2, True), ("n2", 1, False), ("n1", 2, False)]
 )
