@@ -48,11 +48,14 @@ def hidden_line(prompt: str) -> bytes | None:
     """Ask for a line without showing it; None if more was pasted than a line can hold."""
     descriptor = sys.stdin.fileno()
     before, quiet = termios.tcgetattr(descriptor), termios.tcgetattr(descriptor)
-    quiet[tty.LFLAG] &= ~termios.ECHO
+    quiet[tty.LFLAG] = quiet[tty.LFLAG] & ~termios.ECHO | termios.ICANON
     termios.tcsetattr(descriptor, termios.TCSAFLUSH, quiet)
     try:
         write("stderr", prompt.encode())
-        line, rest = _read(descriptor).removesuffix(b"\n"), b""
+        line, rest = b"", b""
+        while not line.endswith(b"\n") and (more := _read(descriptor)):
+            line = (line + more).lstrip(b"\n")  # after an early Enter, the shell would get it
+        line = line.removesuffix(b"\n")
         tty.setcbreak(descriptor, termios.TCSANOW)  # the last line may have no end
         while select.select([descriptor], [], [], PASTE_SECONDS)[0] and (more := _read(descriptor)):
             rest += more  # it must not reach the shell

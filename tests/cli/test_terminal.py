@@ -68,11 +68,14 @@ def test_input_that_a_command_does_not_read_is_dropped_without_a_word() -> None:
     [
         (b"pass word\r", b"pass word"),
         (b"pass word\r\n", b"pass word"),
+        (b"\rpass word\r", b"pass word"),
+        (b"pass\x04 word\r", b"pass word"),
+        (b"pass\x04\x04", b"pass"),
         (b"-----BEGIN KEY-----\rabc\r-----END KEY-----\r", None),
         (b"first\rlast without an end", None),
         (b"x" * 5000 + b"\r", None),
     ],
-    ids=["line", "windows", "key", "open end", "long"],
+    ids=["line", "windows", "empty first", "^D", "^D twice", "key", "open end", "long"],
 )
 def test_a_pasted_secret_is_taken_whole_or_not_at_all(
     monkeypatch: pytest.MonkeyPatch, pasted: bytes, taken: bytes | None
