@@ -7,9 +7,9 @@ from typing import Final
 
 from controlplane.state import diffs, release_tasks
 from controlplane.state.tables import Release, Service, State
-from orb.combined_specs import needed_by
+from orb.combined_specs import limited, needed_by
 from orb.ids import ServiceKey
-from orb.spec import AppSpec
+from orb.spec import AppSpec, RestartCondition, ServiceSpec
 
 STAYS_REMOVED_RULES: Final = 3
 """Since these rules, an undo or rollback leaves out completed work that was removed since."""
@@ -29,10 +29,19 @@ def left_out(state: State, then: Release, spec: AppSpec) -> AppSpec:
     removed = {name for one in later for name in one.removed_work}
     gone = {name for name in removed if ServiceKey(*then.app, name) not in state.services}
     known = diffs.by_name(spec)
-    staying = frozenset(needed_by(known.keys() - gone, known))
+    wanted = (name for name, one in known.items() if name not in gone or _is_server(one))
+    staying = frozenset(needed_by(wanted, known))
     if not staying or len(staying) == len(known):
         return spec
-    return replace(spec, services=tuple(one for one in spec.services if one.name in staying))
+    services = [one for one in spec.services if one.name in staying]
+    return replace(limited(spec, services), volumes=spec.volumes)
+
+
+def _is_server(spec: ServiceSpec) -> bool:
+    """Whether this version is meant to keep running, even if it or a later one has ended."""
+    restarts = spec.restart.condition is RestartCondition.ANY and not spec.may_finish
+    serves = bool(spec.ingress) or any(port.published for port in spec.task.ports)
+    return not spec.is_job and (restarts or serves)
 
 
 def notes(then: Release, spec: AppSpec) -> Iterator[str]:

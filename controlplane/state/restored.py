@@ -5,7 +5,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Final
 
-from controlplane.state import counts, diffs, externals
+from controlplane.state import counts, diffs, externals, removed_work
 from controlplane.state.commands import UndoRelease
 from controlplane.state.former_revisions import last_done
 from controlplane.state.indexes import DISKS_RULES
@@ -97,12 +97,21 @@ def _before(state: State, command: UndoRelease, now: Release, part: _Part) -> Re
         and not has_failed(state, each)
         and (before := part(_spec(state, command, each))) is not None
         and not _is_same(state, before, part(now.spec))
+        and not _is_back_at(state, command, each, now)
     }
     good = [number for number, status in others.items() if status is ReleaseStatus.DONE]
     is_undo = now.restores and not now.automatic
     if others and (is_undo or not (good or _was_good(state, kept, now))):
         return kept[max(others)]
     return kept[max(good)] if good else None
+
+
+def _is_back_at(state: State, command: UndoRelease, then: Release, now: Release) -> bool:
+    """Whether *now* is a rollback that differs from *then* only by work that it has left out."""
+    if command.services or not now.automatic:
+        return False
+    spec = removed_work.left_out(state, then, _spec(state, command, then))
+    return _is_same(state, spec, now.spec)
 
 
 def has_failed(state: State, release: Release) -> bool:

@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import Applied, RollBack, UndoRelease
+from controlplane.state.commands import Applied, ApplyApp, RollBack, UndoRelease
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import Condition, Dependency, Mode, ServiceSpec
+from orb.spec import Condition, Dependency, Mode, Port, ServiceSpec
 from orb.work import Report
-from tests.factories import a_service_spec
+from tests.factories import a_grant, a_service_spec, an_app_with_files, with_files
 from tests.reconcilers.settling import Toy
 from tests.reconcilers.test_one_time import ONCE
 from tests.state.test_rollouts import do
@@ -24,14 +24,19 @@ NOTE = (
 )
 
 
-def after_removal(seed: ServiceSpec, web: ServiceSpec = WEB, *, completes: bool = True) -> Toy:
-    """Release 2 has changed web and removed seed."""
+def a_toy(*, completes: bool = True) -> Toy:
     toy = Toy()
     toy.behaviour = lambda task: (
         Report(task=task.id, state=TaskState.STOPPED, exit_code=0, container_id="c")
         if completes and task.replica.service == "seed"
         else None
     )
+    return toy
+
+
+def after_removal(seed: ServiceSpec, web: ServiceSpec = WEB, *, completes: bool = True) -> Toy:
+    """Release 2 has changed web and removed seed."""
+    toy = a_toy(completes=completes)
     toy.apply_app(seed, web)
     toy.run(60)
     toy.apply_app(a_service_spec(replicas=1, image="app:v2"))
@@ -73,3 +78,44 @@ def test_a_migration_that_another_service_waits_for_returns() -> None:
     toy = after_removal(SEED, replace(WEB, depends_on=(waits,)))
     do(toy.state, UndoRelease(app=SHOP))
     assert images(toy) == {"web": "app:v1", "seed": "app:v1"}
+
+
+@pytest.mark.parametrize(
+    "server",
+    [
+        a_service_spec("seed", replicas=1),
+        replace(SEED, task=replace(SEED.task, ports=(Port(target=80, published=8080),))),
+    ],
+    ids=["restarts always", "publishes a port"],
+)
+def test_a_server_returns_although_a_later_version_of_it_has_ended(server: ServiceSpec) -> None:
+    toy = Toy()
+    toy.apply_app(server, WEB)
+    toy.run(60)
+    toy.behaviour = a_toy().behaviour
+    for services in ((a_service_spec("seed", replicas=1, restart=ONCE, image="off"), WEB), (WEB,)):
+        toy.apply_app(*services)
+        toy.run(60)
+    do(toy.state, UndoRelease(app=SHOP, to=1))
+    assert images(toy) == {"web": "app:v1", "seed": "app:v1"}
+
+
+def test_an_undo_after_the_rollback_goes_further_back() -> None:
+    toy = a_toy()
+    old, new = (a_service_spec(replicas=1, image=image) for image in ("app:v0", "app:v2"))
+    for services in ((old,), (SEED, WEB), (new,)):
+        toy.apply_app(*services)
+        toy.run(60)
+    do(toy.state, RollBack(app=SHOP, number=3, cause="web/1 died"))
+    toy.run(60)
+    do(toy.state, UndoRelease(app=SHOP))
+    assert images(toy) == {"web": "app:v0"}
+
+
+def test_its_files_are_left_out_with_it() -> None:
+    toy, spec = a_toy(), an_app_with_files(with_files(SEED, a_grant(content=b"dump")), WEB)
+    toy.do(ApplyApp(environment="default", spec=spec, contents=(b"dump",)))
+    toy.run(60)
+    toy.apply_app(WEB)
+    toy.run(60)
+    assert do(toy.state, UndoRelease(app=SHOP)) == Applied(number=2, changed=False, details=(NOTE,))
