@@ -6,16 +6,17 @@ So are bound folders, but programs often share those on purpose: only that of a 
 """
 
 from collections.abc import Iterator, Mapping
-from posixpath import normpath
+from posixpath import normpath, splitext
 from typing import Final, NamedTuple
 
 from controlplane.state.former_revisions import is_off, is_outgoing, retained_revision
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State
 from orb.constraints import contradiction, parse
 from orb.errors import InvalidInput
 from orb.ids import AppKey, ServiceKey
 from orb.images import repository_of
-from orb.spec import AppSpec, Mount, MountKind, ServiceSpec, TaskSpec
+from orb.spec import AppSpec, Mount, MountKind, Placement, ServiceSpec, TaskSpec
 from orb.volumes import DATABASE, binds_data, is_for_database
 
 CHECKS_VOLUMES_RULES: Final = 3
@@ -64,12 +65,13 @@ def conflict(state: State, app: AppKey, spec: AppSpec) -> Conflict | None:
         return None
     mine = (state.services[ServiceKey(*app, name)] for name in state.services_of_app.get(app, ()))
     before = {use: task for one in mine for use, task in _held(state, one, wanted)}
+    nodes = Suitability(state.nodes)
     found = (
         Conflict(use, key, _free_after(state, service, use))
         for key, service in state.services.items()
         if key.owner != app
         for use, task in _held(state, service, wanted)
-        if may_meet(wanted.get(use), task) and not may_meet(before.get(use), task)
+        if _meet(nodes, use, wanted, task) and not _meet(nodes, use, before, task)
     )
     return min(found, key=lambda one: one.holder, default=None)
 
@@ -78,6 +80,17 @@ def objection(state: State, app: AppKey, spec: AppSpec) -> str | None:
     """The first conflict as text; None if there is none."""
     found = None if state.rules < CHECKS_VOLUMES_RULES else conflict(state, app, spec)
     return None if found is None else found.why
+
+
+def _meet(nodes: Suitability, use: Use, mine: Uses, other: TaskSpec) -> bool:
+    """Whether both would have the data. The same path is usual for databases that have separate
+    nodes by different labels, which do not contradict each other."""
+    if not may_meet(mine.get(use), other):
+        return False
+    first, second = mine[use].placement, other.placement
+    if not (use.is_folder and nodes.count(first, 1) and nodes.count(second, 1)):
+        return True
+    return bool(nodes.count(Placement(constraints=(*first.constraints, *second.constraints)), 1))
 
 
 def _held(state: State, service: Service, wanted: Uses) -> Iterator[tuple[Use, TaskSpec]]:
@@ -128,6 +141,8 @@ def _folder(mount: Mount) -> str:
 
 def _has_database(task: TaskSpec, folder: str, target: str) -> bool:
     """Whether a known database has its files in the folder."""
+    if splitext(target)[1][1:].isalpha():
+        return False  # a file such as `elasticsearch.yml` or `mongo-init.js`
     program = repository_of(task.container.image).rpartition("/")[2]
     is_known = DATABASE.search(program) or DATABASE.search(target)
     return bool(is_known) and binds_data(folder, target) and is_for_database(target)

@@ -213,7 +213,7 @@ VOLUMES: Final = (
     "`plan` says where its former data is. Save the database before, for example with `pg_dump`.",
     "A bind such as `./data` is the same folder in all environments, and `apply` says so. It is",
     "refused if a known database has its files there, and a service of the same name in another",
-    "app or environment has too, unless their `constraints` exclude each other.",
+    "app or environment has too, unless their `constraints` select different nodes.",
     "",
     "A task does not start with an empty volume where there was data before, also if another",
     "machine has taken the name of the node. It waits, and its message explains how to start it",

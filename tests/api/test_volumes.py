@@ -7,16 +7,17 @@ import grpc
 import pytest
 
 from controlplane.api.checks import notes_on_data_elsewhere
+from controlplane.state import written_volumes
 from controlplane.state.commands import ScaleService, SetReleaseStatus
 from controlplane.state.tables import App
 from orb import manifest
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
-from orb.spec import Mount, MountKind, VolumeSpec
+from orb.spec import Mount, MountKind, Placement, VolumeSpec
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from tests.api.test_service import apply_request, told
-from tests.factories import NOW, a_node, a_service_spec, a_state_with, an_app_spec
+from tests.factories import NOW, a_node, a_service, a_service_spec, a_state_with, an_app_spec
 from tests.serving import Serving, serve
 
 SHOP = """
@@ -222,6 +223,8 @@ def test_two_environments_do_not_run_databases_on_one_folder(
     [
         ("/srv/shop:/data", "photos", "all", True),
         ("/srv/shop:/backups", "postgres", "all", True),
+        ("/srv/shop:/docker-entrypoint-initdb.d/mongo-init.js", "mongo", "all", True),
+        ("/srv/shop:/usr/share/elasticsearch/config/elasticsearch.yml", "own", "all", True),
         ("/srv/shop:/data", "redis", "staging", False),
         ("/srv/shop:/data:ro", "redis", "all", False),
         ("/run/postgresql:/var/run/postgresql", "postgres", "all", False),
@@ -256,3 +259,29 @@ def test_a_volume_that_shows_a_folder_counts_as_that_folder(tmp_path: Path) -> N
     assert serve(tmp_path, story) == (
         "db would write to the folder /srv/shop of shop.db in the environment default"
     )
+
+
+@pytest.mark.parametrize(
+    ("mine", "is_refused"),
+    [
+        (("node.labels.staging == true",), False),
+        (("node.labels.db == true",), True),
+        (("node.labels.later == true",), True),
+        ((), True),
+    ],
+)
+def test_databases_on_different_nodes_may_have_the_same_path(
+    mine: tuple[str, ...], *, is_refused: bool
+) -> None:
+    mounts = (Mount(kind=MountKind.BIND, source="/srv/db", target="/var/lib/mysql"),)
+    first, second = (
+        a_service_spec("db", replicas=1, mounts=mounts, placement=Placement(constraints=each))
+        for each in (("node.labels.prod == true",), mine)
+    )
+    state = a_state_with(
+        a_node("n1", labels={"prod": "true", "db": "true"}),
+        a_node("n2", labels={"staging": "true", "db": "true"}),
+        a_service("db", spec=first),
+    )
+    found = written_volumes.conflict(state, AppKey("staging", "shop"), an_app_spec(second))
+    assert (found is not None) == is_refused
