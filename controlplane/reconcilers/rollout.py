@@ -39,6 +39,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import directed, waits_for_renamed, waits_for_retry
 from controlplane.reconcilers.updated import keeps_new_version
 from controlplane.reconcilers.withdrawn import to_replace
+from controlplane.state.bound_paths import own_node, will_return
 from controlplane.state.colocation import leaders_of
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import (
@@ -133,8 +134,26 @@ def _due(survey: Survey, stuck: list[Place]) -> Iterator[Place]:
         room = _room(survey, places, service) if fresh else 0
         if room:
             yield from islice(_in_turn(survey, service, fresh), room)
+        else:
+            yield from islice(_on_awaited_copies(survey, places, fresh), 1)
         if len(due) < len(ready) and _room(survey, places, service):
             stuck += (one for one in ready if one not in due and not why_data_is_away(survey, one))
+
+
+def _on_awaited_copies(
+    survey: Survey, places: Sequence[Place], fresh: Sequence[Place]
+) -> Iterator[Place]:
+    """The *fresh* replicas that must leave the copy of a folder for which another one waits. That
+    one has the turn, and would keep it for ever."""
+    if not any(place.replica.returns_to for place in fresh):
+        return
+    state = survey.state
+    held_up = [place for place in places if _is_updating(survey, place)]
+    if all(task.node is None for place in held_up for task in place.wanted):
+        awaited = {own_node(state, one.replica.key, one.service.spec.task) for one in held_up}
+        for place in fresh:
+            if any(t.node and t.node in awaited and will_return(state, t) for t in place.wanted):
+                yield place
 
 
 def _in_turn(survey: Survey, service: Service, places: Sequence[Place]) -> list[Place]:

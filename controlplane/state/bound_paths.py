@@ -5,16 +5,17 @@ so a second node that created it too would separate them.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import compress
 from typing import Final
 
-from controlplane.state import colocation
+from controlplane.state import colocation, homes
 from controlplane.state.left_data import folders_left
+from controlplane.state.shares import is_in_steps
 from controlplane.state.suitability import Suitability
-from controlplane.state.tables import Replica, State, Task
+from controlplane.state.tables import Node, Replica, State, Task
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
-from orb.lifecycle import TaskState
+from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import PublishMode, TaskSpec
 
 NODES_TRIED_MAX: Final = 5
@@ -122,23 +123,52 @@ def own_node(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
     run there. Other nodes may have that folder too, with the content of other replicas."""
     replica = state.replicas[key]
     name = node_with_copies(state, replica)
-    node = state.nodes.get(name) if name else None
-    if node is None or not own_paths(state, replica, spec):
+    if name is None or not own_paths(state, replica, spec):
         return None
     tied = (state.replicas.get(other) for other in colocation.group(state, key))
     if colocation.leaders(state, key) or any(other and other.home for other in tied):
         return None
-    suits = node.schedulable and Suitability(state.nodes).suits(spec.placement, node.name)
-    fits = spec.reservations.fits(node.facts.capacity)
-    has_served = any(one.served_since and one.node == node.name for one in state.tasks_in(key))
-    if node.name in replica.lacks and not (has_served and replica.bound):  # since its app returned
+    if _can_return(state, replica, spec):
+        return replica.returns_to
+    node = state.nodes.get(name)
+    if node is None or not may_run_on(state, spec, node):
+        return None
+    has_served = any(one.served_since and one.node == name for one in state.tasks_in(key))
+    if name in replica.lacks and not (has_served and replica.bound):  # since it has returned
         return None  # it refuses the replica, as with a full disk
-    is_free = suits and fits and not is_filled_by_siblings(state, key, spec, node.name)
-    return node.name if is_free else None
+    others = (one for one in _siblings(state, key, name) if not will_return(state, one))
+    return None if _leave_no_place(state, [*others], spec) else name
+
+
+def may_run_on(state: State, spec: TaskSpec, node: Node) -> bool:
+    """Whether the node takes tasks, suits *spec* and is large enough for it."""
+    suits = node.schedulable and Suitability(state.nodes).suits(spec.placement, node.name)
+    return suits and spec.reservations.fits(node.facts.capacity)
+
+
+def _can_return(state: State, replica: Replica, spec: TaskSpec) -> bool:
+    """Whether a task of *spec* can run on the copy from which a release has taken the replica."""
+    node = state.nodes.get(replica.returns_to) if replica.returns_to else None
+    if node is None or node.name in replica.lacks or not may_run_on(state, spec, node):
+        return False
+    return not is_filled_by_siblings(state, replica.key, spec, node.name)
+
+
+def will_return(state: State, task: Task) -> bool:
+    """Whether the task is about to be updated, which takes its replica back to its own copy."""
+    replica, service = state.replicas[task.replica], state.services[task.replica.owner]
+    if replica.returns_to is None or task.revision == service.revision:
+        return False
+    app = state.apps[service.key.owner]
+    is_rolling = state.releases[app.key][app.release].status is ReleaseStatus.ROLLING
+    if not is_rolling or is_in_steps(service):
+        return False
+    is_free = homes.data_home(state, replica.key) in {None, replica.returns_to}
+    return is_free and _can_return(state, replica, service.spec.task)
 
 
 def node_with_copies(state: State, replica: Replica) -> NodeName | None:
-    """Where a replica with separate copies of folders last ran, also before its app was deleted.
+    """Where a replica with separate copies of folders last ran, also before it was removed.
     That node does not count as *bound*, which would create a folder that a person has moved."""
     if not replica.local_paths:
         return None
@@ -158,8 +188,15 @@ def own_paths(state: State, replica: Replica, spec: TaskSpec) -> frozenset[str]:
 
 def is_filled_by_siblings(state: State, own: ReplicaKey, spec: TaskSpec, node: NodeName) -> bool:
     """Whether other replicas of its service leave no place for a task of *spec* on the node."""
+    return _leave_no_place(state, _siblings(state, own, node), spec)
+
+
+def _siblings(state: State, own: ReplicaKey, node: NodeName) -> list[Task]:
     there = (one for one in state.tasks_at(node) if one.wanted and one.replica != own)
-    siblings = [one for one in there if one.replica.owner == own.owner]
+    return [one for one in there if one.replica.owner == own.owner]
+
+
+def _leave_no_place(state: State, siblings: Sequence[Task], spec: TaskSpec) -> bool:
     is_at_limit = 0 < spec.placement.max_replicas_per_node <= len({one.replica for one in siblings})
     return is_at_limit or any(_excludes(state, one, spec) for one in siblings)
 

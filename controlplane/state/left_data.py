@@ -84,12 +84,10 @@ def copies_of_app(state: State, app: AppKey) -> Iterator[tuple[ReplicaKey, NodeN
 
 
 def folders_left(state: State, key: ReplicaKey) -> tuple[NodeName | None, tuple[str, ...]]:
-    """Where the replica had its own copies of bound folders when its app was deleted, and their
-    paths. Only if its service has returned with the app: another may have gone on with the data."""
+    """Where the replica had its own copies of bound folders when it was removed, and the paths."""
     word = folders_key(key)
     for name in nodes_with(state, word):
-        if state.services[key.owner].created_at == state.apps[key.owner.owner].created_at:
-            return name, _paths_on(state, name, word)
+        return name, _paths_on(state, name, word)
     return None, ()
 
 

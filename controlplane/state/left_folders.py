@@ -1,56 +1,136 @@
-"""Records which copies of bound folders the replicas of a deleted app had.
+"""Records which copies of bound folders replicas had when scaling or `down` removed them.
 
-Without that, a replica of the app that returns would start on any node with such a folder, though
-that may be the empty one of a former replica.
+Without that, a replica that returns would start on any node with such a folder, though that may be
+the copy of another replica.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Set as AbstractSet
 from dataclasses import replace
 
 from controlplane.state import bound_paths, indexes
 from controlplane.state.homes import LEFT_MAX
-from controlplane.state.left_data import FOLDERS, WHOLE_SERVICE, folders_key, folders_left
+from controlplane.state.left_data import (
+    FOLDERS,
+    WHOLE_SERVICE,
+    folders_key,
+    folders_left,
+    nodes_with,
+)
 from controlplane.state.tables import Replica, Service, State
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.spec import TaskSpec
 
 
 def remember(state: State, app: AppKey, services: Sequence[Service]) -> None:
-    """Replace the records of an app that is deleted. Older ones may name an outdated copy, except
-    those of a service that has returned with the app and has not started since."""
+    """Record the copies of an app that is deleted. Older records stay for the replicas of its
+    services that have not returned since."""
     left: dict[NodeName, list[str]] = {}
     for name, record in _records(state, services):
         left.setdefault(name, []).append(record)
     prefix = f"{FOLDERS}{app.environment}.{app.app}."
-    since = state.apps[app].created_at
-    closed = (one for one in services if not one.opened and one.created_at == since)
-    waiting = (one for one in closed if not state.replicas_in(one.key))  # not one that was off
-    valid = tuple(f"{prefix}{one.key.service}/" for one in waiting)
-    older = (node for key in state.left_on if key.startswith(prefix) for node in state.left_on[key])
-    for name in sorted({*older, *left}):
+    valid = tuple(_prefix(one.key) for one in services if not one.spec.is_global)
+    present = {folders_key(each.key) for one in services for each in state.replicas_in(one.key)}
+    present.update(record.partition(" ")[0] for records in left.values() for record in records)
+    older = (word for word in state.left_on if word.startswith(prefix))
+    _forget(state, {word for word in older if word in present or not word.startswith(valid)})
+    for name in sorted(left):
         node = state.nodes[name]
-        kept = (one for one in node.left if not one.startswith(prefix) or one.startswith(valid))
-        indexes.put_node(state, replace(node, left=(*kept, *left.get(name, ()))[-LEFT_MAX:]))
+        indexes.put_node(state, replace(node, left=(*node.left, *left[name])[-LEFT_MAX:]))
 
 
 def _records(state: State, services: Sequence[Service]) -> Iterator[tuple[NodeName, str]]:
-    for service in (one for one in services if not one.spec.is_global):
+    for service in services:
         first = None
         for replica in state.replicas_in(service.key):
-            node = bound_paths.node_with_copies(state, replica)
-            if node is not None and node in state.nodes:
-                paths = sorted(bound_paths.own_paths(state, replica, service.spec.task))
-                yield from ((node, f"{folders_key(replica.key)} {path}") for path in paths)
-                first = first or (node if paths else None)
+            for node, record in _of_replica(state, replica):
+                yield node, record
+                first = first or node
         if first is not None:
-            word = folders_key(ReplicaKey(*service.key, WHOLE_SERVICE))
-            bound = sorted(bound_paths.created(service.spec.task))
-            yield from ((first, f"{word} {path}") for path in bound)
+            yield from _of_service(service.key, first, bound_paths.created(service.spec.task))
+
+
+def _of_replica(state: State, replica: Replica) -> Iterator[tuple[NodeName, str]]:
+    """Its own copies. The release that removes it may also take the bind away, and be undone."""
+    node, service = bound_paths.node_with_copies(state, replica), state.services[replica.key.owner]
+    node = replica.returns_to if replica.returns_to in state.nodes else node
+    if node is not None and node in state.nodes and not service.spec.is_global:
+        specs = (service.spec.task, *map(state.spec_of, state.tasks_in(replica.key)))
+        paths = {path for spec in specs for path in bound_paths.own_paths(state, replica, spec)}
+        yield from ((node, f"{folders_key(replica.key)} {path}") for path in sorted(paths))
+
+
+def _of_service(
+    service: ServiceKey, node: NodeName, paths: Iterable[str]
+) -> Iterator[tuple[NodeName, str]]:
+    word = folders_key(ReplicaKey(*service, WHOLE_SERVICE))
+    return ((node, f"{word} {path}") for path in sorted(paths))
+
+
+def remember_removed(state: State, replicas: Sequence[Replica]) -> None:
+    """Record the copies of replicas that scaling removes. At the limit of a node, these records are
+    dropped first: they must not push out those of volumes."""
+    records: list[tuple[NodeName, str]] = []
+    had: dict[ServiceKey, tuple[NodeName, Replica]] = {}
+    for replica in replicas:
+        if its := [*_of_replica(state, replica)]:
+            records += its
+            had[replica.key.owner] = its[0][0], replica
+    for service, (name, replica) in had.items():
+        records += _of_service(service, name, _folders_so_far(state, replica))
+    whole = (ReplicaKey(*service, WHOLE_SERVICE) for service in had)
+    _forget(state, {*map(folders_key, (*whole, *(one.key for one in replicas)))})
+    left: dict[NodeName, list[str]] = {}
+    for name, record in records:
+        left.setdefault(name, []).append(record)
+    for name in sorted(left):
+        node = state.nodes[name]
+        indexes.put_node(state, replace(node, left=(*left[name], *node.left)[-LEFT_MAX:]))
+
+
+def _folders_so_far(state: State, replica: Replica) -> frozenset[str]:
+    """The folders with which it has last served, and which those removed before it had too."""
+    served = [state.spec_of(one) for one in state.tasks_in(replica.key) if one.served_since]
+    paths = bound_paths.created((state.services[replica.key.owner].spec.task, *served)[-1])
+    _, before = folders_left(state, ReplicaKey(*replica.key.owner, WHOLE_SERVICE))
+    return paths.intersection(before) or paths
+
+
+def forget_late(state: State, services: Iterable[ServiceKey]) -> None:
+    """Drop the records of services that are added to an existing app: another service may have gone
+    on with the data."""
+    if prefixes := tuple(map(_prefix, services)):
+        _forget(state, {word for word in state.left_on if word.startswith(prefixes)})
+
+
+def words_on(state: State, service: ServiceKey, node: NodeName) -> set[str]:
+    """The first words in the records of the copies that replicas have left on the node."""
+    prefix, whole = _prefix(service), folders_key(ReplicaKey(*service, WHOLE_SERVICE))
+    records = (one for one in state.nodes[node].left if one.startswith(prefix))
+    return {one.partition(" ")[0] for one in records} - {whole}
+
+
+def take_over(state: State, key: ReplicaKey, node: NodeName) -> None:
+    """Give a replica the copy on the node to which it has moved. One that has left that copy must
+    not return and write to it too."""
+    _forget(state, words_on(state, key.owner, node))
+
+
+def _prefix(service: ServiceKey) -> str:
+    return f"{FOLDERS}{'.'.join(service)}/"
+
+
+def _forget(state: State, words: AbstractSet[str]) -> None:
+    """Drop the records with these first words."""
+    for name in sorted({name for word in words for name in nodes_with(state, word)}):
+        node = state.nodes[name]
+        kept = tuple(one for one in node.left if one.partition(" ")[0] not in words)
+        indexes.put_node(state, replace(node, left=kept))
 
 
 def added(state: State, service: ServiceKey, spec: TaskSpec) -> frozenset[str]:
-    """The folders of *spec* that the service did not bind when it was deleted, if it had own copies
-    of others. A search for them would take its replicas away from those."""
+    """The folders of *spec* that the service did not bind when replicas left own copies of
+    others. A search for them would take the replicas away from those."""
     _, before = folders_left(state, ReplicaKey(*service, WHOLE_SERVICE))
     paths = bound_paths.created(spec)
     return frozenset() if paths.isdisjoint(before) else paths.difference(before)

@@ -83,6 +83,7 @@ def _of_deleted(state: State, app: AppKey, spec: AppSpec, nodes: Suitability) ->
             sources = {one.source for one in new.task.container.mounts}
             shared = sources.intersection(path for _, _, path in its)
             had = {key: node for key, node, path in its if path in shared}
+            had = {key: had[key] for key in [*had][: max(1, new.replicas)]}  # others are not used
             has_own = any(key.service == new.name and path in shared for key, _, path in copies)
             if shared and not has_own and not _is_pinned(new, had.values(), nodes):
                 yield _another_copy(new, shared, had)

@@ -6,7 +6,7 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Final
 
-from controlplane.state import bound_paths, events, indexes
+from controlplane.state import bound_paths, events, indexes, moved_folders
 from controlplane.state.drafts import changed
 from controlplane.state.replicas import LACKING_NODES_MAX, has_only_looked
 from controlplane.state.stamp import Stamp
@@ -46,6 +46,10 @@ def note(state: State, task: Task, report: Report) -> None:
     if old is None or task.node is None:
         return
     replica, is_detailed = old, state.rules >= NOTES_EACH_PATH_RULES
+    if report.made_paths and is_detailed:
+        before = (path for node, path in replica.made_paths if node == task.node)
+        made = _pairs(state, task, task.node, {*before, *report.made_paths})
+        replica = replace(replica, made_paths=made)
     if report.path_missing and task.ended:
         others = tuple(name for name in replica.lacks if name != task.node)
         lacks = (*others, task.node)[-LACKING_NODES_MAX:]
@@ -57,10 +61,6 @@ def note(state: State, task: Task, report: Report) -> None:
             replica = replace(replica, found_paths=found, missing_paths=report.missing_paths)
     elif task.state is TaskState.RUNNING and _binds(state, task):
         replica = _running(state, replica, task)
-    if report.made_paths and is_detailed:
-        before = (path for node, path in replica.made_paths if node == task.node)
-        made = _pairs(state, task, task.node, {*before, *report.made_paths})
-        replica = replace(replica, made_paths=made)
     if replica != old:
         indexes.put_replica(state, replica)
     if is_detailed:
@@ -111,10 +111,8 @@ def _told_during_start(state: State, task: Task) -> set[str]:
 def _running(state: State, replica: Replica, task: Task) -> Replica:
     """The replica once the task runs with its paths. What it has written must outlast its tasks:
     a later revision may only read."""
-    if replica.bound != task.node:
-        is_back = bound_paths.node_with_copies(state, replica) == task.node
-        kept = replica.written_paths if is_back else ()
-        replica = replace(replica, bound=task.node, written_paths=kept)
+    if task.node is not None and replica.bound != task.node:
+        replica = moved_folders.moved(state, replica, task, task.node)
     if not replica.local_paths:
         return replica
     written = bound_paths.own_paths(state, replica, state.spec_of(task))

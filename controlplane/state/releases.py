@@ -16,7 +16,9 @@ from controlplane.state import (
     homes,
     indexes,
     last_uses,
+    left_folders,
     lent_data,
+    moved_folders,
     new_folders,
     own_copies,
     redeclared,
@@ -220,6 +222,7 @@ def set_status(
     events.record(state, stamp, f"release.{word}", told, events.of_app(release.app))
     if status is ReleaseStatus.DONE:
         _let_go(state, stamp, release)
+        moved_folders.settle(state, release.app)
         if state.rules >= ENDS_STEPS_RULES:
             end_steps(state, stamp, release.app)
 
@@ -274,6 +277,9 @@ def _take_effect(
     names = (old.key.service for old in before)
     _remove(state, stamp, made, (one for one in names if one not in wanted and one not in going))
     specs = scaling.all_in_force(state, key, (*made.spec.services, *going.values()))
+    if state.apps[key].created_at != stamp.now:
+        keys = (ServiceKey(*key, name) for name in specs)
+        left_folders.forget_late(state, (one for one in keys if one not in state.services))
     for name, one in specs.items():
         put(state, stamp, made, one, _RESTORED if name in going else origin)
     indexes.tie(state, key)

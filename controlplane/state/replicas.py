@@ -306,16 +306,15 @@ def reap(state: State, command: ReapReplicas) -> Answer:
     """Delete unwanted replicas without running tasks, and their ended tasks."""
     if len(command.replicas) > TASKS_PER_COMMAND_MAX:
         return Refused(f"more than {TASKS_PER_COMMAND_MAX} replicas in one command")
-    gone = 0
-    for key in command.replicas:
-        if key in state.replicas and not _is_wanted(state, key):
-            held = state.tasks_in(key)
-            if all(task.ended for task in held):
-                for task in held:
-                    indexes.drop_task(state, task)
-                indexes.drop_replica(state, key)
-                gone += 1
-    return Applied(number=gone, changed=gone > 0)
+    known = (key for key in dict.fromkeys(command.replicas) if key in state.replicas)
+    unwanted = (key for key in known if not _is_wanted(state, key))
+    gone = [key for key in unwanted if all(task.ended for task in state.tasks_in(key))]
+    left_folders.remember_removed(state, [state.replicas[key] for key in gone])
+    for key in gone:
+        for task in state.tasks_in(key):
+            indexes.drop_task(state, task)
+        indexes.drop_replica(state, key)
+    return Applied(number=len(gone), changed=bool(gone))
 
 
 def _has_data(state: State, task: Task) -> bool:

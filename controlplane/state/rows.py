@@ -163,6 +163,9 @@ class Replica:
     Since rules 3."""
     written_paths: tuple[str, ...] = ()
     """Those of *local_paths* to which it has written on the node *bound*. Since rules 3."""
+    returns_to: NodeName | None = None
+    """The node with its own copies, while an unfinished release has it run on others at *bound*
+    (controlplane.state.moved_folders). Since rules 3."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,0 +1,59 @@
+"""Decides whether a replica that runs on another copy of its bound folders keeps that one.
+
+A release can take it to the copy of another replica. That only counts once a release is done: after
+a rollback, both must have their own again.
+"""
+
+from dataclasses import replace
+
+from controlplane.state import bound_paths, colocation, homes, indexes, left_folders
+from controlplane.state.tables import Replica, State, Task
+from orb.ids import AppKey, NodeName, ServiceKey
+from orb.lifecycle import ReleaseStatus
+
+
+def moved(state: State, replica: Replica, task: Task, node: NodeName) -> Replica:
+    """The replica once its task runs on another *node* than the one before."""
+    own = replica.returns_to or bound_paths.node_with_copies(state, replica)
+    if own == node:
+        return replace(replica, bound=node, returns_to=None)
+    if own is not None:
+        may_return = replica.returns_to or _is_kept_away(state, task, own)
+        if may_return and _is_known_copy(state, replica, task, node):
+            return replace(replica, bound=node, returns_to=own)
+        left_folders.take_over(state, replica.key, node)
+    return replace(replica, bound=node, written_paths=(), returns_to=None)
+
+
+def _is_kept_away(state: State, task: Task, own: NodeName) -> bool:
+    """Whether an unfinished release keeps the task from its *own* node, and not a drain or failure
+    of that node, which no rollback undoes."""
+    key, node = task.replica, state.nodes.get(own)
+    app = state.apps[key.owner.owner]
+    is_done = state.releases[app.key][app.release].status is ReleaseStatus.DONE
+    if is_done or node is None or not node.schedulable:
+        return False
+    is_tied = homes.home_of(state, task) or colocation.group(state, key)
+    return bool(is_tied) or not bound_paths.may_run_on(state, state.spec_of(task), node)
+
+
+def _is_known_copy(state: State, replica: Replica, task: Task, node: NodeName) -> bool:
+    """Whether the folders on the node are those of another replica, or Orb has created them. Any
+    others may be the replica's own data, which a person has copied there."""
+    service, made = replica.key.owner, bound_paths.nodes_that_made(state, replica.key)
+    paths = bound_paths.own_paths(state, replica, state.spec_of(task))
+    return (
+        any(node in made.get(path, ()) or (node, path) in replica.made_paths for path in paths)
+        or any(node in {one.bound, one.returns_to} for one in state.replicas_in(service))
+        or bool(left_folders.words_on(state, service, node))
+    )
+
+
+def settle(state: State, app: AppKey) -> None:
+    """Let the replicas keep the copies on which they run, because a release is done."""
+    for name in state.services_of_app.get(app, ()):
+        for replica in state.replicas_in(ServiceKey(*app, name)):
+            if replica.returns_to is not None:
+                indexes.put_replica(state, replace(replica, returns_to=None))
+                if replica.bound is not None and replica.bound in state.nodes:
+                    left_folders.take_over(state, replica.key, replica.bound)
