@@ -61,6 +61,8 @@ class Assignment:
     """The servers know that its start has begun, but not that it has finished."""
     has_few_attempts: bool = False
     """For a task with mounts: a missing path would use up one of a limited number of attempts."""
+    database_on: str = ""
+    """Another node that has the files of its database: it must not start on an empty folder."""
 
     def may_make(self, path: str) -> bool:
         """Whether the servers let this node create the bound path."""

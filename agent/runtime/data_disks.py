@@ -6,7 +6,7 @@ folder below the mount point, and the disk would later hide what it has written 
 
 import contextlib
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from shlex import quote as for_shell
@@ -18,6 +18,7 @@ from agent.runtime.lookups import Lookups
 from agent.runtime.mount_table import mount_entries, mount_table
 from agent.runtime.placeholders import with_placeholders
 from agent.runtime.task_files import IN_MEMORY
+from orb.data_folders import database_folders
 from orb.host_paths import is_a_file, is_everywhere
 from orb.spec import MountKind
 from orb.work import Assignment
@@ -41,6 +42,23 @@ class DataDisks:
             stays = assignment.has_few_attempts or _may_have_data(assignment)
             moves = tries >= TRIES_BEFORE_MOVE and not stays
             raise RuntimeFailure(why, temporary=not moves, path_missing=moves)
+        if assignment.database_on:
+            await self._check_not_empty(assignment)
+
+    async def _check_not_empty(self, assignment: Assignment) -> None:
+        """An empty folder counts as missing for a database that has its files on another node."""
+        own, made = assignment.database_on, with_placeholders(assignment, "{{.Node.ID}}")
+        folders = sorted(database_folders(made.spec))
+        try:
+            why = await self._lookups.result(tuple(folders), partial(_if_all_empty, folders))
+        except TimeoutError:
+            raise RuntimeFailure(f"{folders[0]} does not answer", temporary=True) from None
+        if why:
+            raise RuntimeFailure(
+                f"{why}, and the database has its files on {own}: start that node, or copy them "
+                f"here. To start empty, exclude {own} with `constraints`",
+                path_missing=True,
+            )
 
     async def note(self, assignment: Assignment) -> str:
         """Remember the disks of a task; returns which one it lacks, else an empty text."""
@@ -109,6 +127,12 @@ def _paths(assignment: Assignment) -> Iterator[tuple[str, bool]]:
                 yield path, mount.create_host_path and made.may_make(path) and not is_a_file(path)
         elif {"bind", "rbind"} & {*options.get("o", "").split(",")} and "device" in options:
             yield options["device"], False
+
+
+def _if_all_empty(folders: Sequence[str]) -> str:
+    """A text that says so if all folders exist and have no files; else an empty one."""
+    are_empty = folders and not any(_has_files(Path(one)) for one in folders)
+    return f"{folders[0]} is empty on this node" if are_empty else ""
 
 
 def _changed_at(path: Path) -> float:

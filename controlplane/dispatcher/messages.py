@@ -125,6 +125,7 @@ def encoded(record: Assignment, spec: types_pb2.TaskSpec) -> types_pb2.Assignmen
         ingress_answers=record.ingress_answers,
         allowed=_words(record.allowed),
         has_few_attempts=record.has_few_attempts,
+        database_on=record.database_on,
     )
 
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Final
 
-from controlplane.state import bound_paths, events, indexes, moved_folders
+from controlplane.state import bound_paths, events, indexes, moved_folders, sole_writers
 from controlplane.state.drafts import changed
 from controlplane.state.replicas import LACKING_NODES_MAX, has_only_looked
 from controlplane.state.stamp import Stamp
@@ -76,6 +76,20 @@ def _note_copies(state: State, task: Task, report: Report, old: Replica) -> None
         _note_for_others(state, task, {*report.made_paths})
     if replica.bound != old.bound:
         _note_from_others(state, task)
+    _note_sole_writer(state, task)
+
+
+def note_sole_writers(state: State) -> None:
+    """Mark the folders of the tasks that began to run under earlier rules."""
+    for task in state.tasks.values():
+        _note_sole_writer(state, task)
+
+
+def _note_sole_writer(state: State, task: Task) -> None:
+    replica = state.replicas.get(task.replica)
+    has_run = task.served_since or task.state is TaskState.RUNNING
+    if replica and has_run and task.node == replica.bound and _binds(state, task):
+        _add_local(state, replica, sole_writers.folders(state, task))
 
 
 def tell(state: State, stamp: Stamp, before: Task, task: Task, report: Report) -> None:

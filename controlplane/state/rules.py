@@ -14,6 +14,7 @@ from controlplane.state import (
     first_homes,
     indexes,
     last_uses,
+    path_reports,
     releases,
     times,
 )
@@ -46,19 +47,27 @@ def set_rules(state: State, stamp: Stamp, command: SetRules) -> Answer:
     words = None if state.words is None else state.words.union(command.words)
     if command.rules == state.rules and words == state.words:
         return Applied(changed=False)
-    if state.rules < environments.MORE_PERMISSIONS_RULES <= command.rules:
+    _upgrade(state, stamp, command.rules, words)
+    events.record(state, stamp, "cluster.rules", f"all servers know the rules {command.rules} now")
+    return Applied(number=command.rules)
+
+
+def _upgrade(state: State, stamp: Stamp, rules: int, words: frozenset[str] | None) -> None:
+    """Store the rules and words, with the records that the former rules did not keep."""
+    if state.rules < environments.MORE_PERMISSIONS_RULES <= rules:
         environments.learn_words(state)
-    if state.rules == FIRST_RELEASE < command.rules:
+    if state.rules == FIRST_RELEASE < rules:
         state.latest = times.newest(state)
-    ends_steps = state.rules < releases.ENDS_STEPS_RULES <= command.rules
-    learns_disks = state.rules < indexes.DISKS_RULES <= command.rules
-    learns_data = state.rules == FIRST_RELEASE and command.rules >= last_uses.LAST_USES_RULES
-    state.rules, state.words = command.rules, words
+    ends_steps = state.rules < releases.ENDS_STEPS_RULES <= rules
+    learns_disks = state.rules < indexes.DISKS_RULES <= rules
+    learns_data = state.rules == FIRST_RELEASE and rules >= last_uses.LAST_USES_RULES
+    learns_folders = state.rules < path_reports.NOTES_EACH_PATH_RULES <= rules
+    state.rules, state.words = rules, words
     for app in state.services_of_app if learns_disks else ():
         indexes.tie(state, app)
     if learns_data:
         first_homes.record(state)
+    if learns_folders:
+        path_reports.note_sole_writers(state)
     for app in state.apps if ends_steps else ():
         releases.end_steps(state, stamp, app)
-    events.record(state, stamp, "cluster.rules", f"all servers know the rules {command.rules} now")
-    return Applied(number=command.rules)

@@ -6,18 +6,17 @@ So are bound folders, but programs often share those on purpose: only that of a 
 """
 
 from collections.abc import Iterator, Mapping
-from posixpath import normpath, splitext
+from posixpath import normpath
 from typing import Final, NamedTuple
 
 from controlplane.state.former_revisions import is_off, is_outgoing, retained_revision
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State
 from orb.constraints import contradiction, parse
+from orb.data_folders import has_database
 from orb.errors import InvalidInput
 from orb.ids import AppKey, ServiceKey
-from orb.images import repository_of
 from orb.spec import AppSpec, Mount, MountKind, Placement, ServiceSpec, TaskSpec
-from orb.volumes import DATABASE, binds_data, is_for_database
 
 CHECKS_VOLUMES_RULES: Final = 3
 """Since these rules, every release is checked, also a rollback and one of two at the same time."""
@@ -121,7 +120,7 @@ def _uses(service: ServiceSpec, task: TaskSpec) -> Iterator[Use]:
     if is_off(service):
         return
     for mount in task.container.mounts:
-        if (folder := _folder(mount)) and _has_database(task, folder, mount.target):
+        if (folder := _folder(mount)) and has_database(task, folder, mount.target):
             yield Use(folder, service.name, mount.target)
         volume = mount.volume
         if volume is None or not volume.outside_name or mount.read_only:
@@ -137,15 +136,6 @@ def _folder(mount: Mount) -> str:
     if volume is not None and "bind" in volume.driver_opts.get("o", ""):
         path = normpath(f"{volume.driver_opts.get('device') or '.'}/{mount.subpath}")
     return path if path.startswith("/") and not (mount.read_only or "{{" in path) else ""
-
-
-def _has_database(task: TaskSpec, folder: str, target: str) -> bool:
-    """Whether a known database has its files in the folder."""
-    if splitext(target)[1][1:].isalpha():
-        return False  # a file such as `elasticsearch.yml` or `mongo-init.js`
-    program = repository_of(task.container.image).rpartition("/")[2]
-    is_known = DATABASE.search(program) or DATABASE.search(target)
-    return bool(is_known) and binds_data(folder, target) and is_for_database(target)
 
 
 def may_meet(first: TaskSpec | None, second: TaskSpec) -> bool:

@@ -962,7 +962,7 @@ class AppSpec(_message.Message):
     def __init__(self, name: _Optional[str] = ..., services: _Optional[_Iterable[_Union[ServiceSpec, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[VolumeSpec, _Mapping]]] = ..., configs: _Optional[_Iterable[_Union[ConfigSpec, _Mapping]]] = ..., secrets: _Optional[_Iterable[_Union[SecretSpec, _Mapping]]] = ...) -> None: ...
 
 class Assignment(_message.Message):
-    __slots__ = ("task", "replica", "release", "desired", "spec", "trace", "beside", "make_paths", "allowed", "keep_unhealthy", "reserved", "started", "ingress_port", "ingress_answers", "starting", "paths_to_make", "has_few_attempts")
+    __slots__ = ("task", "replica", "release", "desired", "spec", "trace", "beside", "make_paths", "allowed", "keep_unhealthy", "reserved", "started", "ingress_port", "ingress_answers", "starting", "paths_to_make", "has_few_attempts", "database_on")
     class BesideEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -987,6 +987,7 @@ class Assignment(_message.Message):
     STARTING_FIELD_NUMBER: _ClassVar[int]
     PATHS_TO_MAKE_FIELD_NUMBER: _ClassVar[int]
     HAS_FEW_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    DATABASE_ON_FIELD_NUMBER: _ClassVar[int]
     task: int
     replica: ReplicaKey
     release: int
@@ -1004,7 +1005,8 @@ class Assignment(_message.Message):
     starting: bool
     paths_to_make: Words
     has_few_attempts: bool
-    def __init__(self, task: _Optional[int] = ..., replica: _Optional[_Union[ReplicaKey, _Mapping]] = ..., release: _Optional[int] = ..., desired: _Optional[_Union[Desired, str]] = ..., spec: _Optional[_Union[TaskSpec, _Mapping]] = ..., trace: _Optional[str] = ..., beside: _Optional[_Mapping[str, int]] = ..., make_paths: _Optional[bool] = ..., allowed: _Optional[_Union[Words, _Mapping]] = ..., keep_unhealthy: _Optional[bool] = ..., reserved: _Optional[_Iterable[str]] = ..., started: _Optional[bool] = ..., ingress_port: _Optional[int] = ..., ingress_answers: _Optional[bool] = ..., starting: _Optional[bool] = ..., paths_to_make: _Optional[_Union[Words, _Mapping]] = ..., has_few_attempts: _Optional[bool] = ...) -> None: ...
+    database_on: str
+    def __init__(self, task: _Optional[int] = ..., replica: _Optional[_Union[ReplicaKey, _Mapping]] = ..., release: _Optional[int] = ..., desired: _Optional[_Union[Desired, str]] = ..., spec: _Optional[_Union[TaskSpec, _Mapping]] = ..., trace: _Optional[str] = ..., beside: _Optional[_Mapping[str, int]] = ..., make_paths: _Optional[bool] = ..., allowed: _Optional[_Union[Words, _Mapping]] = ..., keep_unhealthy: _Optional[bool] = ..., reserved: _Optional[_Iterable[str]] = ..., started: _Optional[bool] = ..., ingress_port: _Optional[int] = ..., ingress_answers: _Optional[bool] = ..., starting: _Optional[bool] = ..., paths_to_make: _Optional[_Union[Words, _Mapping]] = ..., has_few_attempts: _Optional[bool] = ..., database_on: _Optional[str] = ...) -> None: ...
 
 class BoundPort(_message.Message):
     __slots__ = ("container", "host", "address", "protocol", "direct")

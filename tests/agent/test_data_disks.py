@@ -254,3 +254,29 @@ def test_a_file_system_that_hangs_keeps_no_task_down(
         assert asyncio.run(disks.note(task(bind(machine.point / "db")))) == ""
     finally:
         answers.set()
+
+
+@pytest.mark.parametrize("content", ["", "lost+found/", "PG_VERSION", None])
+def test_a_database_of_another_node_does_not_start_on_an_empty_folder(
+    tmp_path: Path, content: str | None
+) -> None:
+    """A missing folder is left to the runtime: the agent may not see the files of its engine."""
+    folder = tmp_path / "pg"
+    if content is not None:
+        folder.mkdir()
+    if content:
+        (folder / content).mkdir() if content.endswith("/") else (folder / content).touch()
+    made = task(replace(bind(folder), target="/var/lib/postgresql/data"))
+    asyncio.run(DataDisks().check(made, 0))
+
+    checking = DataDisks().check(replace(made, database_on="n2"), 0)
+    if content in {"PG_VERSION", None}:
+        asyncio.run(checking)
+        return
+    with pytest.raises(RuntimeFailure) as failure:
+        asyncio.run(checking)
+    why = (
+        f"{folder} is empty on this node, and the database has its files on n2: start that node, "
+        "or copy them here. To start empty, exclude n2 with `constraints`"
+    )
+    assert (str(failure.value), failure.value.path_missing) == (why, True)

@@ -212,6 +212,7 @@ def test_a_node_is_told_all_of_an_assignment() -> None:
         ingress_port=81,
         ingress_answers=True,
         has_few_attempts=True,
+        database_on="n2",
     )
     message = encoded(record, to_message(spec, types_pb2.TaskSpec))
 

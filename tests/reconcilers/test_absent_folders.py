@@ -12,6 +12,7 @@ from orb.spec import RestartPolicy
 from orb.work import Report
 from tests.factories import a_service_spec
 from tests.reconcilers.settling import Toy
+from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_shared_folders import DATA, without_paths
 
 ONCE = RestartPolicy(attempts_max=1)
@@ -39,7 +40,7 @@ def is_given_up(toy: Toy) -> bool:
 def test_a_replica_outlasts_a_reboot_of_the_node_with_its_folder(
     nodes: int, policy: RestartPolicy
 ) -> None:
-    toy = Toy(nodes=nodes)
+    toy = Real(nodes=nodes)
     node = without_its_node(toy, policy)
     assert (toy.living(), is_given_up(toy)) == ([], False)
     toy.silent.clear()
@@ -48,7 +49,7 @@ def test_a_replica_outlasts_a_reboot_of_the_node_with_its_folder(
 
 
 def test_it_asks_the_other_nodes_as_rarely_as_one_without_a_limit() -> None:
-    limited, unlimited = Toy(nodes=3), Toy(nodes=3)
+    limited, unlimited = Real(nodes=3), Real(nodes=3)
     without_its_node(limited, ONCE)
     without_its_node(unlimited, RestartPolicy())
     assert limited.log == unlimited.log
@@ -59,7 +60,7 @@ def test_a_program_that_crashes_then_still_uses_up_its_attempts(
     tries: int, *, is_back: bool
 ) -> None:
     """Also on a node that has got the folder since, before it is reported as running."""
-    toy, tried = Toy(nodes=2), set[TaskId]()
+    toy, tried = Real(nodes=2), set[TaskId]()
     without_its_node(toy, ONCE)
 
     def crashes(task: Task) -> Report:

@@ -1,0 +1,36 @@
+"""Which bound folders of a task have its data."""
+
+from collections.abc import Iterator
+from posixpath import splitext
+
+from orb.host_paths import is_a_file, is_everywhere
+from orb.images import repository_of
+from orb.spec import Mount, MountKind, TaskSpec
+from orb.volumes import DATABASE, binds_data, is_for_database, keeps_data
+
+
+def written_folders(task: TaskSpec) -> set[str]:
+    """The folders of the node to which it writes more than temporary files."""
+    return {one.source for one in _written(task)}
+
+
+def database_folders(task: TaskSpec) -> set[str]:
+    """Those in which a known database has its files."""
+    return {one.source for one in _written(task) if has_database(task, one.source, one.target)}
+
+
+def has_database(task: TaskSpec, folder: str, target: str) -> bool:
+    """Whether a known database has its files in the *folder*, which it has at *target*."""
+    if splitext(target)[1][1:].isalpha():
+        return False  # a file such as `elasticsearch.yml` or `mongo-init.js`
+    program = repository_of(task.container.image).rpartition("/")[2]
+    is_known = DATABASE.search(program) or DATABASE.search(target)
+    return bool(is_known) and binds_data(folder, target) and is_for_database(target)
+
+
+def _written(task: TaskSpec) -> Iterator[Mount]:
+    for one in task.container.mounts:
+        is_folder = one.kind is MountKind.BIND and not is_a_file(one.source)
+        is_written = is_folder and not (one.read_only or is_everywhere(one.source))
+        if is_written and binds_data(one.source, one.target) and keeps_data(one.target):
+            yield one

@@ -1,0 +1,117 @@
+"""A database stays with its bound folder although other nodes have an empty one at that path, as
+after a script has prepared all machines alike."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.dispatcher.assignments import assignment
+from controlplane.state.commands import RemoveNode
+from controlplane.state.own_commands import SetRules
+from controlplane.state.tables import RULES, Task
+from orb.ids import NodeName
+from orb.lifecycle import Availability, Desired, TaskState
+from orb.spec import Mount, MountKind, ServiceSpec
+from orb.work import Report
+from tests.factories import a_service_spec, a_task_spec
+from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_left_folders import DONE, down, on
+from tests.reconcilers.test_several_folders import release
+from tests.reconcilers.test_shared_folders import STOP_FIRST
+from tests.reconcilers.test_taken_room import sized
+
+FILES = Mount(
+    kind=MountKind.BIND, source="/srv/pg", target="/var/lib/postgresql/data", create_host_path=True
+)
+
+
+def db(replicas: int = 1, image: str = "postgres:16", mount: Mount = FILES) -> ServiceSpec:
+    task = a_task_spec(image=image, mounts=(mount,))
+    return a_service_spec("db", replicas=replicas, task=task, update=STOP_FIRST)
+
+
+def prepared(*, is_shared: bool = False) -> tuple[Real, set[str]]:
+    """Three nodes with an empty folder, and those on which a task has written to it."""
+    toy, written = Real(nodes=3), set[str]()
+
+    def behaviour(task: Task) -> Report | None:
+        if not task.wanted or task.state >= TaskState.RUNNING or task.replica.service != "db":
+            return None
+        has_files = bool(written) if is_shared else task.node in written
+        if assignment(toy.state, task.id, Desired.RUN).database_on and not has_files:
+            return Report(task=task.id, state=TaskState.FAILED, path_missing=True)
+        written.add(str(task.node))
+        return None
+
+    toy.behaviour = behaviour
+    return toy, written
+
+
+@pytest.mark.parametrize("between", ["release", "zero", "down", "upgrade"])
+@pytest.mark.parametrize(("image", "target"), [("postgres", FILES.target), ("blog", "/var/www")])
+def test_it_returns_to_its_files_on_a_loaded_node(between: str, image: str, target: str) -> None:
+    """So does the only replica of another program."""
+    mount = replace(FILES, target=target)
+    for loaded in ("n1", "n2", "n3"):
+        toy, written = prepared()
+        toy.state.rules = 1 if between == "upgrade" else RULES
+        release(toy, db(1, f"{image}:1", mount))
+        toy.do(SetRules(rules=RULES))
+        (own,), load = toy.where("db/1"), sized("load", 30, on=loaded)
+        if between == "down":
+            down(toy)
+        else:
+            release(toy, db(int(between != "zero"), f"{image}:1", mount), load)
+        assert release(toy, db(1, f"{image}:2", mount), load) is DONE
+        assert (toy.where("db/1"), written) == ([own], {own})
+
+
+@pytest.mark.parametrize("how", ["silent", "drained"])
+def test_it_waits_for_its_node(how: str) -> None:
+    toy, written = prepared()
+    release(toy, db())
+    (own,) = toy.where("db/1")
+    if how == "silent":
+        toy.silent.append(own)
+    else:
+        toy.set_availability(own, Availability.DRAINING)
+    toy.run(600, step_ms=2_000)
+    toy.silent.clear()
+    toy.set_availability(own, Availability.ACTIVE)
+    toy.run(300, step_ms=2_000)
+    assert (toy.living(), written) == ([f"db/1@{own} r1 RUNNING"], {own})
+
+
+def test_it_moves_if_a_file_server_has_the_folder() -> None:
+    toy, _ = prepared(is_shared=True)
+    release(toy, db())
+    (own,) = toy.where("db/1")
+    toy.silent.append(own)
+    toy.run(60, step_ms=1_000)
+    assert toy.where("db/1") not in ([], [own])
+
+
+def test_members_of_a_cluster_keep_their_nodes() -> None:
+    toy, _ = prepared()
+    release(toy, db(2))
+    before = [toy.where("db/1"), toy.where("db/2")]
+    load = sized("load", 30, on=before[0][0])
+    release(toy, db(2), load)
+    assert release(toy, db(2, "postgres:16.1"), load) is DONE
+    assert [toy.where("db/1"), toy.where("db/2")] == before
+
+
+@pytest.mark.parametrize("how", ["constraint", "forget"])
+def test_a_person_can_let_it_start_empty(how: str) -> None:
+    toy, written = prepared()
+    release(toy, on("n1", db()) if how == "constraint" else db())
+    (own,) = toy.where("db/1")
+    toy.silent.append(NodeName(own))
+    toy.run(60, step_ms=1_000)
+    if how == "constraint":
+        release(toy, on("n2", db()))
+    else:
+        toy.do(RemoveNode(node=NodeName(own)))
+        toy.run(120, step_ms=1_000)
+    assert [f"db/1@{node}" for node in written - {own}] == [one.split()[0] for one in toy.living()]
+    assert len(written) == 2
