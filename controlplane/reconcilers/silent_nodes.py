@@ -19,7 +19,7 @@ from controlplane.reconcilers.replica_tasks import (
 )
 from controlplane.reconcilers.surplus_tasks import lasting_parts
 from controlplane.reconcilers.survey import Survey
-from controlplane.state import colocation
+from controlplane.state import colocation, sole_writers
 from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.commands import COPIES_MAX, CreateTasks, LoseTasks, SetNodeStatus
 from controlplane.state.finishing import may_still_finish
@@ -226,4 +226,5 @@ def _awaits_stop(survey: Survey, place: Place) -> bool:
 def may_have_stand_in(service: Service) -> bool:
     """Whether two copies do no harm and the service may run on any node."""
     spec = service.spec
-    return not (service.is_stateful or spec.is_global or runs_once(spec))
+    has_data = service.is_stateful or sole_writers.folders(service, spec.task)
+    return not (has_data or spec.is_global or runs_once(spec))

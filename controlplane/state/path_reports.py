@@ -89,7 +89,8 @@ def _note_sole_writer(state: State, task: Task) -> None:
     replica = state.replicas.get(task.replica)
     has_run = task.served_since or task.state is TaskState.RUNNING
     if replica and has_run and task.node == replica.bound and _binds(state, task):
-        _add_local(state, replica, sole_writers.folders(state, task))
+        service = state.services[task.replica.owner]
+        _add_local(state, replica, sole_writers.folders(service, state.spec_of(task)))
 
 
 def tell(state: State, stamp: Stamp, before: Task, task: Task, report: Report) -> None:

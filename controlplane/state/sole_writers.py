@@ -6,14 +6,14 @@ data.
 
 from controlplane.state import bound_paths
 from controlplane.state.suitability import Suitability
-from controlplane.state.tables import State, Task
+from controlplane.state.tables import Service, State, Task
 from orb.data_folders import database_folders, written_folders
 from orb.ids import NodeName
+from orb.spec import TaskSpec
 
 
-def folders(state: State, task: Task) -> set[str]:
+def folders(service: Service, spec: TaskSpec) -> set[str]:
     """The folders of a database, and those of a single replica whose tasks never overlap."""
-    service, spec = state.services[task.replica.owner], state.spec_of(task)
     if service.spec.is_global or service.spec.is_job:
         return set()
     is_alone = service.spec.replicas == 1 and service.stops_first

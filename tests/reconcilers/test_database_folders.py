@@ -115,3 +115,13 @@ def test_a_person_can_let_it_start_empty(how: str) -> None:
         toy.run(120, step_ms=1_000)
     assert [f"db/1@{node}" for node in written - {own}] == [one.split()[0] for one in toy.living()]
     assert len(written) == 2
+
+
+@pytest.mark.parametrize(("image", "target"), [("postgres", FILES.target), ("blog", "/var/www")])
+def test_no_second_writer_starts_while_its_agent_restarts(image: str, target: str) -> None:
+    toy, written = prepared(is_shared=True)
+    release(toy, db(1, image, replace(FILES, target=target)))
+    (own,) = toy.where("db/1")
+    toy.silent.append(NodeName(own))
+    toy.run(12)
+    assert (toy.living(), written) == ([f"db/1@{own} r1 RUNNING"], {own})
