@@ -12,7 +12,7 @@ from controlplane.state.tables import Release, State
 from orb.cluster import StatusView
 from orb.ids import AppKey, NodeName, ServerName, ServiceKey
 from orb.lifecycle import Desired, NodeStatus, ReleaseStatus, TaskState
-from orb.spec import AppSpec
+from orb.spec import AppSpec, ServiceSpec
 from tests.simulation.agents import Agent
 from tests.simulation.checks import may_finish
 from tests.simulation.control import Control
@@ -74,14 +74,26 @@ def _ended(state: State, rollback: Release) -> bool:
     )
 
 
+def _has_volume_out_of_reach(state: State, app: AppSpec, spec: ServiceSpec) -> bool:
+    """Whether only nodes that are down have one of the service's volumes."""
+    for mount in spec.task.container.mounts:
+        name = f"{ENVIRONMENT}.{app.name}.{mount.source}"
+        having = {node.status for node in state.nodes.values() if name in node.facts.volumes}
+        if having == {NodeStatus.DOWN}:
+            return True
+    return False
+
+
 def _not_as_declared(state: State, wish: AppSpec, release: Release) -> Iterator[str]:
     """Differences from the declared app. A rollback may have removed a new service for whose
-    replicas there is too little room, or an image whose replicas cannot all have their port."""
+    replicas there is too little room or whose volume is out of reach, or an image whose replicas
+    cannot all have their port."""
     for spec in wish.services:
         name = f"{wish.name}.{spec.name}"
         service = state.services.get(ServiceKey(ENVIRONMENT, wish.name, spec.name))
         if service is None:
-            if not release.automatic or has_room(state, spec):
+            could_start = has_room(state, spec) and not _has_volume_out_of_reach(state, wish, spec)
+            if not release.automatic or could_start:
                 yield f"{name} is gone"
             continue
         found, wanted = service.spec, spec.task.container.image
