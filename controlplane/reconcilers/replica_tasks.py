@@ -18,6 +18,7 @@ from controlplane.state.last_tasks import (
     has_completed_work,
     has_succeeded,
     is_final,
+    only_asked,
     runs_once,
 )
 from controlplane.state.records import Cause
@@ -160,10 +161,20 @@ def is_over(place: Place, now: Millis) -> bool:
 def _failures_in_window(place: Place, now: Millis) -> int:
     window_ms = place.service.spec.restart.window_ms
     if place.stays_at:
-        return failures_of(place)
+        return sum(has_failed(place, t) and not has_only_asked(place, t) for t in _same(place))
     return sum(
         not window_ms or at >= now - window_ms for at in attempts(place.replica, place.ended)
     )
+
+
+def has_only_asked(place: Place, task: Task) -> bool:
+    """Whether the ended task was on a node without the paths that the replica had elsewhere."""
+    return task.node in only_asked(place.replica, place.ended)
+
+
+def has_used_up_attempts(place: Place, now: Millis) -> bool:
+    """Whether it has failed more often than `max_attempts` allows, also if the tasks are gone."""
+    return 0 < place.service.spec.restart.attempts_max < _failures_in_window(place, now)
 
 
 def has_completed(place: Place, now: Millis) -> bool:
@@ -190,8 +201,10 @@ def next_try_at(place: Place) -> Millis:
     if last is None or last.revision != place.revision or not ended_by_itself(last):
         return Millis(0)
     doublings = min(max(0, failures_of(place) - 1), BACKOFF_DOUBLINGS_MAX)
-    wait = min(policy.delay_ms << doublings, max(policy.delay_max_ms, policy.delay_ms))
-    return Millis(last.since + wait)
+    wait = policy.delay_ms << doublings
+    if place.stays_at and has_only_asked(place, last):  # too few tasks are kept to count these
+        wait = max(wait, last.since - _same(place)[0].since)
+    return Millis(last.since + min(wait, max(policy.delay_max_ms, policy.delay_ms)))
 
 
 def failures_of(place: Place) -> int:

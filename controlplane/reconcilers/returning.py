@@ -4,7 +4,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from controlplane.reconcilers.replica_tasks import Place, has_completed, is_over
+from controlplane.reconcilers.replica_tasks import (
+    Place,
+    has_completed,
+    has_only_asked,
+    has_used_up_attempts,
+    is_over,
+)
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.updated import has_data, keeps_new_version
 from controlplane.state.diffs import by_name
@@ -55,7 +61,8 @@ def returns_to(
     if last is not None and _was_not_replaced(state, last):
         crashes_again = ended_by_itself(last) and revision == left_by_rollback(state, place.service)
         was_good = last.served_since is not None and not crashes_again
-        if last.state is TaskState.LOST or last.node is None or was_good:
+        keeps_turn = has_only_asked(place, last) and has_used_up_attempts(place, now)
+        if last.state is TaskState.LOST or last.node is None or was_good or keeps_turn:
             return is_beside or not place.wanted
         return may_return and place.ended[-1] is not last  # they take turns until one can start
     return is_beside or may_return

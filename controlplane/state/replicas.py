@@ -127,7 +127,7 @@ def note(
         replica = replace(replica, failures=(), failed_on=())
     has_failed = after.ended and is_to_blame and is_attempt and _counts_as_failure(state, after)
     if has_failed and _is_wanted_revision(state, after):
-        replica = _with_failure(replica, stamp, after, _failures_kept(state, after))
+        replica = _with_failure(state, replica, stamp, after)
     if replica is not old:
         indexes.put_replica(state, replica)
 
@@ -353,13 +353,15 @@ def _failures_kept(state: State, task: Task) -> int:
     return min(max(FAILURES_PER_REPLICA_MAX, attempts + 1), ATTEMPTS_COUNTED_MAX)
 
 
-def _with_failure(replica: Replica, stamp: Stamp, task: Task, kept: int) -> Replica:
-    node = task.node if task.node is not None else NodeName("")
-    return replace(
-        replica,
-        failures=(*replica.failures, stamp.now)[-kept:],
-        failed_on=(*replica.failed_on, node)[-kept:],
-    )
+def _with_failure(state: State, replica: Replica, stamp: Stamp, task: Task) -> Replica:
+    """If there are too many, one that is no attempt goes first, or none would ever be the last."""
+    node, kept = task.node or NodeName(""), _failures_kept(state, task)
+    times, nodes = [*replica.failures, stamp.now], [*replica.failed_on, node]
+    if len(times) > kept and state.rules >= LOOKS_FREELY_RULES:
+        asked = only_asked(replica, state.tasks_in(replica.key))
+        first = next((index for index, one in enumerate(nodes[:-1]) if one in asked), 0)
+        del times[first], nodes[first]
+    return replace(replica, failures=tuple(times[-kept:]), failed_on=tuple(nodes[-kept:]))
 
 
 def _is_wanted(state: State, key: ReplicaKey) -> bool:

@@ -7,11 +7,11 @@ import pytest
 from controlplane.state.last_tasks import gets_no_next_task
 from controlplane.state.tables import Task
 from orb.ids import Millis, NodeName, TaskId
-from orb.lifecycle import TaskState
-from orb.spec import RestartPolicy
+from orb.lifecycle import ReleaseStatus, TaskState
+from orb.spec import FailureAction, RestartPolicy, UpdateConfig
 from orb.work import Report
 from tests.factories import a_service_spec
-from tests.reconcilers.settling import Toy
+from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_shared_folders import DATA, without_paths
 
@@ -72,3 +72,52 @@ def test_a_program_that_crashes_then_still_uses_up_its_attempts(
         toy.silent.clear()
     toy.run(300, step_ms=1000)
     assert (len(tried), is_given_up(toy)) == (tries, True)
+
+
+def crashing(toy: Toy, revision: int) -> set[TaskId]:
+    """Let the tasks of a revision crash where they have their paths; return these."""
+    crashed, looks = set[TaskId](), toy.behaviour
+
+    def behaviour(task: Task) -> Report | None:
+        if (report := looks(task)) or task.revision != revision:
+            return report
+        crashed.add(task.id)
+        return failed(task)
+
+    toy.behaviour = behaviour
+    return crashed
+
+
+def test_answers_of_many_other_nodes_do_not_displace_its_crashes() -> None:
+    toy, spec = Real(nodes=22), a_service_spec(replicas=1, mounts=(DATA,))
+    without_paths(toy)
+    toy.apply_app(replace(spec, restart=RestartPolicy(attempts_max=10)))
+    toy.run(100, step_ms=5000)
+    crashed = crashing(toy, 1)
+    toy.run(7200, step_ms=30_000)
+    assert (len(crashed), is_given_up(toy)) == (11, True)
+
+
+@pytest.mark.parametrize("attempts", [1, 3, 10])
+@pytest.mark.parametrize("nodes", [2, 4])
+def test_the_old_version_of_a_paused_release_outlasts_the_reboot(nodes: int, attempts: int) -> None:
+    """Meanwhile it asks the other nodes about once a minute."""
+    toy, spec = Real(nodes=nodes), a_service_spec(replicas=1, mounts=(DATA,))
+    update = UpdateConfig(failure_action=FailureAction.PAUSE)
+    spec = replace(spec, restart=RestartPolicy(attempts_max=attempts), update=update)
+    without_paths(toy)
+    toy.apply_app(spec)
+    toy.run(60, step_ms=2000)
+    (node,) = toy.where("web/1")
+    crashing(toy, 2)
+    changed = a_service_spec(mounts=(DATA, replace(DATA, target="/also")))
+    toy.apply_app(replace(spec, task=changed.task))
+    toy.run(100, step_ms=2000)
+    toy.silent.append(node)
+    toy.run(300, step_ms=2000)
+    toy.log.clear()
+    toy.run(300, step_ms=2000)
+    assert toy.log.count("CreateTasks") <= 10
+    toy.silent.clear()
+    toy.run(70, step_ms=2000)
+    assert (toy.living(), toy.release()[1]) == ([f"web/1@{node} r1 RUNNING"], ReleaseStatus.PAUSED)
