@@ -2,14 +2,17 @@
 
 They get apart if the service is replaced while a release ties it to other data, or to none, or if
 another app creates a named volume of the sidecar elsewhere while that waits for the service.
+A sidecar with a bound folder is left behind if the service is replaced while their node is down.
 """
 
 from collections.abc import Iterator
+from typing import Final
 
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.fitting import takes_all, why_it_fits_nowhere
 from controlplane.reconcilers.replica_tasks import (
     Place,
+    is_over,
     next_try_at,
     place_of,
     repeats_work,
@@ -18,13 +21,17 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.replicas import FINDS_ROOM_MS
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import last_served
-from controlplane.scheduler.data_nodes import data_node
-from controlplane.state import colocation
+from controlplane.scheduler.data_nodes import data_node, folder_of_sidecars
+from controlplane.state import bound_paths, colocation
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import has_local_data, home_of, ties_to_node
 from controlplane.state.other_apps import created_data
+from controlplane.state.records import Cause
 from controlplane.state.tables import State, Task
-from orb.ids import NodeName, ReplicaKey
+from orb.ids import Millis, NodeName, ReplicaKey
+
+MOVES_AGAIN_MS: Final = Millis(60_000)
+"""The wait after a move to a folder that did not get there: its node is only preferred."""
 
 
 def moves_to_sidecars(survey: Survey) -> Iterator[tuple[Place, str]]:
@@ -42,6 +49,28 @@ def moves_to_sidecars(survey: Survey) -> Iterator[tuple[Place, str]]:
             continue
         if _has_all_data(state, key, home) and _all_fit(survey, place, home):
             yield place, f"moves to the data of {sidecar.name}"
+    yield from _moves_to_folders(survey) if state.ties else ()
+
+
+def _moves_to_folders(survey: Survey) -> Iterator[tuple[Place, str]]:
+    """The replicas on a node where a sidecar has not found its bound paths."""
+    state = survey.state
+    places = (one for each in survey.unsettled.values() for one in each if one.replica.lacks)
+    down = (one for one in places if not one.wanted and not is_over(one, survey.now))
+    firsts = {key: one.replica for one in down for key in colocation.firsts(state, one.replica.key)}
+    for key, sidecar in firsts.items():
+        place, home = place_of(state, state.services[key.owner], key), sidecar.bound
+        if place is None or home is None or not _may_move(survey, place, home):
+            continue
+        moves = (t for t in state.tasks_in(key) if t.cause is Cause.FOLLOW)
+        if any(0 <= survey.now - task.created_at < MOVES_AGAIN_MS for task in moves):
+            continue
+        if bound_paths.is_filled_by_siblings(state, key, place.service.spec.task, home):
+            continue
+        has_data = any(data_node(state, one) for one in colocation.group(state, key))
+        is_apart = place.wanted[0].node in sidecar.lacks and not has_data
+        if is_apart and home == folder_of_sidecars(state, key) and _all_fit(survey, place, home):
+            yield place, f"moves to the folder of {sidecar.key.name}"
 
 
 def _is_down(survey: Survey, task: Task) -> bool:

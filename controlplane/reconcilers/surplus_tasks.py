@@ -12,6 +12,7 @@ from controlplane.reconcilers.sidecar_versions import keeping_leaders_down
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.sweep import PROVE_MS
+from controlplane.scheduler.data_nodes import folder_of_sidecars
 from controlplane.state import colocation
 from controlplane.state.commands import StopTasks
 from controlplane.state.former_revisions import PROVEN_FIRST_RULES
@@ -312,7 +313,7 @@ def _data_home(survey: Survey, task: Task) -> NodeName | None:
     tasks = survey.state.tasks
     joined = next((tasks[each] for each in task.beside if each in tasks), None)
     if joined is None:
-        return survey.data_home(task.replica)
+        return survey.data_home(task.replica) or folder_of_sidecars(survey.state, task.replica)
     return data_home(survey.state, task.replica) or _data_home(survey, joined)
 
 

@@ -14,6 +14,7 @@ from controlplane.scheduler.data_nodes import (
     closest_data_node,
     closest_members,
     data_node,
+    folder_of_sidecars,
     has_its_data,
     joined_by_sharers,
     left_for,
@@ -230,7 +231,8 @@ class Units:
         else:
             if home is None and not (request.returns or request.current_nodes):
                 home = self.named.of_new_sidecars(key)
-            request.preferred_node = node_of_old_sidecars(self.state, key) or home
+            home = node_of_old_sidecars(self.state, key) or home
+            request.preferred_node = home or folder_of_sidecars(self.state, key)
 
     def finish(self) -> list[PlacementRequest]:
         """All requirements, including those of tasks that are still to come."""

@@ -3,14 +3,16 @@
 from collections.abc import Iterator
 from itertools import chain
 
-from controlplane.state import colocation, homes, last_uses
+from controlplane.state import bound_paths, colocation, homes, last_uses
 from controlplane.state.former_folders import covered
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.left_data import node_with_external, unnamed_left
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State, Task
 from orb.colocation import joined_by
 from orb.ids import NodeName, ReplicaKey
 from orb.lifecycle import Availability, NodeStatus
+from orb.spec import MountKind
 
 
 def data_node(state: State, key: ReplicaKey) -> NodeName | None:
@@ -54,6 +56,31 @@ def node_of_old_sidecars(state: State, key: ReplicaKey) -> NodeName | None:
         if is_old and homes.home_of(state, last) == last.node:
             return last.node
     return None
+
+
+def folder_of_sidecars(state: State, key: ReplicaKey) -> NodeName | None:
+    """The one node where its sidecars had bound paths that other nodes lack, if all can run there.
+    A sidecar cannot search for them: it goes where the replica is."""
+    keys = [one for one in colocation.all_followers(state, [key]) if one in state.replicas]
+    known = (state.replicas[one] for one in keys if not is_outgoing(state, one.owner))
+    binding = (one for one in known if _binds(state, one.key) and (one.lacks or one.made_paths))
+    names = {one.bound for one in binding if one.bound is not None}
+    node = state.nodes.get(names.pop()) if len(names) == 1 else None
+    if node is None or not node.schedulable:
+        return None
+    specs, nodes = (
+        (state.services[one.owner].spec for one in (key, *keys)),
+        Suitability(state.nodes),
+    )
+    if not all(nodes.suits(spec.task.placement, node.name) for spec in specs):
+        return None
+    own = bound_paths.own_node(state, key, state.services[key.owner].spec.task)
+    return node.name if own in {None, node.name} else None
+
+
+def _binds(state: State, key: ReplicaKey) -> bool:
+    mounts = state.services[key.owner].spec.task.container.mounts
+    return any(mount.kind is MountKind.BIND for mount in mounts)
 
 
 def closest_members(state: State, key: ReplicaKey) -> Iterator[ReplicaKey]:

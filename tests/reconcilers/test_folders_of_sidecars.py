@@ -1,0 +1,76 @@
+"""A sidecar with a bound folder that one node has, beside a service that could run anywhere."""
+
+from dataclasses import replace
+
+import pytest
+
+from orb.lifecycle import Availability, ReleaseStatus
+from orb.spec import Placement, RestartPolicy, ServiceSpec, UpdateConfig
+from tests.factories import a_service_spec, joining
+from tests.reconcilers.test_joiners import WEB, Real
+from tests.reconcilers.test_shared_folders import DATA, STOP_FIRST, without_paths
+
+TOGETHER = ["side/1@n1 r1 RUNNING", "web/1@n1 r1 RUNNING"]
+
+
+def a_sidecar(policy: RestartPolicy | None = None) -> ServiceSpec:
+    side = joining("side", "web", replicas=1)
+    task = replace(side.task, container=replace(side.task.container, mounts=(DATA,)))
+    return replace(side, task=task, restart=policy or RestartPolicy())
+
+
+def a_cluster(*services: ServiceSpec) -> Real:
+    cluster = Real(nodes=3)
+    without_paths(cluster)
+    cluster.apply_app(*services)
+    cluster.run(60, step_ms=2000)
+    assert cluster.living() == TOGETHER
+    return cluster
+
+
+@pytest.mark.parametrize("update", [UpdateConfig(), STOP_FIRST])
+@pytest.mark.parametrize("policy", [RestartPolicy(), RestartPolicy(attempts_max=1)])
+def test_both_return_after_a_reboot(policy: RestartPolicy, update: UpdateConfig) -> None:
+    cluster = a_cluster(replace(WEB, update=update), a_sidecar(policy))
+    cluster.silent.append("n1")
+    cluster.run(200, step_ms=2000)
+    assert cluster.living() == ["web/1@n2 r1 RUNNING"]
+    cluster.silent.clear()
+    cluster.run(80, step_ms=2000)
+    cluster.log.clear()
+    cluster.run(200, step_ms=2000)
+    assert (cluster.living(), cluster.log) == (TOGETHER, [])
+
+
+def test_both_return_after_a_drain() -> None:
+    cluster = a_cluster(WEB, a_sidecar())
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(100, step_ms=2000)
+    cluster.silent.append("n1")
+    cluster.run(100, step_ms=2000)
+    cluster.silent.clear()
+    cluster.set_availability("n1", Availability.ACTIVE)
+    cluster.run(80, step_ms=2000)
+    assert cluster.living() == TOGETHER
+
+
+def test_an_update_of_the_service_stays_with_the_folder() -> None:
+    cluster = a_cluster(WEB, a_sidecar())
+    cluster.apply_app(a_service_spec("web", replicas=1, image="web:new"), a_sidecar())
+    cluster.run(100, step_ms=2000)
+    assert cluster.living() == ["side/1@n1 r1 RUNNING", "web/1@n1 r2 RUNNING"]
+    assert cluster.release()[1] is ReleaseStatus.DONE
+
+
+def test_a_service_that_must_not_run_there_is_left_alone() -> None:
+    cluster = a_cluster(WEB, a_sidecar())
+    cluster.silent.append("n1")
+    cluster.run(60, step_ms=2000)
+    task = replace(WEB.task, placement=Placement(constraints=("node.hostname!=n1",)))
+    cluster.apply_app(replace(WEB, task=task), a_sidecar())
+    cluster.run(60, step_ms=2000)
+    before = [task.id for task in cluster.state.tasks.values() if task.replica.service == "web"]
+    cluster.silent.clear()
+    cluster.run(100, step_ms=2000)
+    after = [task.id for task in cluster.state.tasks.values() if task.replica.service == "web"]
+    assert after == before
