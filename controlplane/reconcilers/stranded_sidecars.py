@@ -29,6 +29,7 @@ from controlplane.state.other_apps import created_data
 from controlplane.state.records import Cause
 from controlplane.state.tables import State, Task
 from orb.ids import Millis, NodeName, ReplicaKey
+from orb.spec import MountKind
 
 MOVES_AGAIN_MS: Final = Millis(60_000)
 """The wait after a move to a folder that did not get there: its node is only preferred."""
@@ -94,11 +95,18 @@ def _former_home(state: State, task: Task) -> NodeName | None:
 
 def _came_late(state: State, task: Task) -> bool:
     """Whether the replica has never had a node, has a volume that other apps can create, and its
-    release has changed the service that it joins too."""
+    release has changed the service that it joins too. Not if the others could lose a folder."""
     is_new = not any(one.node for one in state.tasks_in(task.replica))
     firsts = (state.services[key.owner] for key in colocation.firsts(state, task.replica))
     is_together = all(service.revision >= task.revision for service in firsts)
-    return is_new and is_together and bool(created_data(state, task))
+    is_late = is_new and is_together and bool(created_data(state, task))
+    return is_late and not any(_binds(state, key) for key in colocation.group(state, task.replica))
+
+
+def _binds(state: State, key: ReplicaKey) -> bool:
+    """Whether it binds a path. A node where it has never been may lack that, or have another."""
+    mounts = state.services[key.owner].spec.task.container.mounts
+    return any(mount.kind is MountKind.BIND for mount in mounts)
 
 
 def _may_move(survey: Survey, place: Place, home: NodeName) -> bool:

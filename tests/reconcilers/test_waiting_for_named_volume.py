@@ -7,6 +7,7 @@ import pytest
 from controlplane.state import indexes
 from controlplane.state.commands import ApplyApp, RegisterNode
 from controlplane.state.tables import Task
+from orb.ids import TaskId
 from orb.lifecycle import Availability, TaskState
 from orb.spec import Dependency, Mount, MountKind, Placement, ServiceSpec, VolumeSpec
 from orb.work import Report
@@ -245,3 +246,28 @@ def test_a_service_moves_to_the_volume_that_is_created_before_its_sidecar_has_a_
     apply(cluster, "blog", service("store", PGDATA, where="==n3"))
     side = replace(sidecar(PGDATA), depends_on=(Dependency(service="web"),))
     assert places(cluster, "shop", service("web"), side) == [["n3"], ["n3"]]
+
+
+@pytest.mark.parametrize("has_copies", [False, True])
+def test_it_does_not_leave_its_bound_folder_for_that(*, has_copies: bool) -> None:
+    def web(cpus: int) -> ServiceSpec:  # it starts first
+        return replace(service("web"), task=with_mounts(service("web", cpus=cpus), DATA).task)
+
+    cluster = Real()
+    assert places(cluster, "shop", web(1)) == [["n1"]]
+    if has_copies:
+        (replica,) = cluster.state.replicas.values()
+        indexes.put_replica(cluster.state, replace(replica, local_paths=(DATA.source,)))
+    else:
+        missing = Report(task=TaskId(0), state=TaskState.FAILED, path_missing=True)
+        cluster.behaviour = lambda task: (
+            replace(missing, task=task.id)
+            if task.replica.service == "web" and task.node != "n1"
+            else None
+        )
+    apply(cluster, "blog", service("store", PGDATA, where="==n3"))
+    side = replace(sidecar(PGDATA), depends_on=(Dependency(service="web"),))
+    apply(cluster, "shop", web(2), side)
+    cluster.run(60, 2_000)
+    cluster.run(900, 30_000)
+    assert (cluster.where("web/1"), cluster.release()[0]) == (["n1"], 3)
