@@ -290,6 +290,7 @@ def _room(survey: Survey, places: Sequence[Place], service: Service) -> int:
     room = len(places)
     if is_in_steps(service):
         fresh = sum(_is_still_old(survey, place) for place in places)
+        fresh += _between_crashes(survey, places, service)
         lacking = 0 if service.spec.is_global else sum(map(survey.lacks_node, places))
         if lacking >= service.spec.replicas > 0:
             fresh = 1  # none has a node: `size` then counts one of them
@@ -326,6 +327,19 @@ def _is_still_old(survey: Survey, place: Place) -> bool:
         and not _has_begun(survey, place)
         and not survey.lacks_node(place)
     )
+
+
+def _between_crashes(survey: Survey, places: Sequence[Place], service: Service) -> int:
+    """How many replicas wait for another old task. If they counted as updated, the repair of a
+    version that keeps crashing could never begin. 0 if a step could stop a task that works."""
+    old = (task for one in places for task in one.wanted if task.revision != service.revision)
+    monitor = service.spec.update.monitor_ms
+    works = any(task.ready_since and survey.now - task.ready_since >= monitor for task in old)
+    if service.stops_first and (works or service.is_stateful):
+        return 0
+    down = (one for one in places if not (one.wanted or one.stopping or _has_begun(survey, one)))
+    parts = (p for one in down if survey.may_start(service, one.replica) for p in survey.parts(one))
+    return sum(bool(part.stays_at) and failures_of(part) > 1 for part in parts)
 
 
 def _updates_in_progress(survey: Survey, places: Sequence[Place], service: Service) -> int:
