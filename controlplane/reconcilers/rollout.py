@@ -30,13 +30,12 @@ from controlplane.reconcilers.replica_tasks import (
 )
 from controlplane.reconcilers.replicas import exchanges_replicas
 from controlplane.reconcilers.restart import nodes_to_avoid
-from controlplane.reconcilers.returning import is_withdrawn
-from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.steps import size, wanted_new
 from controlplane.reconcilers.stuck_sidecars import without_held
 from controlplane.reconcilers.surplus_tasks import is_joined, may_replace, overtaken_by_update
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import directed, waits_for_renamed, waits_for_retry
+from controlplane.reconcilers.update_order import in_turn
 from controlplane.reconcilers.updated import keeps_new_version
 from controlplane.reconcilers.withdrawn import to_replace
 from controlplane.state.bound_paths import own_node, will_return
@@ -133,7 +132,7 @@ def _due(survey: Survey, stuck: list[Place]) -> Iterator[Place]:
                 fresh.append(place)
         room = _room(survey, places, service) if fresh else 0
         if room:
-            yield from islice(_in_turn(survey, service, fresh), room)
+            yield from islice(in_turn(survey, service, fresh), room)
         else:
             yield from islice(_on_awaited_copies(survey, places, fresh), 1)
         if len(due) < len(ready) and _room(survey, places, service):
@@ -156,29 +155,6 @@ def _on_awaited_copies(
                 yield place
 
 
-def _in_turn(survey: Survey, service: Service, places: Sequence[Place]) -> list[Place]:
-    """The replicas in the order of their updates. If a step replaces old tasks because of their
-    sidecars, the highest numbers come first: scaling down then leaves the old version. Those of a
-    withdrawn canary come before others that serve as well. If none serves, one without a node
-    comes last: it would use up the turn, and so prevent the repair. So does one without data that
-    serves while its engine does not answer, on the way back to an earlier release."""
-    singles = (single_sidecar(survey.state, one.replica.key, survey.now) for one in places)
-    if is_in_steps(service) and not service.stops_first and any(singles):
-        places = places[::-1]
-    is_down = service.stops_first and not any(any(_serves(survey, one)) for one in places)
-    release = survey.release_of(service)
-    goes_back = release is not None and bool(release.restores) and not service.is_stateful
-
-    def turn(place: Place) -> tuple[bool, ...]:
-        is_good = not all(is_withdrawn(survey.state, service, task) for task in place.wanted)
-        waits = is_down and all(task.node is None for task in place.wanted)
-        nodes = (survey.node_of(task) for task in place.wanted if survey.is_proven(task))
-        is_held = goes_back and any(node and node.facts.trouble for node in nodes)
-        return is_held, *_serves(survey, place), waits, is_good
-
-    return sorted(places, key=turn)
-
-
 def _waits_in_vain(survey: Survey, place: Place) -> bool:
     """Whether the old task finds no node, but a new one would: its update costs no running task.
     In steps only if it can never run, because it joins a service that was removed."""
@@ -188,12 +164,6 @@ def _waits_in_vain(survey: Survey, place: Place) -> bool:
         leaders = leaders_of(survey.state, place.wanted[-1])
         return any(each.owner not in survey.state.services for each in leaders)
     return finds_node(survey, place)
-
-
-def _serves(survey: Survey, place: Place) -> tuple[bool, bool]:
-    """How well the replica serves: those that do not are updated first."""
-    is_ready = any(task.ready for task in place.wanted)
-    return any(survey.is_proven(task) for task in place.wanted), is_ready
 
 
 def _stays_as_it_is(survey: Survey, service: Service, places: Sequence[Place]) -> bool:
