@@ -220,10 +220,10 @@ class Runner:
             self._record.say(f"waiting for {other}, whose network it joins")
             await run_until_set(self._changed, self._tools.clock.sleep(CHECK_AGAIN_MS / 1000))
             return
-        await self._tools.store.disks.check(self._assignment, self._failures)
+        is_empty = await self._tools.store.disks.check(self._assignment, self._failures)
         if not await self._write_files():
             return
-        self._record.publish(replace(self._report, state=TaskState.STARTING, message=""))
+        self._record.note_start(is_empty=is_empty)
         self._is_half_started = True
         with self._span("agent.start"):
             await run_until_first_ends(self._start_container(), self._end_unwanted_start())

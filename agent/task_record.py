@@ -6,7 +6,7 @@ from agent.reporter import Reporter, log_change
 from agent.store import Kept, Store
 from agent.task_reports import fitting
 from orb.clock import Clock
-from orb.lifecycle import TERMINAL
+from orb.lifecycle import TERMINAL, TaskState
 from orb.work import Assignment, Report
 
 
@@ -43,6 +43,11 @@ class TaskRecord:
             self.report = report
             self._note_end_time()
             self.announce()
+
+    def note_start(self, *, is_empty: bool) -> None:
+        """Report that its start begins, and whether it writes to empty folders only."""
+        begun = replace(self.report, state=TaskState.STARTING, message="")
+        self.publish(replace(begun, starts_empty=is_empty or begun.starts_empty))
 
     def note_missing(self, folders: tuple[str, ...]) -> None:
         """Store the folders that a start may create: the next agent cannot tell they are new."""

@@ -160,6 +160,8 @@ class Report:
     """With *path_missing*: the bound paths that the node lacks and must not create."""
     found_paths: tuple[str, ...] = ()
     """With *path_missing*: the bound paths that it has, with content."""
+    starts_empty: bool = False
+    """All bound folders to which it writes were there, and empty, before its start."""
     unseen: bool = False
     """It did not end by itself, as far as known: its machine probably failed, or someone stopped or
     removed its container. It is not at fault. Also true if it was told to stop: servers that were

@@ -18,7 +18,7 @@ from agent.runtime.lookups import Lookups
 from agent.runtime.mount_table import mount_entries, mount_table
 from agent.runtime.placeholders import with_placeholders
 from agent.runtime.task_files import IN_MEMORY
-from orb.data_folders import database_folders
+from orb.data_folders import database_folders, written_folders
 from orb.host_paths import is_a_file, is_everywhere
 from orb.spec import MountKind
 from orb.work import Assignment
@@ -35,15 +35,21 @@ class DataDisks:
         self._folder, self._table = folder, table
         self._lookups: Lookups[str] = Lookups()
 
-    async def check(self, assignment: Assignment, tries: int) -> None:
+    async def check(self, assignment: Assignment, tries: int) -> bool:
         """Remember the disks of a task, whose start has failed *tries* times. Raises RuntimeFailure
-        if it would start without one."""
+        if it would start without one. Returns whether it writes to empty folders only."""
         if why := await self.note(assignment):
             stays = assignment.has_few_attempts or _may_have_data(assignment)
             moves = tries >= TRIES_BEFORE_MOVE and not stays
             raise RuntimeFailure(why, temporary=not moves, path_missing=moves)
         if assignment.database_on:
             await self._check_not_empty(assignment)
+        folders = tuple(sorted(written_folders(assignment.spec)))
+        try:
+            look = partial(_if_all_empty, folders)
+            return bool(folders and await self._lookups.result(folders, look))
+        except TimeoutError:
+            return False
 
     async def _check_not_empty(self, assignment: Assignment) -> None:
         """An empty folder counts as missing for a database that has its files on another node."""

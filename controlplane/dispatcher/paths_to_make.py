@@ -39,6 +39,10 @@ class PathsToMake:
         is_found = any((own, path) in replica.found_paths for path in replica.local_paths)
         if is_found and own != task.node and own in state.nodes:
             return cls(are_all=False)  # it would start with the copy of another replica
+        is_first_look = own in replica.lacks and task.node not in replica.lacks
+        is_small = len(state.nodes) <= bound_paths.NODES_MAX
+        if is_first_look and is_small and not paths.isdisjoint(replica.local_paths):
+            return cls(are_all=False)  # its own node comes next, where others may have more data
         search = _Search(state, task)
         ruled_out = {path for path in paths if search.has_asked_all(path)}
         each = {path for path in ruled_out if not search.has_found(path)}

@@ -88,6 +88,19 @@ def remember_removed(state: State, replicas: Sequence[Replica]) -> None:
         indexes.put_node(state, replace(node, left=(*left[name], *node.left)[-LEFT_MAX:]))
 
 
+def begin_again(state: State, service: ServiceKey) -> None:
+    """Let the replicas that were kept at 0 look for their folders as removed ones do: a person may
+    have moved those meanwhile. Only where the other nodes lack them, and all can be asked."""
+    spec = state.services[service].spec.task
+    for one in state.replicas_in(service) if len(state.nodes) <= bound_paths.NODES_MAX else ():
+        made = bound_paths.nodes_that_made(state, one.key)
+        is_made = any(one.bound in made.get(path, ()) for path in one.local_paths)
+        is_idle = not one.returns_to and all(task.ended for task in state.tasks_in(one.key))
+        if is_made and is_idle and bound_paths.own_node(state, one.key, spec) == one.bound:
+            remember_removed(state, [one])
+            indexes.put_replica(state, restored(state, replace(one, bound=None)))
+
+
 def _folders_so_far(state: State, replica: Replica) -> frozenset[str]:
     """The folders with which it has last served, and which those removed before it had too."""
     served = [state.spec_of(one) for one in state.tasks_in(replica.key) if one.served_since]

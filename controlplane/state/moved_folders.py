@@ -25,6 +25,16 @@ def moved(state: State, replica: Replica, task: Task, node: NodeName) -> Replica
     return replace(replica, bound=node, written_paths=(), returns_to=None)
 
 
+def on_empty_copy(state: State, replica: Replica, task: Task, node: NodeName) -> Replica:
+    """The replica whose task has found only empty folders on the *node*. Away from its own node,
+    they count as created by Orb: no person has copied its data there."""
+    if bound_paths.node_with_copies(state, replica) in {None, node} or replica.returns_to == node:
+        return replica
+    paths = bound_paths.own_paths(state, replica, state.spec_of(task))
+    made = tuple((node, path) for path in sorted(paths))
+    return replace(replica, made_paths=made or replica.made_paths)
+
+
 def _is_kept_away(state: State, task: Task, own: NodeName) -> bool:
     """Whether an unfinished release keeps the task from its *own* node, and not a drain or failure
     of that node, which no rollback undoes."""

@@ -6,6 +6,7 @@ from controlplane.state import (
     finishing,
     homes,
     indexes,
+    left_folders,
     release_tasks,
     replicas,
     scaling,
@@ -102,8 +103,16 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
             service = changed(service, rollout=replace(service.rollout, step=step_count(service)))
         indexes.put_service(state, service_addresses.settle(state, service, made.spec))
         replicas.forgive(state, key)
-    if old is not None and old.spec.is_global is not spec.is_global:
+    if old is not None:
+        _change_nodes(state, key, old.spec, spec)
+
+
+def _change_nodes(state: State, key: ServiceKey, old: ServiceSpec, spec: ServiceSpec) -> None:
+    """Correct the nodes that replicas remember, if the mode changes or the service leaves 0."""
+    if old.is_global is not spec.is_global:
         homes.change_homes(state, key)
+    elif is_off(old) and not is_off(spec):
+        left_folders.begin_again(state, key)
 
 
 def _needs_approval(state: State, old: Service | None) -> bool:

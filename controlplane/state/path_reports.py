@@ -46,10 +46,8 @@ def note(state: State, task: Task, report: Report) -> None:
     if old is None or task.node is None:
         return
     replica, is_detailed = old, state.rules >= NOTES_EACH_PATH_RULES
-    if report.made_paths and is_detailed:
-        before = (path for node, path in replica.made_paths if node == task.node)
-        made = _pairs(state, task, task.node, {*before, *report.made_paths})
-        replica = replace(replica, made_paths=made)
+    if is_detailed:
+        replica = _with_made(state, replica, task, task.node, report)
     if report.path_missing and task.ended:
         others = tuple(name for name in replica.lacks if name != task.node)
         lacks = (*others, task.node)[-LACKING_NODES_MAX:]
@@ -65,6 +63,18 @@ def note(state: State, task: Task, report: Report) -> None:
         indexes.put_replica(state, replica)
     if is_detailed:
         _note_copies(state, task, report, old)
+
+
+def _with_made(
+    state: State, replica: Replica, task: Task, node: NodeName, report: Report
+) -> Replica:
+    """The replica with the folders that its start has created, or that count as such."""
+    if report.made_paths:
+        before = (path for name, path in replica.made_paths if name == node)
+        return replace(replica, made_paths=_pairs(state, task, node, {*before, *report.made_paths}))
+    if report.starts_empty:
+        return moved_folders.on_empty_copy(state, replica, task, node)
+    return replica
 
 
 def _note_copies(state: State, task: Task, report: Report, old: Replica) -> None:

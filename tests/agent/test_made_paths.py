@@ -64,6 +64,26 @@ def test_a_task_reports_which_of_its_folders_are_new(
     assert asyncio.run(reported()) == tuple(str(tmp_path / name) for name in created)
 
 
+@pytest.mark.parametrize("has_files", [False, True])
+def test_a_task_reports_that_it_starts_on_an_empty_folder(
+    tmp_path: Path, *, has_files: bool
+) -> None:
+    if has_files:
+        (tmp_path / "rows").touch()
+    mount = Mount(kind=MountKind.BIND, source=str(tmp_path), target="/data")
+
+    async def reported() -> bool:
+        bench = Bench(FakeRuntime(LoopClock()))
+        async with bench.working() as worker:
+            worker.take([an_assignment(spec=a_task_spec(mounts=(mount,)))])
+            while TaskState.RUNNING not in bench.reporter.states(1):
+                await bench.reporter.wake.wait()
+                bench.reporter.take()
+            return bench.reporter.last(1).starts_empty
+
+    assert asyncio.run(reported()) is not has_files
+
+
 def binding(*paths: str, allowed: str) -> Assignment:
     mounts = tuple(
         Mount(kind=MountKind.BIND, source=path, target=path, create_host_path=True)

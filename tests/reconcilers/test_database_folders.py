@@ -17,7 +17,7 @@ from tests.factories import a_service_spec, a_task_spec
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_left_folders import DONE, down, on
 from tests.reconcilers.test_several_folders import release
-from tests.reconcilers.test_shared_folders import STOP_FIRST
+from tests.reconcilers.test_shared_folders import DATA, MORE, STOP_FIRST, without_paths
 from tests.reconcilers.test_taken_room import sized
 
 FILES = Mount(
@@ -41,7 +41,7 @@ def prepared(*, is_shared: bool = False) -> tuple[Real, set[str]]:
         if assignment(toy.state, task.id, Desired.RUN).database_on and not has_files:
             return Report(task=task.id, state=TaskState.FAILED, path_missing=True)
         written.add(str(task.node))
-        return None
+        return Report(task=task.id, state=TaskState.RUNNING, ready=True, starts_empty=not has_files)
 
     toy.behaviour = behaviour
     return toy, written
@@ -125,3 +125,44 @@ def test_no_second_writer_starts_while_its_agent_restarts(image: str, target: st
     toy.silent.append(NodeName(own))
     toy.run(12)
     assert (toy.living(), written) == ([f"db/1@{own} r1 RUNNING"], {own})
+
+
+@pytest.mark.parametrize("is_copied", [False, True])
+def test_a_rollback_takes_it_back_from_an_empty_folder(*, is_copied: bool) -> None:
+    """If a person has copied its files, the newest ones are on the other node."""
+    toy, written = prepared()
+    release(toy, db())
+    assert toy.where("db/1") == ["n1"]
+    written.update(["n2"] * is_copied)
+    toy.apply_app(on("n2", db()), sized("huge", 500))
+    toy.run(30)
+    assert toy.where("db/1") == ["n2"]
+    toy.run(900, step_ms=30_000)
+    assert (toy.release()[:2], toy.where("db/1")) == ((3, DONE), ["n2" if is_copied else "n1"])
+
+
+def writer(name: str, *mounts: Mount, replicas: int = 1) -> ServiceSpec:
+    return a_service_spec(name, replicas=replicas, mounts=mounts, update=STOP_FIRST)
+
+
+@pytest.mark.parametrize("goal", ["n1", "n2", "n3"])
+def test_it_follows_a_folder_that_was_moved_while_it_was_scaled_to_0(goal: str) -> None:
+    toy = Real(nodes=3)
+    having = without_paths(toy)
+    release(toy, db(), writer("backup", FILES))
+    release(toy, db(0), writer("backup", FILES, replicas=0))
+    having.clear()
+    having.add((goal, FILES.source))
+    assert release(toy, db(), writer("backup", FILES)) is DONE
+    assert (toy.where("db/1"), toy.where("backup/1"), len(having)) == ([goal], [goal], 1)
+
+
+def test_a_folder_that_was_deleted_after_down_is_created_beside_the_others() -> None:
+    toy, services = Real(nodes=3), (writer("a", DATA), writer("b", DATA, MORE))
+    having = without_paths(toy)
+    release(toy, *services)
+    before, (own,) = {*having}, toy.where("b/1")
+    down(toy)
+    having.remove((own, DATA.source))
+    assert release(toy, *services) is DONE
+    assert (toy.where("a/1"), toy.where("b/1"), having) == ([own], [own], before)
