@@ -44,7 +44,7 @@ class DataDisks:
             raise RuntimeFailure(why, temporary=not moves, path_missing=moves)
         if assignment.database_on:
             await self._check_not_empty(assignment)
-        folders = tuple(sorted(written_folders(assignment.spec)))
+        folders = tuple(sorted(written_folders(assignment.spec))) if self._folder else ()
         try:
             look = partial(_if_all_empty, folders)
             return bool(folders and await self._lookups.result(folders, look))

@@ -10,6 +10,7 @@ import pytest
 
 from agent.runtime.base import Running, RuntimeFailure, missing_path
 from agent.runtime.containers.mounts import only_found
+from agent.runtime.data_disks import DataDisks
 from agent.runtime.fake import FakeRuntime
 from agent.runtime.lookups import Lookups
 from agent.runtime.placeholders import with_placeholders
@@ -74,6 +75,7 @@ def test_a_task_reports_that_it_starts_on_an_empty_folder(
 
     async def reported() -> bool:
         bench = Bench(FakeRuntime(LoopClock()))
+        bench.store.disks = DataDisks(tmp_path / "disks", table=str)
         async with bench.working() as worker:
             worker.take([an_assignment(spec=a_task_spec(mounts=(mount,)))])
             while TaskState.RUNNING not in bench.reporter.states(1):
