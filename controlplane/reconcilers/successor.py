@@ -30,7 +30,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import has_served, tasks_joining
 from controlplane.scheduler.own_data import is_spared
 from controlplane.scheduler.process_nodes import lacks_engine, missing_on, remote_volumes
-from controlplane.state import bound_paths, colocation
+from controlplane.state import bound_paths, colocation, database_copies
 from controlplane.state.cordons import keeps_data_users, takes
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import data_home, has_local_data, home_of
@@ -244,12 +244,19 @@ class Successor:
                 return True
         return takes(state, node, self.key, self.going)
 
+    @cached_property
+    def sibling_folders(self) -> Sequence[database_copies.Taken]:
+        """Where other replicas have the files of their database."""
+        return [*database_copies.taken(self.survey.state, self.key, self.spec, self.survey.copies)]
+
     def why_unsuitable(self, node: Node) -> str:
         """Why the node could not run the task even without others; empty if it could."""
         if not self.survey.suitability.suits(self.spec.placement, node.name):
             return f"{node.name} does not satisfy its constraints or platform"
         if lacks_engine(node, self.spec):
             return f"{node.name} runs processes, and the service has no command"
+        if any(one.excludes(node.name) for one in self.sibling_folders):
+            return f"the bound folder on {node.name} has the database of another replica"
         volume = missing_on(node, remote_volumes(self.key.owner, self.spec))
         return volume and f"{node.name} runs processes, and has no folder for the volume {volume}"
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cache, cached_property, partial
 from itertools import chain
 from typing import Final
 
@@ -16,6 +16,7 @@ from controlplane.scheduler.named_homes import NamedHomes
 from controlplane.scheduler.process_nodes import GlobalsWithImages, lacks_engine
 from controlplane.state import homes
 from controlplane.state.cordons import takes
+from controlplane.state.database_copies import Copies, nodes_with_copies
 from controlplane.state.former_revisions import (
     HELD,
     PROVEN_FIRST_RULES,
@@ -70,6 +71,11 @@ class Survey(TaskSurvey):
     _retained_revisions: dict[ServiceKey, int | None] = field(default_factory=dict)
     _serves_newest: dict[ServiceKey, bool] = field(default_factory=dict)
     _statuses: dict[ServiceKey, ReleaseStatus] = field(default_factory=dict)
+
+    @cached_property
+    def copies(self) -> Copies:
+        """The nodes where the replicas of a service have their own copies of a folder."""
+        return cache(partial(nodes_with_copies, self.state))
 
     @cached_property
     def data_moves(self) -> DataMoves:

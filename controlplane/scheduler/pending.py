@@ -13,7 +13,7 @@ from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.preempt import room_being_made
 from controlplane.scheduler.split_volumes import why_it_waits
 from controlplane.scheduler.waiting_joiners import why_global_waits
-from controlplane.state import bound_paths, homes, last_uses
+from controlplane.state import bound_paths, database_copies, homes, last_uses
 from controlplane.state.cordons import cordoned_home
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.left_data import creates_named_volume
@@ -33,15 +33,14 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
     found: dict[object, PlacementRequest] = {}
     tied: list[tuple[Task, PlacementRequest]] = []
     made = room_being_made(state) if state.unplaced else {}
-    copies: dict[ReplicaKey, int] = {}
-    absent, anonymous = AbsentGlobals(state), AnonymousData(state)
+    absent, anonymous, copies = AbsentGlobals(state), AnonymousData(state), dict[ReplicaKey, int]()
     users = cache(partial(bound_paths.nodes_using, state))
+    folders = cache(partial(database_copies.nodes_with_copies, state))
     named = NamedHomes(state, Suitability(state.nodes))
     for name in sorted(state.unplaced):
         task = state.tasks[name]
         if task.wanted:
-            spec = (task.replica.owner, task.revision)
-            reserved_node = made.get(name) if made else None
+            spec, reserved_node = (task.replica.owner, task.revision), made.get(name)
             siblings, returns = NO_SIBLINGS, False
             if len(state.tasks_of_replica[task.replica]) > 1:
                 siblings, returns = _siblings(state, task), affinity.has_served(state, task.replica)
@@ -57,9 +56,10 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             claims = (returns, left, is_out, smaller, reserved_node and name, stays)
             volume = "" if home else anonymous.volume_of(task)
             own, awaited = _paths(state, task, home, users)
+            taken = (*database_copies.taken(state, task.replica, state.specs[spec], folders),)
             key = (spec, task.priority, home, task.avoid, siblings, claims, volume, own, awaited)
             is_tied = affinity.is_tied(state, task)
-            request = None if is_tied else found.get(key)
+            request = None if is_tied else found.get((key, taken))
             if request is None:
                 demand = preferring(demands.of(spec, state.specs[spec]), volume)
                 request = PlacementRequest(
@@ -69,6 +69,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
                     home=home or own,
                     avoid=task.avoid,
                     awaited_path=awaited,
+                    sibling_folders=taken,
                     cordoned_node=stays,
                     returns=returns,
                     gives_way=bool(gives_way),
@@ -82,7 +83,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
                 if is_tied:
                     tied.append((task, request))
                 else:
-                    found[key] = request
+                    found[key, taken] = request
             request.tasks.append(name)
     _find_new_services(state, found.values(), copies)
     return [*found.values(), *(_units(state, demands, named, tied) if tied else ())]

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from controlplane.scheduler.awaited_paths import AwaitedPath
 from controlplane.scheduler.process_nodes import needs_image, remote_volumes
 from controlplane.scheduler.spread import spread_over
+from controlplane.state.database_copies import Taken
 from controlplane.state.homes import tracked_volumes
 from controlplane.state.tables import SpecKey
 from orb.ids import NodeName, ReplicaKey, ServiceKey, TaskId
@@ -65,6 +66,8 @@ class PlacementRequest:
     avoid: tuple[NodeName, ...] = ()
     awaited_path: AwaitedPath | None = None
     """The bound path for which it avoids nodes."""
+    sibling_folders: tuple[Taken, ...] = ()
+    """The nodes where other replicas have the files of their database."""
     current_nodes: tuple[NodeName, ...] = ()
     """The nodes of other tasks of the replica, which this one will replace. They do not count as
     neighbours, so that an update leaves replicas on their nodes."""

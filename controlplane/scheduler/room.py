@@ -12,7 +12,7 @@ from controlplane.scheduler.placement_request import Demand, Demands, HostPort, 
 from controlplane.scheduler.process_nodes import PROCESSES
 from controlplane.state.indexes import spec_key
 from controlplane.state.tables import State
-from orb.ids import ReplicaKey, ServiceKey
+from orb.ids import NodeName, ReplicaKey, ServiceKey
 
 _ROW_BITS: Final = 17
 _EMPTINESS_BITS: Final = EMPTINESS_UNIT.bit_length() - 1
@@ -49,6 +49,8 @@ class Room:
         self._keys: dict[tuple[str, ...], Ints] = {}
         self.fixed: dict[tuple[tuple[str, ...], str], Mask] = {}
         """Cached results of filters that never change in a pass, by their input."""
+        self.without_copies: dict[frozenset[NodeName], Mask] = {}
+        """Caches the rows of all other nodes than those with the copies of a folder."""
         self._census: dict[ServiceKey, dict[int, int]] = {}
         self._copies: dict[ServiceKey, dict[int, int]] = {}
         """The number of tasks on each row beside another task of the same replica."""
