@@ -61,7 +61,10 @@ def _moves_to_folders(survey: Survey) -> Iterator[tuple[Place, str]]:
     firsts = {key: one.replica for one in down for key in colocation.firsts(state, one.replica.key)}
     for key, sidecar in firsts.items():
         place, home = place_of(state, state.services[key.owner], key), sidecar.bound
-        if place is None or home is None or not _may_move(survey, place, home):
+        if place is None or home is None:
+            continue
+        is_untried = home not in {*place.replica.lacks, *place.replica.failed_on}
+        if not _may_move(survey, place, home, may_try=is_untried):
             continue
         moves = (t for t in state.tasks_in(key) if t.cause is Cause.FOLLOW)
         if any(0 <= survey.now - task.created_at < MOVES_AGAIN_MS for task in moves):
@@ -109,9 +112,9 @@ def _binds(state: State, key: ReplicaKey) -> bool:
     return any(mount.kind is MountKind.BIND for mount in mounts)
 
 
-def _may_move(survey: Survey, place: Place, home: NodeName) -> bool:
+def _may_move(survey: Survey, place: Place, home: NodeName, *, may_try: bool = False) -> bool:
     """Whether the replica serves elsewhere, and loses no data or work by a move to *home*. One that
-    has an update ahead moves with that."""
+    has an update ahead moves with that. *may_try*: it may stop for a node that is new to it."""
     state, service, node = survey.state, place.service, survey.state.nodes.get(home)
     if len(place.wanted) != 1 or node is None or not node.schedulable:
         return False
@@ -124,7 +127,7 @@ def _may_move(survey: Survey, place: Place, home: NodeName) -> bool:
         return False
     if service.spec.is_global or has_local_data(state, service) or repeats_work(service):
         return False
-    if stops_first(state, place) and not _has_served_at(state, task, home):
+    if stops_first(state, place) and not (may_try or _has_served_at(state, task, home)):
         return False
     if starts_no_tasks(survey, service) or _is_held(state, task):
         return False

@@ -59,12 +59,12 @@ def node_of_old_sidecars(state: State, key: ReplicaKey) -> NodeName | None:
 
 
 def folder_of_sidecars(state: State, key: ReplicaKey) -> NodeName | None:
-    """The one node where its sidecars had bound paths that other nodes lack, if all can run there.
+    """The one node where its sidecars had bound paths of their own, if all can run there.
     A sidecar cannot search for them: it goes where the replica is."""
     keys = [one for one in colocation.all_followers(state, [key]) if one in state.replicas]
     known = (state.replicas[one] for one in keys if not is_outgoing(state, one.owner))
-    binding = (one for one in known if _binds(state, one.key) and (one.lacks or one.made_paths))
-    names = {one.bound for one in binding if one.bound is not None}
+    local = (one for one in known if one.lacks or one.made_paths or one.local_paths)
+    names = {one.bound for one in local if one.bound is not None and _binds(state, one.key)}
     node = state.nodes.get(names.pop()) if len(names) == 1 else None
     if node is None or not node.schedulable:
         return None

@@ -14,6 +14,7 @@ from controlplane.state.left_data import folders_left
 from controlplane.state.shares import is_in_steps
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Replica, State, Task
+from orb.data_folders import database_folders
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import PublishMode, TaskSpec
@@ -125,8 +126,10 @@ def own_node(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
     name = node_with_copies(state, replica)
     if name is None or not own_paths(state, replica, spec):
         return None
-    tied = (state.replicas.get(other) for other in colocation.group(state, key))
-    if colocation.leaders(state, key) or any(other and other.home for other in tied):
+    tied = [*filter(None, map(state.replicas.get, colocation.group(state, key)))]
+    if colocation.leaders(state, key) or any(other.home for other in tied):
+        return None
+    if any(_has_left_behind(state, replica, other) for other in tied):
         return None
     if _can_return(state, replica, spec):
         return replica.returns_to
@@ -138,6 +141,18 @@ def own_node(state: State, key: ReplicaKey, spec: TaskSpec) -> NodeName | None:
         return None  # it refuses the replica, as with a full disk
     others = (one for one in _siblings(state, key, name) if not will_return(state, one))
     return None if _leave_no_place(state, [*others], spec) else name
+
+
+def _has_left_behind(state: State, replica: Replica, sidecar: Replica) -> bool:
+    """Whether the replica has moved to a node where the database of its sidecar cannot start, and
+    may go back. Its own former copy is there too. A database only moves with its files."""
+    node = state.nodes.get(sidecar.bound) if sidecar.bound else None
+    if node is None or replica.bound not in sidecar.lacks or node.name in replica.lacks:
+        return False
+    specs = [state.services[one.key.owner].spec.task for one in (replica, sidecar)]
+    is_database = not database_folders(specs[1]).isdisjoint(sidecar.local_paths)
+    is_apart = node.name != replica.bound and not database_folders(specs[0])
+    return is_database and is_apart and all(may_run_on(state, spec, node) for spec in specs)
 
 
 def may_run_on(state: State, spec: TaskSpec, node: Node) -> bool:
