@@ -222,10 +222,11 @@ def _excludes(state: State, task: Task, spec: TaskSpec) -> bool:
     if node is None:
         return False
     is_small = not (spec.reservations + other.reservations).fits(node.facts.capacity)
-    return is_small or not _host_ports(spec).isdisjoint(_host_ports(other))
+    return is_small or not host_ports(spec).isdisjoint(host_ports(other))
 
 
-def _host_ports(spec: TaskSpec) -> frozenset[tuple[int, int]]:
+def host_ports(spec: TaskSpec) -> frozenset[tuple[int, int]]:
+    """The fixed ports of its node that a task takes, with their protocols."""
     return frozenset(
         (port.published, int(port.protocol))
         for port in spec.ports

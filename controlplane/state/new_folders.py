@@ -1,4 +1,4 @@
-"""Warns of newly bound folders that may be empty, or another copy than the one with the data."""
+"""Warns of newly bound folders that may be empty, another copy, or that of two databases."""
 
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
@@ -7,6 +7,7 @@ from controlplane.state import bound_paths, diffs, left_folders
 from controlplane.state.left_data import copies_of_app
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Replica, State
+from orb.data_folders import database_folders
 from orb.host_paths import is_a_file, is_everywhere
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.spec import AppSpec, ServiceSpec
@@ -23,7 +24,14 @@ def told(state: State, app: AppKey, spec: AppSpec, earlier: AppSpec | None) -> I
     before = {} if earlier is None else diffs.by_name(earlier)
     nodes = Suitability(state.nodes)
     for service in spec.services:
-        new = _folders(service) - _folders(before.get(service.name))
+        old = before.get(service.name)
+        for folder in sorted(_shared_by_replicas(service) - _shared_by_replicas(old)):
+            yield (
+                f"warning: replicas of {service.name} on one node would both write to {folder}, "
+                "which destroys a database: set `max_replicas_per_node: 1` in `placement`, or put "
+                "{{.Task.Slot}} into the path"
+            )
+        new = _folders(service) - _folders(old)
         if not new or service.is_global:
             continue
         who = _who_creates(state, app, service, nodes)
@@ -35,6 +43,16 @@ def told(state: State, app: AppKey, spec: AppSpec, earlier: AppSpec | None) -> I
                 f"warning: {service.name} may start with an empty {', '.join(sorted(new))}: {who}. "
                 "If another node has the data, name that node in `placement`, or copy the data"
             )
+
+
+def _shared_by_replicas(service: ServiceSpec | None) -> set[str]:
+    """The folders of a database that several of its replicas may have on one node."""
+    if service is None or service.is_global or service.is_job or service.replicas <= 1:
+        return set()
+    task = service.task
+    if task.placement.max_replicas_per_node == 1 or bound_paths.host_ports(task):
+        return set()
+    return {folder for folder in database_folders(task) if "{{" not in folder}
 
 
 def _folders(service: ServiceSpec | None) -> frozenset[str]:

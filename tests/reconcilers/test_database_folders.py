@@ -11,11 +11,11 @@ from controlplane.state.own_commands import SetRules
 from controlplane.state.tables import RULES, Task
 from orb.ids import NodeName
 from orb.lifecycle import Availability, Desired, TaskState
-from orb.spec import Mount, MountKind, ServiceSpec
+from orb.spec import Mount, MountKind, Placement, ServiceSpec
 from orb.work import Report
 from tests.factories import a_service_spec, a_task_spec
 from tests.reconcilers.test_joiners import Real
-from tests.reconcilers.test_left_folders import DONE, down, on
+from tests.reconcilers.test_left_folders import DONE, down, on, warnings_of
 from tests.reconcilers.test_several_folders import release
 from tests.reconcilers.test_shared_folders import DATA, MORE, STOP_FIRST, without_paths
 from tests.reconcilers.test_taken_room import sized
@@ -166,3 +166,15 @@ def test_a_folder_that_was_deleted_after_down_is_created_beside_the_others() -> 
     having.remove((own, DATA.source))
     assert release(toy, *services) is DONE
     assert (toy.where("a/1"), toy.where("b/1"), having) == ([own], [own], before)
+
+
+def test_apply_warns_once_if_replicas_may_meet_on_one_folder() -> None:
+    toy, own = Real(nodes=1), replace(FILES, source="/srv/pg/{{.Task.Slot}}")
+    apart = replace(db(2), task=replace(db().task, placement=Placement(max_replicas_per_node=1)))
+    warning = (
+        "warning: replicas of db on one node would both write to /srv/pg, which destroys a "
+        "database: set `max_replicas_per_node: 1` in `placement`, or put {{.Task.Slot}} into the "
+        "path"
+    )
+    specs = (db(1), db(2), db(3), apart, db(2, mount=own))
+    assert [warnings_of(toy, spec) for spec in specs] == [[], [warning], [], [], []]
