@@ -1,0 +1,72 @@
+"""A release warns if a database may have data from before Orb on any of several nodes."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.commands import Applied, ApplyApp
+from orb.spec import Mount, MountKind, Placement, VolumeSpec
+from tests.factories import a_service_spec, a_task_spec, an_app_spec
+from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_left_folders import down
+
+FOLDER = Mount(kind=MountKind.BIND, source="/srv/db", target="/data", create_host_path=True)
+OWN = VolumeSpec(name="data")
+
+
+def volume(spec: VolumeSpec) -> Mount:
+    return Mount(kind=MountKind.VOLUME, source=spec.name, target="/data", volume=spec)
+
+
+NAMED = volume(replace(OWN, outside_name="shop_data"))
+
+
+def warnings(toy: Real, mount: Mount, image: str = "redis:7", *constraints: str) -> list[str]:
+    task = a_task_spec(image=image, mounts=(mount,))
+    task = replace(task, placement=Placement(constraints=constraints))
+    app = an_app_spec(a_service_spec("db", replicas=1, task=task))
+    app = replace(app, volumes=(mount.volume,) if mount.volume else ())
+    answer = toy.do(ApplyApp(environment="default", spec=app))
+    assert isinstance(answer, Applied)
+    toy.run(30, step_ms=1_000)
+    return [line for line in answer.details if line.startswith("warning")]
+
+
+@pytest.mark.parametrize(
+    ("mount", "place"),
+    [
+        (FOLDER, "/srv/db"),
+        (NAMED, "the volume shop_data"),
+        (volume(replace(OWN, external=True)), "the volume data"),
+        (volume(replace(OWN, driver_opts={"o": "bind", "device": "/srv/db"})), "/srv/db"),
+    ],
+)
+def test_only_the_first_start_is_warned_of(mount: Mount, place: str) -> None:
+    toy = Real(nodes=2)
+    warning = (
+        f"warning: db may start empty if {place} already has data on one node, as from Compose: "
+        "name that node in `placement`. docs/moving.md says what helps after a start on another one"
+    )
+    assert warnings(toy, mount) == [warning]
+    assert warnings(toy, mount, "redis:8") == []
+    down(toy)
+    assert warnings(toy, mount) == []
+
+
+@pytest.mark.parametrize(
+    "mount",
+    [
+        volume(OWN),
+        volume(replace(OWN, outside_name="data", driver_opts={"type": "nfs", "device": ":/db"})),
+        replace(NAMED, read_only=True),
+        replace(NAMED, target="/backup"),
+        replace(FOLDER, target="/backup"),
+    ],
+)
+def test_other_mounts_have_no_such_data(mount: Mount) -> None:
+    assert warnings(Real(nodes=2), mount) == []
+
+
+def test_a_single_suitable_node_leaves_no_choice() -> None:
+    assert warnings(Real(nodes=1), NAMED) == []
+    assert warnings(Real(nodes=2), NAMED, "redis:7", "node.name == n2") == []
