@@ -2,11 +2,17 @@
 
 from collections.abc import Iterator
 from posixpath import splitext
+from typing import Final
 
 from orb.host_paths import is_a_file, is_everywhere
 from orb.images import repository_of
 from orb.spec import Mount, MountKind, TaskSpec
 from orb.volumes import DATABASE, binds_data, is_for_database, keeps_data
+
+_OF_PACKAGES: Final = ("/bitnami/", "/usr/share/", "/var/lib/", "/var/opt/")
+"""Where images have the files of a database in a folder with its name."""
+_USUAL: Final = frozenset({"/data", "/data/db"})
+"""Where other images have them."""
 
 
 def written_folders(task: TaskSpec) -> set[str]:
@@ -17,6 +23,15 @@ def written_folders(task: TaskSpec) -> set[str]:
 def database_folders(task: TaskSpec) -> set[str]:
     """Those in which a known database has its files."""
     return {one.source for one in _written(task) if has_database(task, one.source, one.target)}
+
+
+def main_folders(task: TaskSpec) -> set[str]:
+    """Those of them at the path that is most usual for a database. Others may have its imports or
+    backups."""
+    mounts = [one for one in _written(task) if has_database(task, one.source, one.target)]
+    named = (m for m in mounts if m.target.startswith(_OF_PACKAGES) and DATABASE.search(m.target))
+    usual = (one for one in mounts if one.target in _USUAL)
+    return {one.source for one in [*named] or [*usual] or mounts}
 
 
 def has_database(task: TaskSpec, folder: str, target: str) -> bool:

@@ -18,7 +18,7 @@ from agent.runtime.lookups import Lookups
 from agent.runtime.mount_table import mount_entries, mount_table
 from agent.runtime.placeholders import with_placeholders
 from agent.runtime.task_files import IN_MEMORY
-from orb.data_folders import database_folders, written_folders
+from orb.data_folders import main_folders, written_folders
 from orb.host_paths import is_a_file, is_everywhere
 from orb.spec import MountKind
 from orb.work import Assignment
@@ -26,6 +26,8 @@ from orb.work import Assignment
 TRIES_BEFORE_MOVE: Final = 5
 """A task without data of its own waits for this many retries, about 15 s. Then it fails as with a
 missing path, and the servers try other nodes."""
+_NO_DATA: Final = (".", "README")
+"""How the names of files begin that a checkout or a script puts on all machines: `.gitkeep`."""
 
 
 class DataDisks:
@@ -54,7 +56,7 @@ class DataDisks:
     async def _check_not_empty(self, assignment: Assignment) -> None:
         """An empty folder counts as missing for a database that has its files on another node."""
         own, made = assignment.database_on, with_placeholders(assignment, "{{.Node.ID}}")
-        folders = sorted(database_folders(made.spec))
+        folders = sorted(main_folders(made.spec))
         try:
             why = await self._lookups.result(tuple(folders), partial(_if_all_empty, folders))
         except TimeoutError:
@@ -136,8 +138,8 @@ def _paths(assignment: Assignment) -> Iterator[tuple[str, bool]]:
 
 
 def _if_all_empty(folders: Sequence[str]) -> str:
-    """A text that says so if all folders exist and have no files; else an empty one."""
-    are_empty = folders and not any(_has_files(Path(one)) for one in folders)
+    """A text that says so if all folders exist and have no data; else an empty one."""
+    are_empty = folders and not any(_has_files(Path(one), _NO_DATA) for one in folders)
     return f"{folders[0]} is empty on this node" if are_empty else ""
 
 
@@ -151,13 +153,16 @@ def _changed_at(path: Path) -> float:
         return 0
 
 
-def _has_files(path: Path) -> bool:
-    """Whether it is more than empty folders, which the binds of other containers create. One that
-    cannot be read may be."""
+def _has_files(path: Path, ignored: tuple[str, ...] = ()) -> bool:
+    """Whether it is more than empty folders, which the binds of other containers create, and files
+    whose names begin with one of *ignored*. One that cannot be read may be."""
     try:
         with os.scandir(path) as entries:
             return any(
-                not one.is_dir(follow_symlinks=False) or _has_files(Path(one)) for one in entries
+                _has_files(Path(one), ignored)
+                if one.is_dir(follow_symlinks=False)
+                else not one.name.startswith(ignored)
+                for one in entries
             )
     except OSError:
         return True

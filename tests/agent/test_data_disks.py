@@ -256,7 +256,9 @@ def test_a_file_system_that_hangs_keeps_no_task_down(
         answers.set()
 
 
-@pytest.mark.parametrize("content", ["", "lost+found/", "PG_VERSION", None])
+@pytest.mark.parametrize(
+    "content", ["", "lost+found/", ".gitkeep", "README.md", "PG_VERSION", None]
+)
 def test_a_database_of_another_node_does_not_start_on_an_empty_folder(
     tmp_path: Path, content: str | None
 ) -> None:
@@ -280,3 +282,30 @@ def test_a_database_of_another_node_does_not_start_on_an_empty_folder(
         "or copy them here. To start empty, exclude n2 with `constraints`"
     )
     assert (str(failure.value), failure.value.path_missing) == (why, True)
+
+
+@pytest.mark.parametrize(
+    ("main", "other"),
+    [
+        ("/var/lib/postgresql/data", "/data"),
+        ("/var/lib/mysql", "/backup/mysql"),
+        ("/data/db", "/seed-data"),
+    ],
+)
+def test_only_the_usual_folder_of_a_database_shows_whether_it_is_here(
+    tmp_path: Path, main: str, other: str
+) -> None:
+    """A checkout of the project may have filled the other one on all machines."""
+    empty, filled = tmp_path / "empty", tmp_path / "filled"
+    empty.mkdir()
+    filled.mkdir()
+    (filled / "file").touch()
+
+    def check(at_main: Path, at_other: Path) -> None:
+        made = task(replace(bind(at_main), target=main), replace(bind(at_other), target=other))
+        spec = replace(made.spec, container=replace(made.spec.container, image="percona:8"))
+        asyncio.run(DataDisks().check(replace(made, spec=spec, database_on="n2"), 0))
+
+    check(filled, empty)
+    with pytest.raises(RuntimeFailure, match=f"^{empty} is empty on this node"):
+        check(empty, filled)
