@@ -5,6 +5,7 @@ from typing import Final
 
 from controlplane.api.look import Filter, Look, amounts, option_for
 from controlplane.api.mesh import mesh_of
+from controlplane.api.moving_databases import moves
 from controlplane.api.traffic import troubles_of_node
 from controlplane.reconcilers.blocks import routes_all
 from controlplane.reconcilers.drain import is_awaited, why_it_is_kept
@@ -41,6 +42,7 @@ def node_view(look: Look, node: Node) -> NodeView:
         if usage is None
         else Amounts(cpus=usage.milli_cpus / 1000, memory_bytes=usage.memory_bytes)
     )
+    on_their_way = sum(not one.is_stuck for one in moves(look, node))
     return NodeView(
         name=node.name,
         state=node.status.name.lower(),
@@ -52,7 +54,7 @@ def node_view(look: Look, node: Node) -> NodeView:
         resources=amounts(facts.capacity),
         reserved=amounts(look.state.reserved.get(node.name, Resources())),
         used=used,
-        tasks=len(look.state.tasks_on_node.get(node.name, ())),
+        tasks=len(look.state.tasks_on_node.get(node.name, ())) + on_their_way,
         os=facts.os,
         arch=facts.arch,
         runtime=facts.runtime,
@@ -184,6 +186,12 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
             f"the volumes of {listed(spare)} lie there. Autoscaling has removed these replicas, "
             "and starts them there again under load unless you lower its `max`; with named "
             "volumes they wait for the node also after `orbctl forget`"
+        )
+    if stuck := [one.replica for one in moves(look, node) if one.is_stuck]:
+        names = listed([f"{key.app}.{key.name}" for key in stuck])
+        yield (
+            f"{names} is down: its files are there, and it has started on no other node. "
+            f"Copy its bound folders to one, or `orbctl uncordon {node.name}` starts it again"
         )
     with_data = {key.owner for key in needed}  # they cannot start on another node anyway
     waking = (key for key in with_last_image(look, node) if look.state.services[key].spec.autoscale)

@@ -1,0 +1,45 @@
+"""A drain is not done while a database has its only files on the node."""
+
+import pytest
+
+from controlplane.api.nodes import node_view
+from orb.ids import NodeName
+from orb.lifecycle import Availability
+from tests.api.looks import a_look
+from tests.reconcilers.test_database_folders import db, prepared
+from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_several_folders import release
+
+
+def drain(toy: Real, name: NodeName) -> tuple[str, ...]:
+    """The obstacles when `orbctl drain` ends."""
+    toy.set_availability(name, Availability.DRAINING)
+    for _ in range(60):
+        view = node_view(a_look(toy.state), toy.state.nodes[name])
+        if view.tasks == view.tied_tasks:
+            return view.obstacles
+        toy.run(1, step_ms=1_000)
+    pytest.fail("the drain does not end")
+
+
+def test_it_names_a_database_whose_files_no_other_node_has() -> None:
+    toy, _ = prepared()
+    release(toy, db())
+    own = NodeName(toy.where("db/1")[0])
+    why = (
+        "shop.db/1 is down: its files are there, and it has started on no other node. Copy its "
+        f"bound folders to one, or `orbctl uncordon {own}` starts it again"
+    )
+    assert drain(toy, own) == (why,)
+    toy.run(600, step_ms=2_000)
+    assert drain(toy, own) == (why,)
+    release(toy, db(0))
+    assert drain(toy, own) == ()
+
+
+def test_it_ends_once_the_database_runs_with_the_files_of_a_file_server() -> None:
+    toy, _ = prepared(is_shared=True)
+    release(toy, db())
+    own = NodeName(toy.where("db/1")[0])
+    assert drain(toy, own) == ()
+    assert [one.split()[-1] for one in toy.living()] == ["RUNNING"]
