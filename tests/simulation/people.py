@@ -1,6 +1,6 @@
 """Simulated users: they create, change, scale and delete apps, and drain nodes."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Final
@@ -22,6 +22,7 @@ from controlplane.state.commands import (
     SteerRollout,
     UndoRelease,
 )
+from orb.combined_specs import limited
 from orb.container import Networking
 from orb.contents import FileKind
 from orb.ids import AppKey, Millis, NodeName, ServiceKey
@@ -48,6 +49,7 @@ from orb.spec import (
 )
 from orb.traffic import Ingress, RolloutSpec
 from tests.simulation.control import Control
+from tests.simulation.features import may_end
 
 ENVIRONMENT: Final = "default"
 DELAY_MAX_MS: Final = Millis(8_000)
@@ -173,7 +175,7 @@ class People:
 
     def _undo(self) -> None:
         """Undo to an earlier release: its manifest must return byte for byte, except that secrets
-        keep their current content."""
+        keep their current content, and for the completed work that the answer names."""
         spec = self._any_app()
         if spec is None:
             return
@@ -183,7 +185,7 @@ class People:
         if isinstance(answer, Applied) and answer.changed:
             made = self.control.state.releases[key][answer.number]
             there = kept[made.restores].spec if made.restores in kept else made.spec
-            if _encoded(made.spec) != _encoded(there):
+            if _encoded(made.spec) != _encoded(_without_work(there, answer.details)):
                 raise AssertionError(f"release {made.number} is not what {made.restores} was")
             self.wishes[spec.name] = as_declared(made.spec)
 
@@ -351,6 +353,15 @@ def _joining(name: str, leader: str, replicas: int, order: UpdateOrder) -> Servi
         update=UpdateConfig(order=order),
         depends_on=(Dependency(service=leader),),
     )
+
+
+def _without_work(spec: AppSpec, notes: Sequence[str]) -> AppSpec:
+    """The app without the services that can end and that the *notes* name as left out."""
+    named = {note.partition(" is left out: ")[0] for note in notes}
+    staying = [one for one in spec.services if one.name not in named or not may_end(one)]
+    if len(staying) == len(spec.services):
+        return spec
+    return replace(limited(spec, staying), volumes=spec.volumes)
 
 
 def _encoded(spec: AppSpec) -> bytes:
