@@ -51,7 +51,7 @@ BUGS = (
     Bug(
         "no-back-off",
         "controlplane/reconcilers/replica_tasks.py",
-        "return Millis(last.since + wait)",
+        "return Millis(last.since + min(wait, max(policy.delay_max_ms, policy.delay_ms)))",
         "return Millis(0)",
         "tests/reconcilers/test_restart.py",
     ),
