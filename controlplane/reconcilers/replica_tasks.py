@@ -155,7 +155,8 @@ def is_over(place: Place, now: Millis) -> bool:
     last = place.last
     if last is None or last.revision != place.revision:
         return False
-    return is_final(place.service.spec, last, _failures_in_window(place, now))
+    asked = only_asked(place.replica, place.ended)
+    return is_final(place.service.spec, last, _failures_in_window(place, now), asked)
 
 
 def _failures_in_window(place: Place, now: Millis) -> int:

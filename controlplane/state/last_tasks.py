@@ -4,7 +4,7 @@ The scheduler and the reconcilers must agree on this. Otherwise a reconciler sto
 that the scheduler refuses, because of a sidecar that will never run again.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 
 from controlplane.state.bound_paths import NODES_MAX
 from controlplane.state.finishing import is_meant_to_end
@@ -23,7 +23,8 @@ def gets_no_next_task(state: State, service: Service, key: ReplicaKey) -> bool:
         return False
     ended = [task for task in tasks if task.ended and task.revision == service.revision]
     failures = 0 if service.spec.restart.window_ms else len(attempts(replica, tasks))
-    if not ended or not is_final(service.spec, last := by_end(service, ended)[-1], failures):
+    last = by_end(service, ended)[-1] if ended else None
+    if last is None or not is_final(service.spec, last, failures, only_asked(replica, tasks)):
         return False
     return has_completed_work(service.spec, last) or not _goes_on_as_before(state, service, last)
 
@@ -60,16 +61,19 @@ def only_asked(replica: Replica, tasks: Iterable[Task]) -> set[NodeName]:
     return {*replica.lacks, *dropped}.difference(ran, [replica.bound])
 
 
-def is_final(spec: ServiceSpec, last: Task, failures: int) -> bool:
+def is_final(spec: ServiceSpec, last: Task, failures: int, asked: Container[NodeName] = ()) -> bool:
     """Whether the *last* task has completed the work, or the restart policy allows no further
-    attempt after so many *failures*."""
+    attempt after so many *failures*. A service without restarts has not had its run on a node that
+    was only *asked*; a job that is reported as failed must not run later."""
     policy = spec.restart
     if not ended_by_itself(last):
         return False
     if has_completed_work(spec, last) or (last.abandoned and policy.ends_if_lost):
         return True
     allowed = min(policy.attempts_max, ATTEMPTS_COUNTED_MAX - 1)
-    return policy.condition is RestartCondition.NONE or 0 < allowed < failures
+    if policy.condition is RestartCondition.NONE:
+        return spec.is_job or last.abandoned or last.node not in asked
+    return 0 < allowed < failures
 
 
 def by_end(service: Service, ended: Sequence[Task], now: Millis | None = None) -> Sequence[Task]:

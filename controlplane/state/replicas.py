@@ -292,7 +292,7 @@ def has_few_attempts(state: State, task: Task) -> bool:
     service, replica = state.services.get(task.replica.owner), state.replicas.get(task.replica)
     if service is None or replica is None or not _is_limited(service):
         return False
-    is_once = service.spec.restart.condition is RestartCondition.NONE
+    is_once = service.spec.is_job and service.spec.restart.condition is RestartCondition.NONE
     is_asked = not is_once and task.node in only_asked(replica, state.tasks_in(task.replica))
     return replica.home == task.node or not (is_asked or _looks_freely(state, task))
 

@@ -13,7 +13,7 @@ from orb.work import Report
 from tests.factories import a_service_spec
 from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_joiners import Real
-from tests.reconcilers.test_shared_folders import DATA, without_paths
+from tests.reconcilers.test_shared_folders import DATA, NEVER, without_paths
 
 ONCE = RestartPolicy(attempts_max=1)
 
@@ -46,6 +46,28 @@ def test_a_replica_outlasts_a_reboot_of_the_node_with_its_folder(
     toy.silent.clear()
     toy.run(70)
     assert toy.living() == [f"web/1@{node} r1 RUNNING"]
+
+
+def test_so_does_one_without_restarts() -> None:
+    toy = Real(nodes=3)
+    node = without_its_node(toy, NEVER)
+    assert (toy.living(), is_given_up(toy)) == ([], False)
+    toy.silent.clear()
+    toy.run(70)
+    assert toy.living() == [f"web/1@{node} r1 RUNNING"]
+
+
+def test_one_without_restarts_runs_only_once_on_a_node_that_has_got_the_folder() -> None:
+    toy, tried = Real(nodes=2), set[TaskId]()
+    without_its_node(toy, NEVER)
+
+    def crashes(task: Task) -> Report:
+        tried.add(task.id)
+        return Report(task=task.id, state=TaskState.FAILED, exit_code=1)
+
+    toy.behaviour = crashes
+    toy.run(300, step_ms=1000)
+    assert (len(tried), is_given_up(toy)) == (1, True)
 
 
 def test_it_asks_the_other_nodes_as_rarely_as_one_without_a_limit() -> None:
