@@ -47,12 +47,12 @@ def told(state: State, app: AppKey, spec: AppSpec, earlier: AppSpec | None) -> I
 
 def _shared_by_replicas(service: ServiceSpec | None) -> set[str]:
     """The folders of a database that several of its replicas may have on one node."""
-    if service is None or service.is_global or service.is_job or service.replicas <= 1:
+    if service is None or service.is_global or service.is_job:
         return set()
-    task = service.task
-    if task.placement.max_replicas_per_node == 1 or bound_paths.host_ports(task):
+    task, most = service.task, service.autoscale.most if service.autoscale else service.replicas
+    if most <= 1 or task.placement.max_replicas_per_node == 1 or bound_paths.host_ports(task):
         return set()
-    return {folder for folder in database_folders(task) if "{{" not in folder}
+    return {folder for folder in database_folders(task) if ".Task." not in folder}
 
 
 def _folders(service: ServiceSpec | None) -> frozenset[str]:

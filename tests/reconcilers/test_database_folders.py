@@ -9,6 +9,7 @@ from controlplane.dispatcher.assignments import assignment
 from controlplane.state.commands import RemoveNode
 from controlplane.state.own_commands import SetRules
 from controlplane.state.tables import RULES, Task
+from orb.autoscale import Autoscale
 from orb.ids import NodeName
 from orb.lifecycle import Availability, Desired, TaskState
 from orb.spec import Mount, MountKind, Placement, ServiceSpec
@@ -178,3 +179,15 @@ def test_apply_warns_once_if_replicas_may_meet_on_one_folder() -> None:
     )
     specs = (db(1), db(2), db(3), apart, db(2, mount=own))
     assert [warnings_of(toy, spec) for spec in specs] == [[], [warning], [], [], []]
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        replace(db(1), autoscale=Autoscale(most=3, cpu=0.5)),
+        db(2, mount=replace(FILES, source="/srv/{{.Node.Hostname}}")),
+    ],
+)
+def test_it_also_warns_of_autoscaling_and_of_one_folder_for_each_node(spec: ServiceSpec) -> None:
+    told = warnings_of(Real(nodes=1), spec)
+    assert [line.partition(" on one node")[0] for line in told] == ["warning: replicas of db"]
