@@ -60,7 +60,7 @@ class NodeView:
     used: Amounts | None = None
     """The current usage, if the leader knows it."""
     tasks: int = 0
-    """During a drain, a database with a bound folder counts until another node has tried it."""
+    """During a drain, a database with a bound folder counts until other nodes have tried it."""
     os: str = ""
     arch: str = ""
     runtime: str = ""

@@ -64,7 +64,7 @@ class DataDisks:
         if why:
             raise RuntimeFailure(
                 f"{why}, and the database has its files on {own}: start that node, or copy them "
-                f"here. To start empty, exclude {own} with `constraints`",
+                f"here while it is scaled to 0. To start empty, exclude {own} with `constraints`",
                 path_missing=True,
             )
 

@@ -13,10 +13,11 @@ from controlplane.metrics.latest import Latest
 from controlplane.raft.log import LogStatus
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
+from controlplane.state.bound_paths import node_with_copies
 from controlplane.state.tables import State
 from controlplane.state.view import View
 from orb.cluster import Amounts
-from orb.ids import AppKey, Millis, NodeName, ServerName, ServiceKey, TaskId
+from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServerName, ServiceKey, TaskId
 from orb.logs import Logger
 from orb.resources import Resources
 from orb.spec import DEFAULT_ENVIRONMENT
@@ -78,6 +79,9 @@ class Look:
     age_ms: Millis | None = None
     """How long ago this server last heard from a leader; only in a stale look."""
     _surveys: dict[int, Survey] = field(default_factory=dict, init=False, compare=False, repr=False)
+    _with_data: dict[int, dict[NodeName, list[ReplicaKey]]] = field(
+        default_factory=dict, init=False, compare=False, repr=False
+    )
 
     @property
     def survey(self) -> Survey:
@@ -87,6 +91,17 @@ class Look:
             self._surveys.clear()
             self._surveys[self.state.index] = survey_of(View(state=self.state), self.now)
         return self._surveys[self.state.index]
+
+    def with_data_on(self, node: NodeName) -> list[ReplicaKey]:
+        """The replicas with their home or their own bound folders there, by name. All rows of an
+        answer share one pass over the replicas."""
+        if self.state.index not in self._with_data:
+            self._with_data.clear()
+            found = self._with_data[self.state.index] = {}
+            for one in self.state.replicas.values():
+                for name in filter(None, {one.home, node_with_copies(self.state, one)}):
+                    found.setdefault(name, []).append(one.key)
+        return sorted(self._with_data[self.state.index].get(node, ()))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from controlplane.api.look import Look
-from controlplane.reconcilers.replica_tasks import is_over, place_of
-from controlplane.state import homes
-from controlplane.state.tables import Node
+from controlplane.reconcilers.replica_tasks import has_failed, is_over, place_of
+from controlplane.state import bound_paths, homes
+from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Node
 from orb.data_folders import database_folders
 from orb.ids import ReplicaKey
 from orb.lifecycle import Availability
@@ -21,7 +21,8 @@ class Move(NamedTuple):
 
     replica: ReplicaKey
     is_stuck: bool
-    """Whether another node has lacked its files since, or none takes it."""
+    """Whether no node takes it, or as many starts have failed since as a replica remembers. One is
+    too few: the next node may have its files."""
 
 
 def moves(look: Look, node: Node) -> Iterator[Move]:
@@ -29,18 +30,21 @@ def moves(look: Look, node: Node) -> Iterator[Move]:
     if node.availability is not Availability.DRAINING:
         return
     state = look.state
-    left = (key for key, one in state.replicas.items() if one.bound == node.name)
-    for key in sorted(left):
+    for key in look.with_data_on(node.name):
         replica, service = state.replicas[key], state.services.get(key.owner)
         if service is None or key.number > service.spec.replicas or homes.data_home(state, key):
             continue
-        if database_folders(service.spec.task).isdisjoint(replica.local_paths):
+        is_its_node = bound_paths.node_with_copies(state, replica) == node.name
+        if not is_its_node or database_folders(service.spec.task).isdisjoint(replica.local_paths):
             continue
         place, tasks = place_of(state, service, key), state.tasks_in(key)
         here = [one for one in tasks if one.node == node.name]
         if place is None or service.spec.is_global or not all(one.ended for one in here):
             continue
         later = [one for one in tasks if all(one.id > each.id for each in here)]
-        is_refused = any(one.ended and one.node in replica.lacks for one in later)
-        if is_refused or not is_over(place, look.now):
-            yield Move(key, is_refused or any(one.id in look.pending for one in later))
+        failures = sum(has_failed(place, one) for one in later)
+        if not is_over(place, look.now):
+            is_pending = any(one.id in look.pending for one in later)
+            yield Move(key, is_pending or failures >= ENDED_TASKS_PER_REPLICA_MAX)
+        elif failures:
+            yield Move(key, is_stuck=True)

@@ -124,7 +124,7 @@ def _returning(look: Look, node: Node) -> Iterator[ReplicaKey]:
     """The replicas that do not run on a node now, but will start there by themselves because of
     their data: with the next request, under load, after a failure, or once there is room."""
     state = look.state
-    for key in sorted(key for key, one in state.replicas.items() if one.home == node.name):
+    for key in look.with_data_on(node.name):
         service = state.services.get(key.owner)
         if service is None or service.spec.is_global or service.spec.is_job:
             continue
@@ -191,7 +191,8 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
         names = listed([f"{key.app}.{key.name}" for key in stuck])
         yield (
             f"{names} is down: its files are there, and it has started on no other node. "
-            f"Copy its bound folders to one, or `orbctl uncordon {node.name}` starts it again"
+            "Orb keeps trying, and would start it on half a copy: scale it to 0 while you copy "
+            f"its bound folders to one. Or `orbctl uncordon {node.name}` starts it again"
         )
     with_data = {key.owner for key in needed}  # they cannot start on another node anyway
     waking = (key for key in with_last_image(look, node) if look.state.services[key].spec.autoscale)

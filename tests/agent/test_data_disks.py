@@ -279,7 +279,7 @@ def test_a_database_of_another_node_does_not_start_on_an_empty_folder(
         asyncio.run(checking)
     why = (
         f"{folder} is empty on this node, and the database has its files on n2: start that node, "
-        "or copy them here. To start empty, exclude n2 with `constraints`"
+        "or copy them here while it is scaled to 0. To start empty, exclude n2 with `constraints`"
     )
     assert (str(failure.value), failure.value.path_missing) == (why, True)
 
