@@ -30,6 +30,8 @@ def database_node(state: State, task: Task) -> NodeName | None:
     if own is None or own == task.node or own not in state.nodes:
         return None
     is_deleted = own in replica.lacks and all(node != own for node, _ in replica.found_paths)
-    if is_deleted and replica.bound is None:  # a person has removed the folder after `down`
-        return None
+    if is_deleted and replica.bound is None:
+        made = bound_paths.nodes_that_made(state, task.replica)  # kept at 0, but not by `down`
+        if not any(own in made.get(path, ()) for path in replica.local_paths):
+            return None  # a person has removed the folder after `down`
     return own if Suitability(state.nodes).suits(spec.placement, own) else None

@@ -158,6 +158,24 @@ def test_it_follows_a_folder_that_was_moved_while_it_was_scaled_to_0(goal: str) 
     assert (toy.where("db/1"), toy.where("backup/1"), len(having)) == ([goal], [goal], 1)
 
 
+def test_after_it_was_scaled_to_0_it_still_takes_no_empty_folder_of_another_node() -> None:
+    """Its own node may only lack a disk, for which it then waits there."""
+    toy = Real(nodes=3)
+    having, looks = without_paths(toy), toy.behaviour
+    release(toy, db())
+    (own,) = toy.where("db/1")
+    release(toy, db(0))
+    having.symmetric_difference_update((name, FILES.source) for name in toy.state.nodes)
+
+    def behaviour(task: Task) -> Report | None:
+        if assignment(toy.state, task.id, Desired.RUN).database_on:
+            return Report(task=task.id, state=TaskState.FAILED, path_missing=True)
+        return looks(task)
+
+    toy.behaviour = behaviour
+    assert (release(toy, db()), toy.where("db/1")) == (DONE, [own])
+
+
 def test_a_folder_that_was_deleted_after_down_is_created_beside_the_others() -> None:
     toy, services = Real(nodes=3), (writer("a", DATA), writer("b", DATA, MORE))
     having = without_paths(toy)
