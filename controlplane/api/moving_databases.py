@@ -20,9 +20,11 @@ class Move(NamedTuple):
     """A replica that has left the node with its folders."""
 
     replica: ReplicaKey
+    has_failed: bool
+    """Whether a start has failed since. The drain says so at once: the next may take a minute."""
     is_stuck: bool
-    """Whether no node takes it, or as many starts have failed since as a replica remembers. One is
-    too few: the next node may have its files."""
+    """Whether no node takes it, or as many starts have failed as there are other nodes, or as a
+    replica remembers. Until then, the next node may have its files."""
 
 
 def moves(look: Look, node: Node) -> Iterator[Move]:
@@ -43,8 +45,9 @@ def moves(look: Look, node: Node) -> Iterator[Move]:
             continue
         later = [one for one in tasks if all(one.id > each.id for each in here)]
         failures = sum(has_failed(place, one) for one in later)
+        enough = min(ENDED_TASKS_PER_REPLICA_MAX, max(1, len(state.nodes) - 1))
         if not is_over(place, look.now):
             is_pending = any(one.id in look.pending for one in later)
-            yield Move(key, is_pending or failures >= ENDED_TASKS_PER_REPLICA_MAX)
+            yield Move(key, has_failed=failures > 0, is_stuck=is_pending or failures >= enough)
         elif failures:
-            yield Move(key, is_stuck=True)
+            yield Move(key, has_failed=True, is_stuck=True)

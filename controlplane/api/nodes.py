@@ -187,7 +187,7 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
             "and starts them there again under load unless you lower its `max`; with named "
             "volumes they wait for the node also after `orbctl forget`"
         )
-    if stuck := [one.replica for one in moves(look, node) if one.is_stuck]:
+    if stuck := [one.replica for one in moves(look, node) if one.is_stuck or one.has_failed]:
         names = listed([f"{key.app}.{key.name}" for key in stuck])
         yield (
             f"{names} is down: its files are there, and it has started on no other node. "

@@ -74,3 +74,15 @@ def test_it_names_a_database_that_has_not_run_since_it_was_scaled_to_0() -> None
     release(toy, db(0))
     toy.apply_app(db())
     assert len(drain(toy, own)) == 1
+
+
+@pytest.mark.parametrize(("nodes", "waits_for"), [(2, 0), (4, 1)])
+def test_it_names_the_database_after_its_first_failed_start(nodes: int, waits_for: int) -> None:
+    toy = Real(nodes=nodes)
+    without_paths(toy)
+    release(toy, db())
+    own = NodeName(toy.where("db/1")[0])
+    toy.set_availability(own, Availability.DRAINING)
+    toy.run(1, step_ms=1_000)
+    view = node_view(a_look(toy.state), toy.state.nodes[own])
+    assert (view.tasks, len(view.obstacles)) == (waits_for, 1)
