@@ -58,7 +58,8 @@ def _moves_to_folders(survey: Survey) -> Iterator[tuple[Place, str]]:
     state = survey.state
     places = (one for each in survey.unsettled.values() for one in each if one.replica.lacks)
     down = (one for one in places if not one.wanted and not is_over(one, survey.now))
-    firsts = {key: one.replica for one in down for key in colocation.firsts(state, one.replica.key)}
+    pairs = ((key, one) for one in down for key in colocation.firsts(state, one.replica.key))
+    firsts = {key: one.replica for key, one in pairs if key.number == one.number}
     for key, sidecar in firsts.items():
         place, home = place_of(state, state.services[key.owner], key), sidecar.bound
         if place is None or home is None:

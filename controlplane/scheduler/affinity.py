@@ -136,7 +136,8 @@ class Units:
             return request
         missing = next(each for each in leaders if self._joinable_task(task, request, each) is None)
         is_removed = is_outgoing(self.state, request.service)  # the others need no room for it
-        unit = None if is_removed else self._unit_of.get(missing)
+        is_extra = bool(request.sibling_folders) and missing.number != task.replica.number
+        unit = None if is_removed or is_extra else self._unit_of.get(missing)  # it may fit nowhere
         if unit is not None and not unit.blocked and request.home in {None, unit.home}:
             return unit
         home = None if is_first else request.home

@@ -60,10 +60,12 @@ def node_of_old_sidecars(state: State, key: ReplicaKey) -> NodeName | None:
 
 def folder_of_sidecars(state: State, key: ReplicaKey) -> NodeName | None:
     """The one node where its sidecars had bound paths of their own, if all can run there.
-    A sidecar cannot search for them: it goes where the replica is."""
+    A sidecar cannot search for them: it goes where the replica is. Those with other numbers may
+    have theirs where a removed replica was."""
     keys = [one for one in colocation.all_followers(state, [key]) if one in state.replicas]
     known = (state.replicas[one] for one in keys if not is_outgoing(state, one.owner))
-    local = (one for one in known if one.lacks or one.made_paths or one.local_paths)
+    paired = (one for one in known if one.key.number == key.number)
+    local = (one for one in paired if one.lacks or one.made_paths or one.local_paths)
     names = {one.bound for one in local if one.bound is not None and _binds(state, one.key)}
     node = state.nodes.get(names.pop()) if len(names) == 1 else None
     if node is None or not node.schedulable:

@@ -33,8 +33,10 @@ def nodes_with_copies(state: State, service: ServiceKey, folder: str) -> frozens
 
 
 def taken(state: State, first: ReplicaKey, task: TaskSpec, copies: Copies) -> Iterator[Taken]:
-    """The folders of the replica and of its sidecars, if they have had their own ones."""
-    for key in (first, *colocation.all_followers(state, [first])):
+    """The folders of the replica and of its sidecars, if they have had their own ones. Not of the
+    sidecars of a replica that scaling has removed: no node would suit all."""
+    sidecars = colocation.all_followers(state, [first])
+    for key in (first, *(one for one in sidecars if one.number == first.number)):
         replica = state.replicas.get(key)
         if replica is None or not (node := bound_paths.node_with_copies(state, replica)):
             continue

@@ -89,3 +89,20 @@ def test_replicas_with_paths_of_their_own_may_share_a_node() -> None:
     toy.silent.append("n1")
     toy.run(60, step_ms=2_000)
     assert toy.where("db/1") == ["n2"]
+
+
+@pytest.mark.parametrize("nodes", [2, 3])
+@pytest.mark.parametrize("how", ["release", "silent"])
+def test_the_sidecar_of_a_removed_replica_keeps_no_other_one_down(how: str, nodes: int) -> None:
+    web = a_service_spec(replicas=1, update=db().update)
+    toy, writers = with_empty_folders(nodes, replace(web, replicas=2), a_database(2))
+    toy.apply_app(web, a_database(2))
+    toy.run(40, step_ms=2_000)
+    if how == "silent":
+        toy.silent.append("n1")
+    else:
+        toy.apply_app(a_service_spec(replicas=1, image="web:2", update=web.update), a_database(2))
+    toy.run(200, step_ms=4_000)
+    toy.silent.clear()
+    toy.run(200, step_ms=4_000)
+    assert (toy.where("web/1"), toy.where("db/1"), writers) == (["n1"], ["n1"], OWN)
