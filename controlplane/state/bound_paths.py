@@ -152,7 +152,16 @@ def _has_left_behind(state: State, replica: Replica, sidecar: Replica) -> bool:
     specs = [state.services[one.key.owner].spec.task for one in (replica, sidecar)]
     is_database = not database_folders(specs[1]).isdisjoint(sidecar.local_paths)
     is_apart = node.name != replica.bound and not database_folders(specs[0])
-    return is_database and is_apart and all(may_run_on(state, spec, node) for spec in specs)
+    may_return = is_database and is_apart and _has_come_from(state, replica, specs[0], node.name)
+    return may_return and all(may_run_on(state, spec, node) for spec in specs)
+
+
+def _has_come_from(state: State, replica: Replica, spec: TaskSpec, node: NodeName) -> bool:
+    """Whether it has had one of its folders on the node, or has started on an empty one since."""
+    served = (t for t in state.tasks_in(replica.key) if t.served_since and t.node == node)
+    had = {one.source for task in served for one in state.spec_of(task).container.mounts}
+    empty = {path for name, path in replica.made_paths if name == replica.bound}
+    return not own_paths(state, replica, spec).isdisjoint(had | empty)
 
 
 def may_run_on(state: State, spec: TaskSpec, node: Node) -> bool:

@@ -90,6 +90,8 @@ BINDS: Final = (
     "machine. A replica of a known database that has a copy never goes to that of another",
     "replica, unless scaling has removed that one. A service whose sidecar is such a database",
     "returns to its node with it; what the service has written elsewhere meanwhile stays there.",
+    "If its folder has never been on that node, it stays and the sidecar is down. So it can",
+    "after several restarts on a folder that was not empty: move it with `constraints`.",
     "",
     "A replica that scaling removes returns to its copy and waits for room there, unless another",
     "replica has moved there since. If a release takes a replica to the copy of another one, a",

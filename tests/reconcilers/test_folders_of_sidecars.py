@@ -131,3 +131,15 @@ def test_a_release_stays_with_the_database_although_another_node_is_fuller(
     cluster.run(100, step_ms=2000)
     tasks = cluster.state.tasks.values()
     assert {task.node for task in tasks if task.replica.service != "load"} == {"n1"}
+
+
+def test_a_service_does_not_leave_its_only_copy_for_its_database() -> None:
+    cluster, _ = with_empty_folders(3, replace(WEB, update=STOP_FIRST), a_database(1))
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(40, step_ms=2000)
+    cluster.apply_app(a_service_spec(replicas=1, mounts=(DATA,), update=STOP_FIRST), a_database(1))
+    cluster.run(100, step_ms=2000)
+    before = newest(cluster, "web/1")
+    cluster.set_availability("n1", Availability.ACTIVE)
+    cluster.run(160, step_ms=2000)
+    assert (newest(cluster, "web/1"), before.ready) == (before, True)
