@@ -61,7 +61,8 @@ def _moves_to_folders(survey: Survey) -> Iterator[tuple[Place, str]]:
     pairs = ((key, one) for one in down for key in colocation.firsts(state, one.replica.key))
     firsts = {key: one.replica for key, one in pairs if key.number == one.number}
     for key, sidecar in firsts.items():
-        place, home = place_of(state, state.services[key.owner], key), sidecar.bound
+        place = place_of(state, state.services[key.owner], key)
+        home = sidecar.bound or bound_paths.node_with_copies(state, sidecar)
         if place is None or home is None:
             continue
         is_untried = home not in {*place.replica.lacks, *place.replica.failed_on}

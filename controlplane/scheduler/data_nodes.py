@@ -6,7 +6,7 @@ from itertools import chain
 from controlplane.state import bound_paths, colocation, homes, last_uses
 from controlplane.state.former_folders import covered
 from controlplane.state.former_revisions import is_outgoing
-from controlplane.state.left_data import node_with_external, unnamed_left
+from controlplane.state.left_data import folders_left, node_with_external, unnamed_left
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State, Task
 from orb.colocation import joined_by
@@ -62,11 +62,10 @@ def folder_of_sidecars(state: State, key: ReplicaKey) -> NodeName | None:
     """The one node where its sidecars had bound paths of their own, if all can run there.
     A sidecar cannot search for them: it goes where the replica is. Those with other numbers may
     have theirs where a removed replica was."""
-    keys = [one for one in colocation.all_followers(state, [key]) if one in state.replicas]
-    known = (state.replicas[one] for one in keys if not is_outgoing(state, one.owner))
-    paired = (one for one in known if one.key.number == key.number)
-    local = (one for one in paired if one.lacks or one.made_paths or one.local_paths)
-    names = {one.bound for one in local if one.bound is not None and _binds(state, one.key)}
+    sidecars = colocation.all_followers(state, [key])
+    had = {one: _folder_of(state, one) for one in sidecars if one.number == key.number}
+    names = {name for name in had.values() if name is not None}
+    keys = [one for one in sidecars if one in state.replicas or had.get(one)]
     node = state.nodes.get(names.pop()) if len(names) == 1 else None
     if node is None or not node.schedulable:
         return None
@@ -78,6 +77,16 @@ def folder_of_sidecars(state: State, key: ReplicaKey) -> NodeName | None:
         return None
     own = bound_paths.own_node(state, key, state.services[key.owner].spec.task)
     return node.name if own in {None, node.name} else None
+
+
+def _folder_of(state: State, key: ReplicaKey) -> NodeName | None:
+    """The node with the bound paths of a sidecar, also from before `down` or scaling removed it."""
+    one = state.replicas.get(key)
+    if is_outgoing(state, key.owner) or not _binds(state, key):
+        return None
+    if one is None or one.bound is None:
+        return folders_left(state, key)[0]
+    return one.bound if one.lacks or one.made_paths or one.local_paths else None
 
 
 def _binds(state: State, key: ReplicaKey) -> bool:

@@ -9,6 +9,7 @@ from orb.spec import Placement, RestartPolicy, ServiceSpec, UpdateConfig
 from tests.factories import a_service_spec, joining
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import WEB, Real, newest
+from tests.reconcilers.test_left_folders import down
 from tests.reconcilers.test_shared_folders import DATA, STOP_FIRST, without_paths
 from tests.reconcilers.test_sibling_folders import a_database, with_empty_folders
 from tests.reconcilers.test_taken_room import sized
@@ -143,3 +144,24 @@ def test_a_service_does_not_leave_its_only_copy_for_its_database() -> None:
     cluster.set_availability("n1", Availability.ACTIVE)
     cluster.run(160, step_ms=2000)
     assert (newest(cluster, "web/1"), before.ready) == (before, True)
+
+
+def test_after_down_a_service_returns_to_its_database_once_that_node_is_open() -> None:
+    cluster, writers = with_empty_folders(3, WEB, a_database(1))
+    before = cluster.living()
+    down(cluster)
+    cluster.set_availability("n1", Availability.CORDONED)
+    cluster.apply_app(WEB, a_database(1))
+    cluster.run(60, step_ms=2000)
+    cluster.set_availability("n1", Availability.ACTIVE)
+    cluster.run(160, step_ms=2000)
+    assert (cluster.living(), writers) == (before, {"n1": {1}})
+
+
+def test_scaling_up_returns_to_the_database_although_another_node_is_fuller() -> None:
+    cluster, writers = with_empty_folders(3, replace(WEB, replicas=2), a_database(2))
+    load = sized("load", 40, on="n3")
+    for count in (1, 2):
+        cluster.apply_app(replace(WEB, replicas=count), a_database(count), load)
+        cluster.run(60, step_ms=2000)
+    assert (cluster.where("db/2"), writers) == (["n2"], {"n1": {1}, "n2": {2}})
