@@ -177,8 +177,8 @@ BUGS = (
     Bug(
         "many-attempts-count-for-life",
         "controlplane/reconcilers/replica_tasks.py",
-        "last, _failures_in_window(place, now))",
-        "last, (place.replica.restarts + 1) * (place.service.spec.restart.attempts_max >= 20))",
+        "_failures_in_window(place, now), asked)",
+        "(place.replica.restarts + 1) * (place.service.spec.restart.attempts_max >= 20), asked)",
         MIXED,
     ),
     Bug(
