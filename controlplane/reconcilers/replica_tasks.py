@@ -18,6 +18,7 @@ from controlplane.state.last_tasks import (
     has_completed_work,
     has_succeeded,
     is_final,
+    not_run_on,
     only_asked,
     runs_once,
 )
@@ -155,7 +156,7 @@ def is_over(place: Place, now: Millis) -> bool:
     last = place.last
     if last is None or last.revision != place.revision:
         return False
-    asked = only_asked(place.replica, place.ended)
+    asked = not_run_on(place.replica, place.ended)
     return is_final(place.service.spec, last, _failures_in_window(place, now), asked)
 
 

@@ -24,7 +24,7 @@ def gets_no_next_task(state: State, service: Service, key: ReplicaKey) -> bool:
     ended = [task for task in tasks if task.ended and task.revision == service.revision]
     failures = 0 if service.spec.restart.window_ms else len(attempts(replica, tasks))
     last = by_end(service, ended)[-1] if ended else None
-    if last is None or not is_final(service.spec, last, failures, only_asked(replica, tasks)):
+    if last is None or not is_final(service.spec, last, failures, not_run_on(replica, tasks)):
         return False
     return has_completed_work(service.spec, last) or not _goes_on_as_before(state, service, last)
 
@@ -59,6 +59,13 @@ def only_asked(replica: Replica, tasks: Iterable[Task]) -> set[NodeName]:
     ran = (task.node for task in tasks if task.started_at is not None or task.exit_code is not None)
     dropped = replica.failed_on if len(replica.lacks) >= NODES_MAX else ()  # *lacks* is full
     return {*replica.lacks, *dropped}.difference(ran, [replica.bound])
+
+
+def not_run_on(replica: Replica, tasks: Sequence[Task]) -> set[NodeName]:
+    """`only_asked`, unless one of its *tasks* shows it to be work that ends, such as a migration.
+    Like a job, that must not run hours after it was reported as failed."""
+    asked = only_asked(replica, tasks)
+    return set() if asked and any(t.abandoned or has_succeeded(t) for t in tasks) else asked
 
 
 def is_final(spec: ServiceSpec, last: Task, failures: int, asked: Container[NodeName] = ()) -> bool:

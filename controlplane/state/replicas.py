@@ -22,7 +22,7 @@ from controlplane.state.commands import (
 )
 from controlplane.state.drafts import changed
 from controlplane.state.kept_folders import has_better_copy
-from controlplane.state.last_tasks import only_asked
+from controlplane.state.last_tasks import not_run_on, only_asked
 from controlplane.state.left_data import creates_named_volume, node_with_external
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import (
@@ -292,8 +292,9 @@ def has_few_attempts(state: State, task: Task) -> bool:
     service, replica = state.services.get(task.replica.owner), state.replicas.get(task.replica)
     if service is None or replica is None or not _is_limited(service):
         return False
-    is_once = service.spec.is_job and service.spec.restart.condition is RestartCondition.NONE
-    is_asked = not is_once and task.node in only_asked(replica, state.tasks_in(task.replica))
+    is_once = service.spec.restart.condition is RestartCondition.NONE
+    asked = (not_run_on if is_once else only_asked)(replica, state.tasks_in(task.replica))
+    is_asked = task.node in asked and not (is_once and service.spec.is_job)
     return replica.home == task.node or not (is_asked or _looks_freely(state, task))
 
 

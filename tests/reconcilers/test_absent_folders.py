@@ -70,6 +70,35 @@ def test_one_without_restarts_runs_only_once_on_a_node_that_has_got_the_folder()
     assert (len(tried), is_given_up(toy)) == (1, True)
 
 
+@pytest.mark.parametrize("nodes", [2, 6])
+@pytest.mark.parametrize("action", [FailureAction.PAUSE, FailureAction.ROLLBACK])
+def test_a_migration_that_was_reported_as_failed_does_not_run_when_its_node_returns(
+    nodes: int, action: FailureAction
+) -> None:
+    toy, runs = Real(nodes=nodes), list[str | None]()
+    without_paths(toy)
+    looks, spec = toy.behaviour, a_service_spec(replicas=1, mounts=(DATA,))
+    spec = replace(spec, restart=NEVER, update=UpdateConfig(failure_action=action))
+
+    def completes(task: Task) -> Report | None:
+        if task.state is not TaskState.RUNNING:
+            return looks(task)
+        runs.append(task.node)
+        return Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+
+    toy.behaviour = completes
+    toy.apply_app(spec)
+    toy.run(60, step_ms=2000)
+    toy.silent.append(str(runs[0]))
+    toy.run(30, step_ms=2000)
+    changed = a_service_spec(mounts=(DATA, replace(DATA, target="/also")))
+    toy.apply_app(replace(spec, task=changed.task))
+    toy.run(300, step_ms=2000)
+    toy.silent.clear()
+    toy.run(120, step_ms=2000)
+    assert (len(runs), toy.release()[1]) == (1, ReleaseStatus.PAUSED)
+
+
 def test_it_asks_the_other_nodes_as_rarely_as_one_without_a_limit() -> None:
     limited, unlimited = Real(nodes=3), Real(nodes=3)
     without_its_node(limited, ONCE)
