@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import pytest
 
-from agent.runtime import lookups
+from agent.runtime import data_disks, lookups
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.data_disks import TRIES_BEFORE_MOVE, DataDisks
 from agent.runtime.fake import FakeRuntime
@@ -309,3 +309,18 @@ def test_only_the_usual_folder_of_a_database_shows_whether_it_is_here(
     check(filled, empty)
     with pytest.raises(RuntimeFailure, match=f"^{empty} is empty on this node"):
         check(empty, filled)
+
+
+def test_a_database_of_another_node_waits_while_its_folder_does_not_answer(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    answers = threading.Event()
+    monkeypatch.setattr(lookups, "SECONDS_MAX", 0)
+    monkeypatch.setattr(data_disks, "_has_files", lambda *_: answers.wait())
+    made = task(replace(bind(tmp_path), target="/var/lib/postgresql/data"))
+    try:
+        with pytest.raises(RuntimeFailure) as failure:
+            asyncio.run(DataDisks().check(replace(made, database_on="n2"), 0))
+    finally:
+        answers.set()
+    assert (str(failure.value), failure.value.temporary) == (f"{tmp_path} does not answer", True)

@@ -12,7 +12,7 @@ from controlplane.state.tables import RULES, Task
 from orb.autoscale import Autoscale
 from orb.ids import NodeName
 from orb.lifecycle import Availability, Desired, TaskState
-from orb.spec import Mount, MountKind, Placement, ServiceSpec
+from orb.spec import Mode, Mount, MountKind, Placement, ServiceSpec, UpdateConfig
 from orb.work import Report
 from tests.factories import a_service_spec, a_task_spec
 from tests.reconcilers.test_joiners import Real
@@ -209,3 +209,34 @@ def test_apply_warns_once_if_replicas_may_meet_on_one_folder() -> None:
 def test_it_also_warns_of_autoscaling_and_of_one_folder_for_each_node(spec: ServiceSpec) -> None:
     told = warnings_of(Real(nodes=1), spec)
     assert [line.partition(" on one node")[0] for line in told] == ["warning: replicas of db"]
+
+
+def own_folders(toy: Real) -> set[str]:
+    return {path for replica in toy.state.replicas.values() for path in replica.local_paths}
+
+
+def test_an_upgrade_marks_the_folder_of_a_database_that_runs_already() -> None:
+    toy, _ = prepared()
+    toy.state.rules = 1
+    toy.apply_app(db())
+    toy.run(5)
+    before = toy.living(), own_folders(toy)
+    toy.do(SetRules(rules=RULES))
+    assert (before, own_folders(toy)) == ((["db/1@n1 r1 RUNNING"], set()), {FILES.source})
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        replace(db(1, "blog", replace(FILES, target="/var/www")), update=UpdateConfig()),
+        db(1, "blog", replace(FILES, target="/var/log/blog")),
+        replace(db(), mode=Mode.GLOBAL),
+        replace(db(), mode=Mode.REPLICATED_JOB),
+    ],
+    ids=["starts first", "logs", "global", "job"],
+)
+def test_other_services_have_no_folder_of_their_own(spec: ServiceSpec) -> None:
+    toy, written = prepared()
+    toy.apply_app(spec)
+    toy.run(5)
+    assert (bool(written), own_folders(toy)) == (True, set())
