@@ -215,7 +215,7 @@ def _parts(
         clock=clock,
         chance=chance(),
         runtime=runtime,
-        store=DiskStore(config.data),
+        store=DiskStore(config.data, config.name),
         cluster=DiskCluster(config.data),
         former_volumes=FormerVolumes(config.data),
         files=DiskFiles(places_of(config, runtime.name)),

@@ -81,10 +81,10 @@ class _File(msgspec.Struct):
 class DiskStore:
     """Saves tasks in *directory*, which it creates."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, node: str = "") -> None:
         self._tasks = directory / "tasks"
         self._damaged = directory / "damaged"
-        self.disks = DataDisks(directory.absolute() / "disks")
+        self.disks = DataDisks(directory.absolute() / "disks", node=node)
         self._tasks.mkdir(parents=True, exist_ok=True)
         self._decoder = msgspec.json.Decoder(_File)
         self._failing = False

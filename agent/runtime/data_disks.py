@@ -33,8 +33,10 @@ _NO_DATA: Final = (".", "README")
 class DataDisks:
     """An empty file in *folder* stands for each mount point. None: nothing is remembered."""
 
-    def __init__(self, folder: Path | None = None, table: Callable[[], str] = mount_table) -> None:
-        self._folder, self._table = folder, table
+    def __init__(
+        self, folder: Path | None = None, table: Callable[[], str] = mount_table, node: str = ""
+    ) -> None:
+        self._folder, self._table, self._node = folder, table, node
         self._lookups: Lookups[str] = Lookups()
 
     async def check(self, assignment: Assignment, tries: int) -> bool:
@@ -44,9 +46,10 @@ class DataDisks:
             stays = assignment.has_few_attempts or _may_have_data(assignment)
             moves = tries >= TRIES_BEFORE_MOVE and not stays
             raise RuntimeFailure(why, temporary=not moves, path_missing=moves)
-        if assignment.database_on:
-            await self._check_not_empty(assignment)
-        folders = tuple(sorted(written_folders(assignment.spec))) if self._folder else ()
+        made = with_placeholders(assignment, self._node)
+        if made.database_on:
+            await self._check_not_empty(made)
+        folders = tuple(sorted(written_folders(made.spec))) if self._folder else ()
         try:
             look = partial(_if_all_empty, folders)
             return bool(folders and await self._lookups.result(folders, look))
@@ -55,8 +58,7 @@ class DataDisks:
 
     async def _check_not_empty(self, assignment: Assignment) -> None:
         """An empty folder counts as missing for a database that has its files on another node."""
-        own, made = assignment.database_on, with_placeholders(assignment, "{{.Node.ID}}")
-        folders = sorted(main_folders(made.spec))
+        own, folders = assignment.database_on, sorted(main_folders(assignment.spec))
         try:
             why = await self._lookups.result(tuple(folders), partial(_if_all_empty, folders))
         except TimeoutError:

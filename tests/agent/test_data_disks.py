@@ -14,7 +14,7 @@ from agent.runtime import data_disks, lookups
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.data_disks import TRIES_BEFORE_MOVE, DataDisks
 from agent.runtime.fake import FakeRuntime
-from agent.store import Kept
+from agent.store import DiskStore, Kept
 from orb.lifecycle import TaskState
 from orb.spec import Mount, MountKind, VolumeSpec
 from orb.work import Assignment, Report
@@ -324,3 +324,18 @@ def test_a_database_of_another_node_waits_while_its_folder_does_not_answer(
     finally:
         answers.set()
     assert (str(failure.value), failure.value.temporary) == (f"{tmp_path} does not answer", True)
+
+
+@pytest.mark.parametrize(
+    ("path", "real"), [("pg{{.Task.Slot}}", "pg1"), ("{{.Node.Hostname}}", "n1")]
+)
+def test_an_empty_folder_is_found_at_a_path_with_placeholders(
+    tmp_path: Path, path: str, real: str
+) -> None:
+    (tmp_path / real).mkdir()
+    disks = DiskStore(tmp_path / "agent", "n1").disks
+    made = task(replace(bind(tmp_path / path), target="/var/lib/postgresql/data"))
+    assert asyncio.run(disks.check(made, 0)) is True
+    with pytest.raises(RuntimeFailure) as failure:
+        asyncio.run(disks.check(replace(made, database_on="n2"), 0))
+    assert str(failure.value).partition(",")[0] == f"{tmp_path / real} is empty on this node"
