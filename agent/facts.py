@@ -5,7 +5,7 @@ import os
 import re
 import secrets
 import shutil
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import accumulate
@@ -30,6 +30,8 @@ BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
 """The boot ID: Linux generates a new one at each boot."""
 VOLUMES_BYTES_MAX: Final = 48 * 1024
 """The limit for the names of volumes: a server rejects a node whose facts exceed 64 KiB."""
+OUTSIDE_VOLUMES_MAX: Final = 200
+"""The limit for the volumes that others have created; they share the bytes with those of Orb."""
 VOLUME_BYTES: Final = 8
 CHARACTER_BYTES: Final = 4
 """The size that a server counts for each volume, and for each character of its name."""
@@ -66,6 +68,7 @@ class _Answer(msgspec.Struct, frozen=True):
     runtime: str
     version: str
     volumes: tuple[str, ...]
+    outside_volumes: tuple[str, ...] = ()
 
 
 class MachineFacts:
@@ -85,7 +88,10 @@ class MachineFacts:
     async def read(self) -> NodeFacts:
         """Return the current facts. Raises RuntimeFailure while the runtime does not answer."""
         version_here, volumes = await self._runtime.facts()
-        answer = _Answer(self._machine, self._runtime.name, version_here, self._told(volumes))
+        told = self._told(volumes)
+        outside = _fitting([*told, *self._runtime.outside_volumes[:OUTSIDE_VOLUMES_MAX]])
+        here = (self._machine, self._runtime.name, version_here)
+        answer = _Answer(*here, told, tuple(sorted(outside[len(told) :])))
         self._keep(answer)
         folders = await self._written_folders()
         is_read_only = await asyncio.to_thread(_is_any_read_only, folders)
@@ -140,6 +146,7 @@ class MachineFacts:
             agent_version=VERSION,
             kernel=system.release,
             volumes=answer.volumes,
+            outside_volumes=answer.outside_volumes,
             machine=answer.machine,
         )
 
@@ -147,8 +154,7 @@ class MachineFacts:
         """As many volumes as servers accept, those named by manifests first: they show on which
         node the data of a returning service is."""
         ordered = sorted(volumes, key=lambda volume: (is_nameless(volume), volume))
-        sizes = accumulate(VOLUME_BYTES + CHARACTER_BYTES * len(volume) for volume in ordered)
-        count = sum(size <= VOLUMES_BYTES_MAX for size in sizes)
+        count = len(_fitting(ordered))
         left = sum(not is_nameless(volume) for volume in ordered[count:])
         if left and left != self._left_out:
             log.warning("this machine has too many volumes to report all of them", left_out=left)
@@ -161,6 +167,12 @@ class MachineFacts:
         devices = self._offer.devices or _devices(Path("/dev"))
         counts = {kind: count for kind, count in sorted(devices.items()) if count}
         return Resources(cpus * 1000, memory, counts)
+
+
+def _fitting(volumes: Sequence[str]) -> Sequence[str]:
+    """The first volumes, as many as servers accept."""
+    sizes = accumulate(VOLUME_BYTES + CHARACTER_BYTES * len(volume) for volume in volumes)
+    return volumes[: sum(size <= VOLUMES_BYTES_MAX for size in sizes)]
 
 
 def machine_identity(data: Path, boot: Path = BOOT) -> str:

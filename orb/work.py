@@ -225,6 +225,8 @@ class NodeFacts:
     that have lost their data return to it."""
     disk_read_only: bool = False
     """The reason for *disk_full* is a file system that has turned read-only."""
+    outside_volumes: tuple[str, ...] = ()
+    """The names of volumes with data that others have created, such as Compose; sorted."""
 
     @property
     def disk_fault(self) -> str:

@@ -242,6 +242,12 @@ class Runtime(Protocol):
         """The images of its tasks; None if tasks have no images."""
         ...
 
+    @property
+    def outside_volumes(self) -> Sequence[str]:
+        """The volumes with data that others have created, as of the last `facts`; the most
+        important first."""
+        ...
+
     async def facts(self) -> tuple[str, Sequence[str]]:
         """Its version, and the tracked volumes on this machine (`environment.app.volume`)."""
         ...

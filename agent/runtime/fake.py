@@ -113,6 +113,7 @@ class FakeRuntime:
     name = "fake"
     trouble = ""
     images = None
+    outside_volumes: Sequence[str] = ()
 
     def __init__(
         self, clock: Clock, times: FakeTimes | None = None, directory: Path | None = None

@@ -16,6 +16,7 @@ from controlplane.api.former_secrets import still_restored
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.look import Look
 from controlplane.api.majorities import risks_of_change, warnings_of
+from controlplane.api.outside_volumes import notes_on_outside_volumes
 from controlplane.api.reading import only_at_the_leader
 from controlplane.api.requests import (
     app_named,
@@ -142,6 +143,7 @@ class Changes:
         notes = notes_on_same_project(state, app_named(command), request)
         notes += notes_on_data_elsewhere(state, app_named(command), command.spec)
         notes += notes_on_shared_folders(state, app_named(command), command.spec)
+        notes += notes_on_outside_volumes(state, app_named(command), command.spec)
         if request.origin and state.rules >= ORIGINS_RULES:
             command = replace(command, origin=request.origin)
         reply = await self._released(state, app_named(command), command, request, author, trace)

@@ -10,6 +10,7 @@ from dataclasses import replace
 from controlplane.api.requests import app_named
 from controlplane.state import releases
 from controlplane.state.commands import ApplyApp
+from controlplane.state.other_apps import nodes_by_outside_volume
 from controlplane.state.tables import State
 from orb.ids import AppKey
 from orb.spec import NAME_LENGTH_MAX, AppSpec, Mount, MountKind, ServiceSpec, VolumeSpec
@@ -58,9 +59,9 @@ def _keys(state: State, app: AppKey, spec: AppSpec) -> Mapping[str, str]:
 
 
 def _is_of_another_app(state: State, app: AppKey, name: str) -> bool:
-    """Whether another app has or had data in the volume. The service must then go to its node, and
-    not stay where its former data is."""
-    if state.left_on.get(f"name:{name}/1"):
+    """Whether another app or Compose has data in the volume. The service must then go to its node,
+    and not stay where its former data is."""
+    if state.left_on.get(f"name:{name}/1") or name in nodes_by_outside_volume(state):
         return True
     others = (service for key, service in state.services.items() if key.owner != app)
     return any(m.own_name == name for one in others for m in one.spec.task.container.mounts)

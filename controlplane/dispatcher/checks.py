@@ -213,6 +213,7 @@ def size_of_facts(facts: NodeFacts) -> int:
         *facts.labels.values(),
         *facts.capacity.devices.keys(),
         *facts.volumes,
+        *facts.outside_volumes,
         *facts.routed,
         facts.container_network,
     ]

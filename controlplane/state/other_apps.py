@@ -1,5 +1,6 @@
 """Finds the services and nodes with data in volumes that have the same name in all apps."""
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -29,10 +30,11 @@ class OtherApps:
         """The suitable node with most of the replica's volumes: of services that still exist, else
         of others. Last comes the home of a replica that has not had them yet: other data may keep
         it from ever getting them. A node where it need not wait for any comes before all,
-        unless it has an outdated copy of only some of them."""
+        unless it has an outdated copy of only some of them. If no app has had any, it is the node
+        where others have filled them."""
         state, task = self._state, self._state.specs[version]
         if not self._is_anywhere(task, number):
-            return None
+            return self._node_with_outside_data(task) if number == 1 else None
         if version not in self._users:
             self._users[version] = self._other_users(version[0], task)
         keys = (ReplicaKey(*user, number) for user in self._users[version])
@@ -78,6 +80,13 @@ class OtherApps:
             node = next((name for name in nodes if self._may_run(spec, name)), None)
             if node is not None and home not in nodes:
                 yield mount, node
+
+    def _node_with_outside_data(self, task: TaskSpec) -> NodeName | None:
+        """The suitable node with more of the volumes than all others, as Compose has left them."""
+        names = {mount.own_name for mount in task.container.mounts if mount.is_local} - {""}
+        nodes = (node for name in sorted(names) for node in self._outside.get(name, ()))
+        best = Counter(node for node in nodes if self._may_run(task, node)).most_common(2)
+        return best[0][0] if len(best) == 1 or (best and best[0][1] > best[1][1]) else None
 
     def _is_anywhere(self, task: TaskSpec, number: int) -> bool:
         """Whether a replica with that number has a home and one of the volumes, or has left one.
@@ -150,6 +159,10 @@ class OtherApps:
         return sorted((key for key, count in common.items() if count), key=lambda key: -common[key])
 
     @cached_property
+    def _outside(self) -> Mapping[str, Sequence[NodeName]]:
+        return nodes_by_outside_volume(self._state)
+
+    @cached_property
     def _starting(self) -> Mapping[str, Sequence[Task]]:
         """The placed tasks of replicas without a home, by the volumes that they create."""
         state = self._state
@@ -169,6 +182,15 @@ class OtherApps:
             for data in named_data(service.spec.task, 1):
                 found.setdefault(data, []).append((position, service.key))
         return found
+
+
+def nodes_by_outside_volume(state: State) -> Mapping[str, Sequence[NodeName]]:
+    """The nodes that have data in each volume that others have created."""
+    found: dict[str, list[NodeName]] = {}
+    for node in state.nodes.values():
+        for name in node.facts.outside_volumes:
+            found.setdefault(name, []).append(node.name)
+    return found
 
 
 def created_data(state: State, task: Task) -> list[str]:

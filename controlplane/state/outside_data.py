@@ -1,7 +1,7 @@
 """Warns if a database may have data from before Orb, whose node the cluster does not know.
 
-Any node creates a volume with a `name`, and a script may have prepared a folder or an external
-volume on all of them. The database then starts empty on whichever node has room.
+A script may have prepared its folder on all nodes. The database then starts empty on whichever one
+has room. Nodes report their volumes, so those need no such guess.
 """
 
 from collections.abc import Iterator
@@ -39,15 +39,13 @@ def told(state: State, app: AppKey, spec: AppSpec, earlier: AppSpec | None) -> I
 
 
 def _place(mount: Mount) -> str:
-    """The path or volume that other programs may have filled; empty if there is none."""
+    """The path that other programs may have filled; empty if there is none."""
     if mount.kind is MountKind.BIND:
         return mount.source
     if not mount.is_local:
         return ""
     options = mount.volume.driver_opts if mount.volume else {}
-    if "bind" in options.get("o", ""):
-        return options.get("device", "")
-    return mount.own_name and f"the volume {mount.own_name}"
+    return options.get("device", "") if "bind" in options.get("o", "") else ""
 
 
 def _of_database(task: TaskSpec) -> Iterator[Mount]:

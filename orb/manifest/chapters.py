@@ -148,7 +148,7 @@ VOLUMES: Final = (
     "replicas is in the way, scale the service down. A sidecar keeps its old version until the",
     "service that it joins is on that node.",
     "",
-    "Orb does not find a volume that Compose has created: [name its node](moving.md).",
+    "A volume that Compose has created [can be used with its data](moving.md).",
     "Each node has its own volume of a name. Replicas on the same node share it. Replicas on other",
     "nodes have other data, and requests go to all of them. So run a single replica of a database,",
     "or use the replication of the database. Replicas with data on several nodes stay there if a",

@@ -36,8 +36,6 @@ def warnings(toy: Real, mount: Mount, image: str = "redis:7", *constraints: str)
     ("mount", "place"),
     [
         (FOLDER, "/srv/db"),
-        (NAMED, "the volume shop_data"),
-        (volume(replace(OWN, external=True)), "the volume data"),
         (volume(replace(OWN, driver_opts={"o": "bind", "device": "/srv/db"})), "/srv/db"),
     ],
 )
@@ -58,8 +56,8 @@ def test_only_the_first_start_is_warned_of(mount: Mount, place: str) -> None:
     [
         volume(OWN),
         volume(replace(OWN, outside_name="data", driver_opts={"type": "nfs", "device": ":/db"})),
-        replace(NAMED, read_only=True),
-        replace(NAMED, target="/backup"),
+        NAMED,
+        replace(FOLDER, read_only=True),
         replace(FOLDER, target="/backup"),
     ],
 )
@@ -68,5 +66,5 @@ def test_other_mounts_have_no_such_data(mount: Mount) -> None:
 
 
 def test_a_single_suitable_node_leaves_no_choice() -> None:
-    assert warnings(Real(nodes=1), NAMED) == []
-    assert warnings(Real(nodes=2), NAMED, "redis:7", "node.name == n2") == []
+    assert warnings(Real(nodes=1), FOLDER) == []
+    assert warnings(Real(nodes=2), FOLDER, "redis:7", "node.name == n2") == []

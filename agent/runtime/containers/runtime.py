@@ -48,6 +48,7 @@ from agent.runtime.containers.observed import (
 )
 from agent.runtime.containers.open_ports import Openings
 from agent.runtime.containers.other_writers import OtherWriters
+from agent.runtime.containers.outside_volumes import outside_volumes
 from agent.runtime.containers.past_the_node import DefaultRoutes
 from agent.runtime.containers.pauses import pauses_of
 from agent.runtime.containers.split_networks import split_of
@@ -62,7 +63,6 @@ from agent.runtime.surroundings import Surroundings
 from agent.runtime.task_files import Places
 from orb.container import Hook
 from orb.ids import Millis, TaskId
-from orb.images import is_identity
 from orb.logs import Logger
 from orb.work import Assignment
 
@@ -73,6 +73,7 @@ class DockerRuntime:
     """The engine at *host*, for one node; published ports answer on *address*."""
 
     name = "docker"
+    outside_volumes: Sequence[str] = ()
 
     def __init__(
         self,
@@ -116,6 +117,7 @@ class DockerRuntime:
         """The Engine's version, and the tracked volumes on it."""
         api = await self._engine.connect()
         version = await self._engine.read(api.version)
+        self.outside_volumes = await outside_volumes(self._engine)
         return str(version["Version"]), await self._volumes.here()
 
     async def prepare(self, assignment: Assignment) -> None:
@@ -141,7 +143,7 @@ class DockerRuntime:
             if resolver and lead_to_node(assignment.spec.container, networks):
                 assignment = asking(assignment, resolver, await asyncio.to_thread(inherited_dns))
             identity = found["Id"] if found else await self._create(assignment, networks, adjust)
-            if why := await self._objection(identity, assignment):
+            if why := await self._containers.objection(identity, assignment):
                 await self._remove(identity)
                 self._containers.forget(assignment.task)
                 raise RuntimeFailure(why, temporary=True)
@@ -341,17 +343,6 @@ class DockerRuntime:
             log.warning("the Docker Engine warns", task=assignment.task, warning=warning)
         self._containers.know(assignment.task, str(made["Id"]))
         return str(made["Id"])
-
-    async def _objection(self, identity: str, assignment: Assignment) -> str:
-        """Why a new container must be created anew later; empty: it may start. The name of its
-        image may have been moved meanwhile, or a copy of a former task may have its data."""
-        container = assignment.spec.container
-        if is_identity(container.image_digest):
-            api = await self._engine.connect()
-            found = await self._engine.read(api.inspect_container, identity)
-            if found["Image"] != await self._images.identity(container.image_digest):
-                return f"{container.image} became another image meanwhile"
-        return await self._containers.copy_with_data(assignment.replica)
 
     async def _remove(self, identity: str, state: str = "created") -> None:
         api = await self._engine.connect()

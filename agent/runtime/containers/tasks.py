@@ -32,6 +32,7 @@ from agent.runtime.names import Caller, MachineDns, Resolver, Resolving, no_reso
 from agent.runtime.zones import Zones
 from orb.container import Networking
 from orb.ids import AppKey, Millis, ReplicaKey, ServiceKey, TaskId
+from orb.images import is_identity
 from orb.logs import Logger
 from orb.work import Assignment
 
@@ -91,6 +92,17 @@ class TaskContainers:
         await end_frozen_starts({one["Id"] for one in chosen.values() if one["State"] == "paused"})
         await self._end([copy for copy in copies if copy["State"] not in {*ENDED, "created"}])
         return chosen
+
+    async def objection(self, identity: str, assignment: Assignment) -> str:
+        """Why a new container must be created anew later; empty: it may start. The name of its
+        image may have been moved meanwhile, or a copy of a former task may have its data."""
+        container = assignment.spec.container
+        if is_identity(container.image_digest):
+            api = await self._engine.connect()
+            found = await self._engine.read(api.inspect_container, identity)
+            if found["Image"] != await self._images.identity(container.image_digest):
+                return f"{container.image} became another image meanwhile"
+        return await self.copy_with_data(assignment.replica)
 
     async def copy_with_data(self, replica: ReplicaKey) -> str:
         """Why the next task of a replica must wait: a second copy of one of its tasks still runs,

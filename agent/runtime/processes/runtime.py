@@ -56,6 +56,7 @@ class ProcessRuntime:
     """Runs processes whose folders are below *data*; their ports answer on *address*."""
 
     name = "process"
+    outside_volumes = ()
     images = None
 
     def __init__(
@@ -67,10 +68,8 @@ class ProcessRuntime:
         places: Places | None = None,
         services: Addresses = NO_ADDRESSES,
     ) -> None:
-        """Without *places* it rejects tasks that have configs or secrets.
-
-        *owner* is `CLUSTER-NODE`; *services* tells tasks where others are.
-        """
+        """Without *places* it rejects tasks that have configs or secrets. *owner* is
+        `CLUSTER-NODE`; *services* tells tasks where others are."""
         self._place = Place(data.resolve(), address, chance, places, services)
         self._node = owner.partition("-")[2]
         self._cgroups = Cgroups(owner)
