@@ -1,5 +1,6 @@
 """Handles changes: converts each request to a command for the log."""
 
+import asyncio
 from dataclasses import replace
 from typing import Final, Protocol
 
@@ -16,7 +17,7 @@ from controlplane.api.former_secrets import still_restored
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.look import Look
 from controlplane.api.majorities import risks_of_change, warnings_of
-from controlplane.api.outside_volumes import notes_on_outside_volumes
+from controlplane.api.outside_volumes import meets_outside_data, notes_on_outside_volumes
 from controlplane.api.reading import only_at_the_leader
 from controlplane.api.requests import (
     app_named,
@@ -29,6 +30,7 @@ from controlplane.api.requests import (
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import done
 from controlplane.raft.log import Log
+from controlplane.rehearse.play import fork, play
 from controlplane.state.commands import (
     Answer,
     Applied,
@@ -137,16 +139,20 @@ class Changes:
     async def apply(self, request: pb.ApplyRequest, author: str, trace: str) -> pb.ApplyReply:
         """Create or update an app to match the spec."""
         command = apply_command(request)
-        state = (await self._reading.look(stale=False)).state
+        look = await self._reading.look(stale=False)
+        state, app = look.state, app_named(command)
         command = with_kept_settings(state, command, request)
         await check_declared(state, command, request)
-        notes = notes_on_same_project(state, app_named(command), request)
-        notes += notes_on_data_elsewhere(state, app_named(command), command.spec)
-        notes += notes_on_shared_folders(state, app_named(command), command.spec)
-        notes += notes_on_outside_volumes(state, app_named(command), command.spec)
+        notes = notes_on_same_project(state, app, request)
+        notes += notes_on_data_elsewhere(state, app, command.spec)
+        notes += notes_on_shared_folders(state, app, command.spec)
+        before = fork(state) if meets_outside_data(state, app, command.spec) else None
         if request.origin and state.rules >= ORIGINS_RULES:
             command = replace(command, origin=request.origin)
-        reply = await self._released(state, app_named(command), command, request, author, trace)
+        reply = await self._released(state, app, command, request, author, trace)
+        if before is not None:  # only now: the checks above must not grow old
+            course = await asyncio.to_thread(play, before, command, app, look.now)
+            notes += notes_on_outside_volumes(course, command.spec)
         reply.changes.extend(notes)
         return reply
 

@@ -1,63 +1,103 @@
-"""Tells a new user of a volume about data that Compose or Swarm has left on nodes."""
+"""Tells a new user of a volume about data that Compose or Swarm has left on nodes.
 
-from collections.abc import Iterator, Mapping, Sequence
+Other volumes, sharers and sidecars also decide where a replica starts, so a rehearsal shows whether
+it gets that data.
+"""
+
+from collections.abc import Iterator, Sequence
 
 from controlplane.api.nodes import listed, natural
+from controlplane.rehearse.play import Course
 from controlplane.state import releases
 from controlplane.state.other_apps import nodes_by_outside_volume
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State
-from orb.ids import AppKey, NodeName
+from orb.ids import AppKey, NodeName, ReplicaKey
 from orb.spec import AppSpec, Mount, MountKind, ServiceSpec
 
+_Use = tuple[ServiceSpec, Mount]
 
-def notes_on_outside_volumes(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
+
+def meets_outside_data(state: State, app: AppKey, spec: AppSpec) -> bool:
+    """Whether there may be a warning, for which the change must be rehearsed."""
+    return any(_with_data(state, app, spec))
+
+
+def notes_on_outside_volumes(course: Course, spec: AppSpec) -> tuple[str, ...]:
     """A warning for each volume that is new to the app and may start without such data."""
-    nodes = nodes_by_outside_volume(state)
-    if not nodes:
-        return ()
+    found: dict[str, str] = {}
+    for use, name, nodes in _with_data(course.before, course.app, spec):
+        if name not in found and (why := _warning(course, use, name, nodes)):
+            there = listed(sorted(nodes, key=natural))
+            found[name] = f"warning: the volume {name} has data on {there}, {why}"
+    return tuple(found.values())
+
+
+def _with_data(
+    state: State, app: AppKey, spec: AppSpec
+) -> Iterator[tuple[_Use, str, Sequence[NodeName]]]:
+    """The uses of new volumes that have such data, with its name and nodes."""
+    new = list(_new(state, app, spec))
+    nodes = nodes_by_outside_volume(state, {name for _, name in new})
+    yield from ((use, name, nodes[name]) for use, name in new if name in nodes)
+
+
+def _new(state: State, app: AppKey, spec: AppSpec) -> Iterator[tuple[_Use, str]]:
+    """The uses of volumes in which Orb knows of no data, with the names that Compose gives them."""
+    if not (uses := list(_volumes(spec))):
+        return
     now = releases.current(state, app)
     had = {mount.source for _, mount in _volumes(now.spec) if not mount.own_name} if now else set()
-    tasks = (service.spec.task for service in state.services.values())
-    used = {mount.own_name for task in tasks for mount in task.container.mounts}
-    named = {mount.own_name for _, mount in _volumes(spec)}
-    found: dict[str, str] = {}
-    for service, mount in _volumes(spec):
-        name = _in_compose(app, mount)
-        is_new = bool(mount.own_name) or not (mount.source in had or name in named)
-        if is_new and name in nodes and name not in used:
-            found[name] = found.get(name) or _warning(state, service, mount, name, nodes)
-    return tuple(f"warning: {why}" for why in found.values() if why)
+    specs = (one.spec for one in state.services.values() if not one.spec.is_global)
+    used = {mount.own_name for one in specs for mount in one.task.container.mounts}
+    named = {mount.own_name for _, mount in uses}
+    for service, mount in uses:
+        name = mount.own_name or f"{app.app}_{mount.source}"
+        is_known = service.is_global if mount.own_name else mount.source in had or name in named
+        if not (is_known or name in used or _is_left(state, app, (service, mount))):
+            yield (service, mount), name
 
 
-def _volumes(spec: AppSpec) -> Iterator[tuple[ServiceSpec, Mount]]:
+def _is_left(state: State, app: AppKey, use: _Use) -> bool:
+    """Whether a replica returns to data that was left in the volume, as after `down`."""
+    service, mount = use
+    full = f"{app.environment}.{app.app}.{mount.source}"
+    data = f"name:{mount.own_name}" if mount.own_name else full
+    return any(f"{data}/{number + 1}" in state.left_on for number in range(service.replicas or 1))
+
+
+def _volumes(spec: AppSpec) -> Iterator[_Use]:
     for service in spec.services:
         mounts = service.task.container.mounts
         yield from ((service, one) for one in mounts if one.kind is MountKind.VOLUME)
 
 
-def _in_compose(app: AppKey, mount: Mount) -> str:
-    """The name that Compose gives the volume."""
-    return mount.own_name or f"{app.app}_{mount.source}"
-
-
-def _warning(
-    state: State,
-    service: ServiceSpec,
-    mount: Mount,
-    name: str,
-    nodes: Mapping[str, Sequence[NodeName]],
-) -> str:
-    there = f"the volume {name} has data on {listed(sorted(nodes[name], key=natural))}"
+def _warning(course: Course, use: _Use, name: str, nodes: Sequence[NodeName]) -> str:
+    service, mount = use
     if not mount.own_name:
         return (
-            f"{there}, as from Compose, but {service.name} gets a volume of its own. To use that "
-            f"data, stop its containers and give the volume {mount.source} `name: {name}`"
+            f"as from Compose, but {service.name} gets a volume of its own. To use that data, stop "
+            f"its containers and give the volume {mount.source} `name: {name}`"
         )
-    suitability = Suitability(state.nodes)
-    suitable = [one for one in nodes[name] if suitability.suits(service.task.placement, one)]
-    if len(suitable) == 1 or service.is_global:
+    suitability = Suitability(course.before.nodes)
+    suitable = [one for one in nodes if suitability.suits(service.task.placement, one)]
+    if not suitable:
+        return f"where the `placement` of {service.name} does not let it start"
+    key = ReplicaKey(*course.app, service.name, 1)
+    home = _home(course.after, key)
+    if home in nodes and (mount.read_only or home == _home(course.before, key)):
         return ""
-    if suitable:
-        return f"{there}, and {service.name} may start on any node: name one in `placement`"
-    return f"{there}, where the `placement` of {service.name} does not let it start"
+    if len(suitable) > 1:
+        which = "one" if service.replicas == 1 else "the right ones"
+        return f"and {service.name} may start on any node: name {which} in `placement`"
+    if home is None or home in nodes:
+        return ""
+    return (
+        f"but {service.name} starts without it on {home}, because of other volumes or services. "
+        "docs/moving.md says what helps"
+    )
+
+
+def _home(state: State, key: ReplicaKey) -> NodeName | None:
+    replica = state.replicas.get(key)
+    return None if replica is None else replica.home

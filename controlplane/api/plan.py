@@ -59,7 +59,6 @@ class Plans:
                 notes = notes_on_same_project(look.state, app, request.apply)
                 notes += notes_on_data_elsewhere(look.state, app, command.spec)
                 notes += notes_on_shared_folders(look.state, app, command.spec)
-                notes += notes_on_outside_volumes(look.state, app, command.spec)
             else:
                 await check_former_images(look.state, self._images, command)
                 await check_undo(look.state, command)
@@ -90,4 +89,5 @@ def _rehearse(state: State, command: ApplyApp | UndoRelease, app: AppKey, now: M
         raise refusal(course.answer)
     view = plan_of(course)
     warnings = warnings_of(risks_of_change(state, app), course.after)
-    return replace(view, changes=(*view.changes, *warnings))
+    notes = notes_on_outside_volumes(course, command.spec) if isinstance(command, ApplyApp) else ()
+    return replace(view, changes=(*view.changes, *warnings), notes=(*view.notes, *notes))

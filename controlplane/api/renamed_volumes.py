@@ -12,7 +12,7 @@ from controlplane.state import releases
 from controlplane.state.commands import ApplyApp
 from controlplane.state.other_apps import nodes_by_outside_volume
 from controlplane.state.tables import State
-from orb.ids import AppKey
+from orb.ids import AppKey, ServiceKey
 from orb.spec import NAME_LENGTH_MAX, AppSpec, Mount, MountKind, ServiceSpec, VolumeSpec
 from orb.validate.app import VOLUME_NAME
 
@@ -47,7 +47,11 @@ def _keys(state: State, app: AppKey, spec: AppSpec) -> Mapping[str, str]:
     for name, key in named.items():
         if name not in chosen:  # another volume may have its key now, or had it
             free = [each for each in (key, *named.values(), name) if each not in taken]
-            is_moved = free[0] in former and _is_key(name) and _is_of_another_app(state, app, name)
+            is_moved = (
+                free[0] in former
+                and _is_key(name)
+                and (_is_of_another_app(state, app, name) or _is_outside(state, app, free[0], name))
+            )
             new = (each for each in free if each not in former)
             chosen[name] = next(new, free[0]) if is_moved else free[0]
             taken.add(chosen[name])
@@ -59,12 +63,22 @@ def _keys(state: State, app: AppKey, spec: AppSpec) -> Mapping[str, str]:
 
 
 def _is_of_another_app(state: State, app: AppKey, name: str) -> bool:
-    """Whether another app or Compose has data in the volume. The service must then go to its node,
-    and not stay where its former data is."""
-    if state.left_on.get(f"name:{name}/1") or name in nodes_by_outside_volume(state):
+    """Whether another app has or had data in the volume. The service must then go to its node, and
+    not stay where its former data is."""
+    if state.left_on.get(f"name:{name}/1"):
         return True
     others = (service for key, service in state.services.items() if key.owner != app)
     return any(m.own_name == name for one in others for m in one.spec.task.container.mounts)
+
+
+def _is_outside(state: State, app: AppKey, key: str, name: str) -> bool:
+    """The same for data that Compose has left, unless a replica with the *key* is on such a node
+    already: a person may have copied its data there."""
+    nodes = nodes_by_outside_volume(state, {name}).get(name, ())
+    services = (state.services[ServiceKey(*app, one)] for one in state.services_of_app.get(app, ()))
+    users = (one.key for one in services if key in one.spec.task.named_volumes)
+    homes = {replica.home for user in users for replica in state.replicas_in(user)}
+    return bool(nodes) and homes.isdisjoint(nodes)
 
 
 def _is_key(name: str) -> bool:

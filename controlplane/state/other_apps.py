@@ -25,6 +25,7 @@ class OtherApps:
         self._state, self._suitability = state, suitability
         self._users: dict[SpecKey, Sequence[ServiceKey]] = {}
         self._has_home: dict[tuple[str, int], bool] = {}
+        self._with_most: dict[tuple[tuple[str, ...], str, tuple[str, ...]], NodeName | None] = {}
 
     def node_with_data(self, version: SpecKey, number: int) -> NodeName | None:
         """The suitable node with most of the replica's volumes: of services that still exist, else
@@ -34,7 +35,7 @@ class OtherApps:
         where others have filled them."""
         state, task = self._state, self._state.specs[version]
         if not self._is_anywhere(task, number):
-            return self._node_with_outside_data(task) if number == 1 else None
+            return self._node_with_outside_data(version[0], task) if number == 1 else None
         if version not in self._users:
             self._users[version] = self._other_users(version[0], task)
         keys = (ReplicaKey(*user, number) for user in self._users[version])
@@ -81,10 +82,24 @@ class OtherApps:
             if node is not None and home not in nodes:
                 yield mount, node
 
-    def _node_with_outside_data(self, task: TaskSpec) -> NodeName | None:
-        """The suitable node with more of the volumes than all others, as Compose has left them."""
-        names = {mount.own_name for mount in task.container.mounts if mount.is_local} - {""}
-        nodes = (node for name in sorted(names) for node in self._outside.get(name, ()))
+    def _node_with_outside_data(self, service: ServiceKey, task: TaskSpec) -> NodeName | None:
+        """The suitable node with more of the volumes than all others, as Compose has left them.
+        Not that of a further replica: it has filled an external volume there itself."""
+        state = self._state
+        named = {mount.own_name for mount in task.container.mounts if mount.is_local}
+        names = tuple(sorted(name for name in named if name and name in self._outside))
+        key = (task.placement.constraints, task.placement.platform, names)
+        if key not in self._with_most:
+            self._with_most[key] = self._node_with_most(task, names)
+        if (node := self._with_most[key]) is None:
+            return None
+        left = {one.rpartition("/")[0] for one in state.nodes[node].left}
+        is_left = any(f"name:{name}" in left for name in names)
+        further = (one for one in state.replicas_in(service) if one.key.number > 1)
+        return None if is_left or any(one.home == node for one in further) else node
+
+    def _node_with_most(self, task: TaskSpec, names: Sequence[str]) -> NodeName | None:
+        nodes = (node for name in names for node in self._outside[name])
         best = Counter(node for node in nodes if self._may_run(task, node)).most_common(2)
         return best[0][0] if len(best) == 1 or (best and best[0][1] > best[1][1]) else None
 
@@ -160,7 +175,9 @@ class OtherApps:
 
     @cached_property
     def _outside(self) -> Mapping[str, Sequence[NodeName]]:
-        return nodes_by_outside_volume(self._state)
+        specs = self._state.specs.values()
+        names = {mount.own_name for spec in specs for mount in spec.container.mounts}
+        return nodes_by_outside_volume(self._state, names)
 
     @cached_property
     def _starting(self) -> Mapping[str, Sequence[Task]]:
@@ -184,11 +201,11 @@ class OtherApps:
         return found
 
 
-def nodes_by_outside_volume(state: State) -> Mapping[str, Sequence[NodeName]]:
-    """The nodes that have data in each volume that others have created."""
+def nodes_by_outside_volume(state: State, names: set[str]) -> Mapping[str, Sequence[NodeName]]:
+    """The nodes that have data in each of these volumes, if others have created it."""
     found: dict[str, list[NodeName]] = {}
-    for node in state.nodes.values():
-        for name in node.facts.outside_volumes:
+    for node in state.nodes.values() if names else ():
+        for name in sorted(names.intersection(node.facts.outside_volumes)):
             found.setdefault(name, []).append(node.name)
     return found
 

@@ -1,7 +1,7 @@
 """Warns if a database may have data from before Orb, whose node the cluster does not know.
 
 A script may have prepared its folder on all nodes. The database then starts empty on whichever one
-has room. Nodes report their volumes, so those need no such guess.
+has room. The same holds for a volume with a `name` that nodes do not report.
 """
 
 from collections.abc import Iterator
@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.state import homes, left_data
+from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State
 from orb.data_folders import database_folders, has_database
@@ -29,6 +30,7 @@ def told(state: State, app: AppKey, spec: AppSpec, earlier: AppSpec | None) -> I
     for service in (one for one in spec.services if one.replicas == 1 and not one.is_global):
         key, task = ReplicaKey(*app, service.name, 1), service.task
         new = [one for one in _of_database(task) if _place(one) not in had]
+        new = [one for one in new if not _is_reported(state, one)]
         places = ", ".join(_place(one) for one in new if not _is_recorded(state, key, task, one))
         if places and nodes.count(task.placement, 2) > 1:
             yield (
@@ -39,13 +41,22 @@ def told(state: State, app: AppKey, spec: AppSpec, earlier: AppSpec | None) -> I
 
 
 def _place(mount: Mount) -> str:
-    """The path that other programs may have filled; empty if there is none."""
+    """The path or volume that other programs may have filled; empty if there is none."""
     if mount.kind is MountKind.BIND:
         return mount.source
     if not mount.is_local:
         return ""
     options = mount.volume.driver_opts if mount.volume else {}
-    return options.get("device", "") if "bind" in options.get("o", "") else ""
+    if "bind" in options.get("o", ""):
+        return options.get("device", "")
+    return mount.own_name and f"the volume {mount.own_name}"
+
+
+def _is_reported(state: State, mount: Mount) -> bool:
+    """Whether it is a volume whose data all nodes report under the name in the manifest."""
+    has_options = mount.volume is not None and bool(mount.volume.driver_opts)
+    is_plain = mount.kind is MountKind.VOLUME and not has_options and "{{" not in mount.own_name
+    return is_plain and not any(has_first_agent(state, name) for name in state.nodes)
 
 
 def _of_database(task: TaskSpec) -> Iterator[Mount]:

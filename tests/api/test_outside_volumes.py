@@ -4,11 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.api.outside_volumes import notes_on_outside_volumes
+from controlplane.api.outside_volumes import meets_outside_data, notes_on_outside_volumes
 from controlplane.api.renamed_volumes import with_known_keys
-from controlplane.state.commands import ApplyApp, RegisterNode
+from controlplane.rehearse.play import play
+from controlplane.state.commands import ApplyApp, RegisterNode, RemoveNode
 from orb.ids import AppKey, NodeName
-from orb.spec import Mount, MountKind, Placement, VolumeSpec
+from orb.lifecycle import Availability
+from orb.spec import Mode, Mount, MountKind, Placement, ServiceSpec, VolumeSpec
 from tests.factories import a_service_spec, a_task_spec, an_app_spec
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_left_folders import down
@@ -20,6 +22,11 @@ SUGGESTION = (
     "warning: the volume shop_data has data on n3, as from Compose, but db gets a volume of its "
     "own. To use that data, stop its containers and give the volume data `name: shop_data`"
 )
+ELSEWHERE = (
+    "warning: the volume shop_data has data on n3, but db starts without it on n1, because of "
+    "other volumes or services. docs/moving.md says what helps"
+)
+LOGS = VolumeSpec(name="logs")
 
 
 def left_on(toy: Real, *nodes: str) -> Real:
@@ -29,13 +36,28 @@ def left_on(toy: Real, *nodes: str) -> Real:
     return toy
 
 
+def using(name: str, *volumes: VolumeSpec) -> ServiceSpec:
+    mounts = (
+        Mount(kind=MountKind.VOLUME, source=one.name, target=f"/{one.name}", volume=one)
+        for one in volumes
+    )
+    return a_service_spec(name, replicas=1, task=a_task_spec(mounts=tuple(mounts)))
+
+
 def apply(toy: Real, volume: VolumeSpec, *constraints: str, replicas: int = 1) -> tuple[str, ...]:
-    mount = Mount(kind=MountKind.VOLUME, source=volume.name, target="/data", volume=volume)
-    task = replace(a_task_spec(mounts=(mount,)), placement=Placement(constraints=constraints))
-    spec = an_app_spec(a_service_spec("db", replicas=replicas, task=task))
-    command = ApplyApp(environment="default", spec=replace(spec, volumes=(volume,)))
-    command = with_known_keys(toy.state, command)
-    notes = notes_on_outside_volumes(toy.state, AppKey("default", "shop"), command.spec)
+    db = using("db", volume)
+    task = replace(db.task, placement=Placement(constraints=constraints))
+    return release(toy, replace(db, replicas=replicas, task=task))
+
+
+def release(toy: Real, *services: ServiceSpec, name: str = "shop") -> tuple[str, ...]:
+    mounts = (mount for one in services for mount in one.task.container.mounts)
+    volumes = {mount.source: mount.volume for mount in mounts if mount.volume}
+    spec = replace(an_app_spec(*services), name=name, volumes=tuple(volumes.values()))
+    command = with_known_keys(toy.state, ApplyApp(environment="default", spec=spec))
+    app = AppKey("default", name)
+    notes = notes_on_outside_volumes(play(toy.state, command, app, toy.now), command.spec)
+    assert meets_outside_data(toy.state, app, command.spec) or not notes
     toy.do(command)
     toy.run(30, step_ms=1_000)
     return notes
@@ -79,8 +101,8 @@ def test_the_name_of_compose_is_suggested_once_and_leads_to_the_data() -> None:
 def test_several_copies_need_a_choice() -> None:
     assert apply(left_on(Real(), "n3", "n2"), NAMED) == (
         (
-            "warning: the volume shop_data has data on n2, n3, and db may start on any node: name one "
-            "in `placement`"
+            "warning: the volume shop_data has data on n2, n3, and db may start on any node: "
+            "name one in `placement`"
         ),
     )
     toy = left_on(Real(), "n2", "n3")
@@ -91,8 +113,60 @@ def test_constraints_come_before_the_data() -> None:
     toy = left_on(Real(), "n3")
     assert apply(toy, NAMED, "node.name == n2") == (
         (
-            "warning: the volume shop_data has data on n3, where the `placement` of db does not let it "
-            "start"
+            "warning: the volume shop_data has data on n3, where the `placement` of db does "
+            "not let it start"
         ),
     )
     assert toy.where("db/1") == ["n2"]
+
+
+def test_a_start_beside_the_data_of_another_app_is_warned_of() -> None:
+    toy, shared = left_on(Real(), "n3"), replace(LOGS, outside_name="logs")
+    release(toy, using("reader", shared), name="blog")
+    assert (release(toy, using("db", NAMED, shared)), toy.where("db/1")) == ((ELSEWHERE,), ["n1"])
+
+
+def test_so_is_one_with_a_volume_that_a_global_service_has_on_all_nodes() -> None:
+    toy = left_on(Real(), "n3")
+    release(toy, replace(using("backup", NAMED), mode=Mode.GLOBAL), name="blog")
+    assert (apply(toy, NAMED), toy.where("db/1")) == ((ELSEWHERE,), ["n1"])
+
+
+def test_so_is_staying_with_another_volume_and_the_manual_says_what_helps() -> None:
+    toy = left_on(Real(), "n3")
+    release(toy, using("db", OWN, LOGS))
+    assert (release(toy, using("db", NAMED, LOGS)), toy.where("db/1")) == ((ELSEWHERE,), ["n1"])
+    down(toy)
+    db = using("db", replace(NAMED, name="data2"), replace(LOGS, name="logs2"))
+    there = Placement(constraints=("node.name == n3",))
+    release(toy, replace(db, task=replace(db.task, placement=there)))
+    assert toy.living() == ["db/1@n3 r1 RUNNING"]
+
+
+@pytest.mark.parametrize("volume", [NAMED, EXTERNAL])
+def test_replicas_stay_where_a_person_has_copied_their_data(volume: VolumeSpec) -> None:
+    toy = Real()
+    toy.set_availability("n1", Availability.DRAINING)
+    apply(toy, OWN, replicas=2)
+    toy.set_availability("n1", Availability.ACTIVE)
+    assert apply(left_on(toy, "n2", "n3"), volume, replicas=2) == ()
+    assert toy.living() == ["db/1@n2 r2 RUNNING", "db/2@n3 r2 RUNNING"]
+
+
+def test_the_first_replica_does_not_join_the_data_of_the_second() -> None:
+    toy = Real()
+    apply(toy, EXTERNAL, replicas=2)
+    left_on(toy, "n1", "n2").silent.append("n1")
+    toy.run(60, step_ms=1_000)
+    toy.do(RemoveNode(node=NodeName("n1")))
+    down(toy)
+    assert apply(toy, EXTERNAL, replicas=2) == ()
+    assert toy.living() == ["db/1@n3 r1 RUNNING", "db/2@n2 r1 RUNNING"]
+
+
+@pytest.mark.parametrize("volume", [OWN, EXTERNAL])
+def test_a_return_to_its_own_data_is_not_warned_of(volume: VolumeSpec) -> None:
+    toy = Real()
+    apply(toy, volume, replicas=2)
+    down(left_on(toy, "n1", "n2"))
+    assert apply(toy, volume, replicas=2) == ()

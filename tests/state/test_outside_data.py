@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import Applied, ApplyApp
+from controlplane.state.commands import Applied, ApplyApp, RegisterNode
 from orb.spec import Mount, MountKind, Placement, VolumeSpec
-from tests.factories import a_service_spec, a_task_spec, an_app_spec
+from tests.factories import a_service_spec, a_task_spec, an_app_spec, some_facts
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_left_folders import down
 
@@ -36,6 +36,11 @@ def warnings(toy: Real, mount: Mount, image: str = "redis:7", *constraints: str)
     ("mount", "place"),
     [
         (FOLDER, "/srv/db"),
+        (volume(replace(OWN, outside_name="db-{{.Task.Slot}}")), "the volume db-{{.Task.Slot}}"),
+        (
+            volume(replace(OWN, outside_name="db", driver_opts={"device": "/dev/b"})),
+            "the volume db",
+        ),
         (volume(replace(OWN, driver_opts={"o": "bind", "device": "/srv/db"})), "/srv/db"),
     ],
 )
@@ -68,3 +73,11 @@ def test_other_mounts_have_no_such_data(mount: Mount) -> None:
 def test_a_single_suitable_node_leaves_no_choice() -> None:
     assert warnings(Real(nodes=1), FOLDER) == []
     assert warnings(Real(nodes=2), FOLDER, "redis:7", "node.name == n2") == []
+
+
+def test_an_agent_that_reports_no_volumes_may_have_the_data() -> None:
+    toy = Real(nodes=2)
+    toy.do(RegisterNode(facts=replace(some_facts("n3"), agent_version="0.1.0")))
+    assert [line.partition(" already")[0] for line in warnings(toy, NAMED)] == [
+        "warning: db may start empty if the volume shop_data"
+    ]
