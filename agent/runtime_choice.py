@@ -14,6 +14,7 @@ from agent.runtime.base import Runtime, RuntimeFailure
 from agent.runtime.blocks import Blocks
 from agent.runtime.firewall import Firewall
 from agent.runtime.mount_table import mount_table
+from agent.runtime.needed_addresses import NeededAddresses
 from agent.runtime.task_files import Places, memory_folder
 from orb.clock import Clock
 from orb.extras import check_extra
@@ -86,6 +87,7 @@ def _docker(config: AgentConfig, address: str, made: Made) -> Runtime:
         # A network from blocks may consist of several parts, which only service addresses connect.
         blocks=made.blocks if made.services is not None else Blocks(),
         routes=made.route,
+        needed=NeededAddresses(address, [server.host for server in config.servers]),
     )
     if config.container_ranges == CONTAINER_RANGES and made.services is not None:
         made.blocks.ask()

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from agent.runtime.blocks import Blocks
 from agent.runtime.firewall import Firewall
+from agent.runtime.needed_addresses import NeededAddresses
 from orb.ids import ServiceKey
 from orb.routes import CONTAINER_RANGES, Route
 from orb.spec import Port
@@ -26,3 +27,5 @@ class Surroundings:
     """Returns the addresses of this machine at which a port in host mode can be published."""
     routes: Callable[[ServiceKey], Route | None] = field(default=lambda _: None)
     """Returns the route of a service, if this node knows it."""
+    needed: NeededAddresses = field(default_factory=NeededAddresses)
+    """Those that no network of an app may take."""

@@ -42,6 +42,7 @@ from agent.runtime.containers.subnets import Subnets, ipam_body, room_of
 from agent.runtime.containers.way_out import way_out, with_ipv6
 from agent.runtime.firewall import FORWARDING, Firewall, precedes_engine
 from agent.runtime.names import Resolving, no_resolver
+from agent.runtime.needed_addresses import NeededAddresses
 from agent.runtime.zones import BRIDGE_NAME, LABEL_ZONE, Zones, in_zone
 from orb.container import Endpoint, Ipam, NetworkSpec
 from orb.ids import TaskId
@@ -75,6 +76,7 @@ class Networks:
         """Subnets come from *blocks*, or from *ranges* if there are none."""
         self.zones = blocks.zones if blocks else Zones()
         self.zones.node = owner.node
+        self.needed = NeededAddresses()
         self._resolving = resolving
         self._engine = engine
         self._owner = owner
@@ -245,6 +247,7 @@ class Networks:
             remedy = f"`docker network create {name}` makes it there"
             why = f"the external network {name} is not on this node: {remedy}"
             raise RuntimeFailure(why, path_missing=True)
+        await self.needed.check(spec)
         try:
             return await self._create(name, spec, prefix, reserved)
         except docker.errors.NotFound as error:

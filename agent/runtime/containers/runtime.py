@@ -88,9 +88,9 @@ class DockerRuntime:
         self._places, self._resolving, self._address = places, resolving, address
         self._engine, self._owner = Engine(host), owner
         has = around or Surroundings()
-        self._free_at = has.free_at
         firewall, opened = has.firewall, has.firewall if has.is_reached else None
         self._networks = Networks(self._engine, owner, opened, has.ranges, has.blocks, resolving)
+        self._free_at, self._networks.needed = has.free_at, has.needed
         self._openings = Openings(owner, address, opened, routes=has.routes) if opened else None
         self._rules = Rules(firewall, self._networks, self._openings) if firewall else None
         self._images = Images(self._engine)
