@@ -93,6 +93,10 @@ class LinkBroken(Exception):
         """The connection was refused: an immediate retry is cheap."""
 
 
+class LinkDenied(LinkBroken):
+    """The server does not take this machine for the node."""
+
+
 class Exchange(Protocol[Out_contra, In_co]):
     """A bidirectional stream. Each method raises LinkBroken."""
 
@@ -368,15 +372,14 @@ class _Call(Exchange[Sent, Received]):
 
     async def _why_over(self) -> LinkBroken:
         """The reason that the server gave for the end of the call."""
-        metadata = await self._call.trailing_metadata()
-        details = await self._call.details()
+        metadata, details = await self._call.trailing_metadata(), await self._call.details()
         return LinkBroken(in_words(details or _CLOSED), leader=_leader(metadata))
 
 
 def _broken(error: grpc.aio.AioRpcError) -> LinkBroken:
     reason = in_words(error.details() or error.code().name)
-    leader = _leader(error.trailing_metadata())
-    return LinkBroken(reason, leader=leader, refused=_REFUSED in reason)
+    kind = LinkDenied if error.code() is grpc.StatusCode.PERMISSION_DENIED else LinkBroken
+    return kind(reason, leader=_leader(error.trailing_metadata()), refused=_REFUSED in reason)
 
 
 def in_words(reason: str) -> str:

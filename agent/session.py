@@ -14,7 +14,7 @@ from agent.cluster import Cluster, MemoryCluster, accept
 from agent.contents import Contents
 from agent.images import Images
 from agent.intake import TASKS_PER_NODE_MAX, Gap, Intake, WholeSet
-from agent.link import Dial, Exchange, Link, LinkBroken
+from agent.link import Dial, Exchange, Link, LinkBroken, LinkDenied
 from agent.metrics.gauge import Newest
 from agent.network.base import Network
 from agent.network.mesh_base import Meshing, NoMeshing
@@ -184,8 +184,7 @@ class Session:
 
     async def _run_session(self, address: str) -> str:
         """Run one session. Returns the address to try at once, such as that of the leader."""
-        link = None
-        begun = self._parts.clock.monotonic()
+        link, begun = None, self._parts.clock.monotonic()
         self._refused = False
         try:
             link = self._parts.dial(address)
@@ -195,6 +194,7 @@ class Session:
             log.info(f"{reason}: reconnecting")
             return address
         except LinkBroken as broken:
+            self._parts.meshing.end(is_denied=isinstance(broken, LinkDenied))
             is_hint = broken.leader not in {"", address, self._failed}
             if is_hint or (link is not None and link.fall_back()):
                 self._silences = 0

@@ -21,6 +21,10 @@ class Meshing(Protocol):
         """Start a session: the new server knows nothing of this node."""
         ...
 
+    def end(self, *, is_denied: bool) -> None:
+        """Note a broken session. *is_denied*: the servers do not take this machine for the node."""
+        ...
+
     def take(self, message: pb.Mesh) -> None:
         """Accept a message of the servers."""
         ...
@@ -48,6 +52,9 @@ class NoMeshing:
         """Do nothing."""
 
     def begin(self) -> None:
+        """Do nothing."""
+
+    def end(self, *, is_denied: bool) -> None:
         """Do nothing."""
 
     def take(self, message: pb.Mesh) -> None:

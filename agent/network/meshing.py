@@ -14,6 +14,7 @@ from agent.mesh.state import MeshState
 from agent.network.kernel_ways import KernelWays
 from agent.network.mesh_part import OwnPart, machine
 from agent.network.mesh_plan import Ground, MeshTable, plan_of
+from agent.network.own_key import OwnKey
 from agent.network.route_table import Table
 from agent.network.store import MeshStore
 from agent.runtime.base import RuntimeFailure
@@ -85,7 +86,7 @@ class NodeMeshing:
         """The version of the applied message of this session; 0: none."""
         self._is_told = False
         """Whether this session has received the complete state."""
-        self._own = OwnPart(parts.clock)
+        self._own, self._own_key = OwnPart(parts.clock), OwnKey(parts.clock)
         self._way = ""
         """The last way that was not empty."""
         self._is_unsaved, self._keep_at = False, 0.0
@@ -128,8 +129,15 @@ class NodeMeshing:
         self._told, self._version, self._is_told = None, 0, False
         self._table.begin()
 
+    def end(self, *, is_denied: bool) -> None:
+        """Note a broken session. *is_denied*: the servers do not take this machine for the node."""
+        if is_denied:
+            self._own_key.note_answer(is_accepted=False)
+            self.change()
+
     def take(self, message: pb.Mesh) -> None:
         """Accept a message of the servers."""
+        self._own_key.note_answer(is_accepted=True)
         self._is_told = self._take(message) or self._is_told
         self._heard.set()
 
@@ -154,7 +162,9 @@ class NodeMeshing:
                 self._parts.blocks.take(own.blocks)
             self._take(kept)
             self._parts.kernel.is_planned = bool(kept.way)  # as the agent has left it
-            if kept.way and own.part.peers and own.part.machine == machine():
+            if own.part.machine != machine():
+                self._own_key.note_boot()
+            elif kept.way and own.part.peers:
                 # Without a reboot the tunnel is still there, and the proxies' ports may be closed.
                 zones = self._parts.blocks.zones
                 zones.is_on, zones.mtu = True, own.part.mtu
@@ -163,21 +173,16 @@ class NodeMeshing:
     def _keep_known(self) -> None:
         """Save the known state, at most every few seconds. It only speeds up the next start."""
         now, table = self._parts.clock.monotonic(), self._table
-        if self._parts.store is None or not self._is_unsaved or now < self._keep_at:
+        is_due = self._is_unsaved and now >= self._keep_at and self._own_key.is_usable
+        if self._parts.store is None or not is_due:
             return
         self._is_unsaved, self._keep_at = False, now + KEEP_SECONDS
         peers = [pb.MeshPeer(name=name) for name in sorted(self._answering)]
         part = pb.MeshPart(machine=machine(), mtu=self._parts.blocks.zones.mtu, peers=peers)
         own = pb.MeshNode(name=self._parts.name, blocks=self._parts.blocks.known, part=part)
-        self._parts.store.keep(
-            pb.Mesh(
-                version=table.version,
-                full=True,
-                way=table.way,
-                ranges=table.ranges,
-                set=[own, *table.nodes.values()],
-            )
-        )
+        kept = pb.Mesh(version=table.version, full=True, way=table.way, ranges=table.ranges)
+        kept.set.extend((own, *table.nodes.values()))
+        self._parts.store.keep(kept)
 
     def members(self, service: ServiceKey, asker: ServiceKey | None) -> Mapping[int, str]:
         """The containers of a service by replica number: addresses on a network that the asking
@@ -320,7 +325,7 @@ class NodeMeshing:
                 routes if self._table.way else None, self.direct, self._table.running(zones)
             ),
         )
-        return plan_of(ground, self._table, routes)
+        return self._own_key.guarded(plan_of(ground, self._table, routes))
 
     async def ready(self) -> None:
         """Wait until the first attempt to apply a plan, up to a time limit."""

@@ -7,7 +7,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from agent.link import LEADER_KEY, Exchange, LinkBroken, dial_with, in_words
+from agent.link import LEADER_KEY, Exchange, LinkBroken, LinkDenied, dial_with, in_words
 from controlplane.edge import caller
 from orb import tls
 from orb.clock import SystemClock
@@ -122,6 +122,19 @@ def test_a_server_that_does_not_lead_names_the_one_that_does(tmp_path: Path) -> 
         with pytest.raises(LinkBroken, match="it does not lead") as sent:
             await call.send(HEARTBEAT)
         assert (received.value.leader, sent.value.leader) == ("10.0.0.1:7400", "10.0.0.1:7400")
+        await link.close()
+
+    with_server(tmp_path, session, story)
+
+
+def test_a_server_that_refuses_the_machine_denies_the_link(tmp_path: Path) -> None:
+    async def session(_requests: AsyncIterator[pb.AgentMessage], context: Context) -> None:
+        await context.abort(grpc.StatusCode.PERMISSION_DENIED, "another machine is n1")
+
+    async def story(address: str, certificates: Path, _servicer: Servicer) -> None:
+        link = dial_with(certificates)(address)
+        with pytest.raises(LinkDenied, match="another machine is n1"):
+            await link.session().receive()
         await link.close()
 
     with_server(tmp_path, session, story)

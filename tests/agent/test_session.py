@@ -10,9 +10,10 @@ import pytest
 from agent.cluster import MemoryCluster
 from agent.contents import Contents
 from agent.images import Images
-from agent.link import LinkBroken
+from agent.link import LinkBroken, LinkDenied
 from agent.metrics.gauge import Newest
 from agent.network.base import NoNetwork
+from agent.network.mesh_base import NoMeshing
 from agent.partials import Partials
 from agent.reporter import Reporter
 from agent.runtime.fake import FakeRuntime
@@ -223,6 +224,20 @@ def test_facts_are_told_when_they_change() -> None:
         assert [to_record(facts, NodeFacts) for facts in told] == [bench.machine.facts]
 
     with_bench(story)
+
+
+@pytest.mark.parametrize(("kind", "expected"), [(LinkBroken, [False]), (LinkDenied, [True])])
+def test_the_container_network_learns_that_the_servers_deny_this_machine(
+    kind: type[LinkBroken], expected: list[bool], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def story(bench: Bench) -> None:
+        bench.link.say(kind("no"))
+        await asyncio.sleep(0.001)
+
+    heard: list[bool] = []
+    monkeypatch.setattr(NoMeshing, "end", lambda _, is_denied: heard.append(is_denied))
+    with_bench(story)
+    assert heard == expected
 
 
 def test_a_server_that_does_not_lead_sends_the_agent_on_to_the_leader_at_once() -> None:
