@@ -244,7 +244,7 @@ NETWORK_OF_SERVICE: Final[Table] = table(
         "ipv6_address", "a fixed address for one replica; on a bridge, only its node reaches it"
     ),
     honoured("link_local_ips", "additional link-local addresses"),
-    honoured("mac_address", "the MAC address"),
+    honoured("mac_address", "the MAC address; before Docker Engine 25, only on the first network"),
     honoured("priority", "the container joins the network with the highest value first"),
 )
 
