@@ -294,7 +294,8 @@ async def _check(name: str, content: bytes) -> None:
 
 def check_volumes(state: State, app: AppKey, spec: AppSpec) -> None:
     """Raises Conflict if a service would write to the volume of the same service in another app."""
-    found = written_volumes.conflict(state, app, spec)
+    running = written_volumes.conflict(state, app, spec)
+    found = running or written_volumes.conflict_at_zero(state, app, spec)
     if found is None:
         return
     if found.free_after:
@@ -313,4 +314,4 @@ def check_volumes(state: State, app: AppKey, spec: AppSpec) -> None:
             "data, delete the other app first (its volumes stay) or share the volume with "
             "`external: true`"
         )
-    raise Conflict(found.why, remedy=remedy)
+    raise Conflict(found.why if running else f"{found.why}, which is scaled to 0", remedy=remedy)

@@ -5,7 +5,7 @@ Volumes with an explicit `name` are the same for all apps. `external: true` decl
 So are bound folders, but programs often share those on purpose: only that of a database counts.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from posixpath import normpath
 from typing import Final, NamedTuple
 
@@ -36,6 +36,7 @@ class Use(NamedTuple):
 
 
 Uses = Mapping[Use, TaskSpec]
+_Holdings = Callable[[State, Service, Uses], Iterator[tuple[Use, TaskSpec]]]
 
 
 class Conflict(NamedTuple):
@@ -59,17 +60,28 @@ class Conflict(NamedTuple):
 def conflict(state: State, app: AppKey, spec: AppSpec) -> Conflict | None:
     """The first conflict of the app with services that run in others. Volumes that the app already
     uses are not checked."""
+    return _first(state, app, spec, _held)
+
+
+def conflict_at_zero(state: State, app: AppKey, spec: AppSpec) -> Conflict | None:
+    """The same, also with services that were scaled to 0, as for a repair: their data is still
+    there, and they could not start again."""
+    found = _first(state, app, spec, _kept)
+    return None if found is None else found._replace(free_after=0)
+
+
+def _first(state: State, app: AppKey, spec: AppSpec, held: _Holdings) -> Conflict | None:
     wanted = {use: one.task for one in spec.services for use in _uses(one, one.task)}
     if not wanted:
         return None
     mine = (state.services[ServiceKey(*app, name)] for name in state.services_of_app.get(app, ()))
-    before = {use: task for one in mine for use, task in _held(state, one, wanted)}
+    before = {use: task for one in mine for use, task in held(state, one, wanted)}
     nodes = Suitability(state.nodes)
     found = (
         Conflict(use, key, _free_after(state, service, use))
         for key, service in state.services.items()
         if key.owner != app
-        for use, task in _held(state, service, wanted)
+        for use, task in held(state, service, wanted)
         if _meet(nodes, use, wanted, task) and not _meet(nodes, use, before, task)
     )
     return min(found, key=lambda one: one.holder, default=None)
@@ -101,6 +113,17 @@ def _held(state: State, service: Service, wanted: Uses) -> Iterator[tuple[Use, T
             yield from ((use, task) for use in uses)
 
 
+def _kept(state: State, service: Service, wanted: Uses) -> Iterator[tuple[Use, TaskSpec]]:
+    """Those that it holds, or still declares and has had on a node before it was scaled to 0."""
+    yield from _held(state, service, wanted)
+    spec = service.spec
+    for use in _declared(spec.name, spec.task) if is_off(spec) else ():
+        replicas = state.replicas_in(service.key) if use in wanted else ()
+        placed = (task for one in replicas for task in state.tasks_in(one.key) if task.node)
+        if any(use in _declared(spec.name, state.spec_of(task)) for task in placed):
+            yield use, spec.task
+
+
 def _may_run(state: State, service: Service, revision: int) -> bool:
     if revision in {service.opened, retained_revision(state, service)}:
         return True
@@ -115,18 +138,21 @@ def _free_after(state: State, service: Service, use: Use) -> int:
 
 
 def _uses(service: ServiceSpec, task: TaskSpec) -> Iterator[Use]:
+    if not is_off(service):
+        yield from _declared(service.name, task)
+
+
+def _declared(service: str, task: TaskSpec) -> Iterator[Use]:
     """Writable local volumes that a *task* of the service creates under an explicit name, and
     the bound folders of its database."""
-    if is_off(service):
-        return
     for mount in task.container.mounts:
         if (folder := _folder(mount)) and has_database(task, folder, mount.target):
-            yield Use(folder, service.name, mount.target)
+            yield Use(folder, service, mount.target)
         volume = mount.volume
         if volume is None or not volume.outside_name or mount.read_only:
             continue
         if not (volume.external or volume.driver or volume.driver_opts):
-            yield Use(volume.outside_name, service.name, mount.target)
+            yield Use(volume.outside_name, service, mount.target)
 
 
 def _folder(mount: Mount) -> str:

@@ -1,0 +1,69 @@
+"""The data of a service that is scaled to 0 stays its own."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.api.checks import check_volumes
+from controlplane.state.commands import ApplyApp
+from orb.errors import Conflict
+from orb.ids import AppKey
+from orb.spec import Mount, MountKind, ServiceSpec, VolumeSpec
+from tests.factories import a_service_spec, an_app_spec
+from tests.reconcilers.test_database_folders import FILES
+from tests.reconcilers.test_joiners import Real
+
+NAMED = Mount(
+    kind=MountKind.VOLUME,
+    source="data",
+    target=FILES.target,
+    volume=VolumeSpec(name="data", outside_name="pgdata"),
+)
+SHOP, STAGING = AppKey("default", "shop"), AppKey("staging", "shop")
+
+
+def db(*mounts: Mount, replicas: int = 1) -> ServiceSpec:
+    return a_service_spec("db", replicas=replicas, image="postgres", mounts=mounts)
+
+
+def after(*versions: ServiceSpec, nodes: int = 1) -> Real:
+    toy = Real(nodes=nodes)
+    for one in versions:
+        toy.apply_app(one)
+        toy.run(60, step_ms=2_000)
+    return toy
+
+
+@pytest.mark.parametrize(
+    ("mount", "data"), [(NAMED, "volume pgdata"), (FILES, f"folder {FILES.source}")]
+)
+def test_another_environment_does_not_get_it(mount: Mount, data: str) -> None:
+    toy = after(db(mount), db(mount, replicas=0))
+    with pytest.raises(Conflict) as caught:
+        check_volumes(toy.state, STAGING, an_app_spec(db(mount)))
+    assert caught.value.message == (
+        f"db would write to the {data} of shop.db in the environment default, which is scaled to 0"
+    )
+
+
+def test_a_copy_that_has_never_run_neither_gets_it_nor_keeps_the_owner_down() -> None:
+    off = db(NAMED, replicas=0)
+    toy = after(db(NAMED), off)
+    toy.do(ApplyApp(environment="staging", spec=an_app_spec(off)))
+    check_volumes(toy.state, SHOP, an_app_spec(db(NAMED)))
+    with pytest.raises(Conflict):
+        check_volumes(toy.state, STAGING, an_app_spec(db(NAMED)))
+
+
+def test_two_that_have_taken_turns_before_may_go_on() -> None:
+    toy = after(db(NAMED), db(NAMED, replicas=0))
+    for replicas in (1, 0):
+        toy.do(ApplyApp(environment="staging", spec=an_app_spec(db(NAMED, replicas=replicas))))
+        toy.run(60, step_ms=2_000)
+        check_volumes(toy.state, STAGING, an_app_spec(db(NAMED)))
+    check_volumes(toy.state, SHOP, an_app_spec(db(NAMED)))
+
+
+def test_it_is_free_once_the_service_no_longer_declares_it() -> None:
+    toy = after(db(NAMED), db(replace(NAMED, read_only=True), replicas=0))
+    check_volumes(toy.state, STAGING, an_app_spec(db(NAMED)))
