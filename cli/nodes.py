@@ -87,7 +87,8 @@ def drain(
     Each new task is ready before the old one stops, unless its service stops first. Running jobs
     are not interrupted: they finish first, or stop after --job-timeout. If only replicas are left
     whose volumes lie there, it fails and names them. Global services do not move: they stop there
-    until `orbctl uncordon`, and their volumes stay.
+    until `orbctl uncordon`, and their volumes stay. So does the data of replicas that are scaled
+    down or have ended: a warning names their services.
     """
     import asyncio
 
@@ -105,7 +106,9 @@ def drain(
                 await client.set_availability(view.name, Availability.CORDONED)
         for node in nodes:
             await client.set_availability(node, Availability.DRAINING, job_timeout_ms=limit)
-            _warn_of_last_images(await _node(client, node))
+            view = await _node(client, node)
+            _warn_of_last_images(view)
+            _warn_of_idle_data(view)
         if detach:
             click.echo(f"{', '.join(nodes)}: draining")
             return
@@ -210,6 +213,7 @@ def _confirm_removal(view: NodeView, *, yes: bool) -> None:
             remedy=f"drain it with `orbctl drain {node}`, stop its agent, then forget it",
         )
     _warn_of_last_images(view)
+    _warn_of_idle_data(view)
     confirm(
         f"{node} is {view.state}. Its tasks are replaced on other nodes. Replicas with named "
         "volumes there still wait for it. Those with only anonymous volumes or bound folders can "
@@ -225,6 +229,15 @@ def _warn_of_last_images(view: NodeView) -> None:
             f"warning: {view.name} may have the last copy of the image of these services, which "
             f"are scaled to 0: {plain(', '.join(view.last_images))}. To start them without this "
             "node, apply them again from a machine that has or builds the image"
+        )
+
+
+def _warn_of_idle_data(view: NodeView) -> None:
+    if view.idle_data:
+        note(
+            f"warning: {view.name} may have the only copy of the data of "
+            f"{plain(', '.join(view.idle_data))}. A drain does not move the data of replicas that "
+            "are scaled down or have ended: copy it before you wipe the machine"
         )
 
 
@@ -317,8 +330,14 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
             )
         if is_empty:
             screen.keep()
-            click.echo(f"done: {', '.join(nodes)} empty; `orbctl uncordon` allows tasks again")
+            _say_done(nodes, draining)
             return
+
+
+def _say_done(nodes: tuple[str, ...], views: list[NodeView]) -> None:
+    data = ", ".join(dict.fromkeys(name for view in views for name in view.idle_data))
+    how = f"without tasks, but with the data of {plain(data)}" if data else "empty"
+    click.echo(f"done: {', '.join(nodes)} {how}; `orbctl uncordon` allows tasks again")
 
 
 def _check_not_ended(views: list[NodeView], begun: set[str]) -> None:

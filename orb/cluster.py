@@ -91,6 +91,8 @@ class NodeView:
     """While it is drained: the number of tasks that stay because of their data."""
     last_images: tuple[str, ...] = ()
     """While it is drained: services scaled to 0 whose image no registry or staying node has."""
+    idle_data: tuple[str, ...] = ()
+    """While it is drained: services with data there that no running replica uses."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

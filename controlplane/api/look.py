@@ -93,13 +93,13 @@ class Look:
         return self._surveys[self.state.index]
 
     def with_data_on(self, node: NodeName) -> list[ReplicaKey]:
-        """The replicas with their home or their own bound folders there, by name. All rows of an
+        """The replicas with their home or their bound folders there, by name. All rows of an
         answer share one pass over the replicas."""
         if self.state.index not in self._with_data:
             self._with_data.clear()
             found = self._with_data[self.state.index] = {}
             for one in self.state.replicas.values():
-                for name in filter(None, {one.home, node_with_copies(self.state, one)}):
+                for name in filter(None, {one.home, one.bound, node_with_copies(self.state, one)}):
                     found.setdefault(name, []).append(one.key)
         return sorted(self._with_data[self.state.index].get(node, ()))
 

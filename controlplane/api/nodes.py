@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from controlplane.api.idle_data import with_idle_data
 from controlplane.api.look import Filter, Look, amounts, option_for
 from controlplane.api.mesh import mesh_of
 from controlplane.api.moving_databases import moves
@@ -74,6 +75,7 @@ def node_view(look: Look, node: Node) -> NodeView:
         mesh=mesh_of(look, node),
         tied_tasks=sum(homes.ties_to_node(look.state, each) for each in _to_move(look, node)),
         last_images=tuple(_turned_off_with_image(look, node)),
+        idle_data=tuple(map(_full_name, with_idle_data(look, node))),
     )
 
 
@@ -164,8 +166,12 @@ def _turned_off_with_image(look: Look, node: Node) -> Iterator[str]:
     They do not start by themselves, so they are no obstacle."""
     for key in with_last_image(look, node) if node.availability is Availability.DRAINING else ():
         if look.state.services[key].spec.autoscale is None:
-            where = "" if key.environment == DEFAULT_ENVIRONMENT else f" in {key.environment}"
-            yield f"{key.app}.{key.service}{where}"
+            yield _full_name(key)
+
+
+def _full_name(key: ServiceKey) -> str:
+    where = "" if key.environment == DEFAULT_ENVIRONMENT else f" in {key.environment}"
+    return f"{key.app}.{key.service}{where}"
 
 
 def obstacles(look: Look, node: Node) -> Iterator[str]:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from controlplane.state.tables import State
+from controlplane.state.tables import Node, State
 from orb.ids import AppKey, NodeName, ReplicaKey
 from orb.spec import TaskSpec
 
@@ -81,6 +81,15 @@ def copies_of_app(state: State, app: AppKey) -> Iterator[tuple[ReplicaKey, NodeN
         key = ReplicaKey(*app, service, int(number))
         for name in nodes_with(state, word) if key.number != WHOLE_SERVICE else ():
             yield from ((key, name, path) for path in _paths_on(state, name, word))
+
+
+def folders_on(node: Node) -> Iterator[tuple[ReplicaKey, str]]:
+    """The own copies of bound folders that removed replicas have left on the node."""
+    for word, _, path in (one.partition(" ") for one in node.left if one.startswith(FOLDERS)):
+        name, _, number = word.removeprefix(FOLDERS).rpartition("/")
+        environment, app, service = name.split(".", 2)
+        if int(number) != WHOLE_SERVICE:
+            yield ReplicaKey(environment, app, service, int(number)), path
 
 
 def folders_left(state: State, key: ReplicaKey) -> tuple[NodeName | None, tuple[str, ...]]:

@@ -432,6 +432,23 @@ def test_forget_names_the_labels_that_are_lost(orbctl: Orbctl, cluster: FakeClus
     )
 
 
+@pytest.mark.parametrize("words", [("drain",), ("drain", "-d"), ("forget",)])
+def test_data_without_a_running_replica_gets_a_warning(
+    orbctl: Orbctl, cluster: FakeCluster, words: tuple[str, ...]
+) -> None:
+    cluster.nodes = [a_node_view("n1", state="down", tasks=0, labels={}, idle_data=("shop.db",))]
+    result = orbctl(*words, "n1", "-y")
+    assert (result.exit_code, "empty;" in result.stdout, result.stderr) == (
+        0,
+        False,
+        (
+            "warning: n1 may have the only copy of the data of shop.db. A drain does not move the "
+            "data of replicas that are scaled down or have ended: copy it before you wipe the "
+            "machine\n"
+        ),
+    )
+
+
 @pytest.mark.parametrize("verb", ["drain", "forget"])
 def test_the_last_copy_of_an_image_gets_a_warning(
     orbctl: Orbctl, cluster: FakeCluster, verb: str
