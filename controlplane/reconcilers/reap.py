@@ -3,7 +3,13 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from controlplane.reconcilers.replica_tasks import Place, has_completed, needs_no_more, repeats_work
+from controlplane.reconcilers.replica_tasks import (
+    Place,
+    has_completed,
+    has_used_up_attempts,
+    needs_no_more,
+    repeats_work,
+)
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import updated_by
 from controlplane.state.commands import ReapReplicas, ReapTasks
@@ -54,7 +60,9 @@ def _of_use(survey: Survey, place: Place) -> Sequence[Task | None]:
     before = next((task for task in reversed(place.ended) if task.revision == left), None)
     late = next((task for task in reversed(place.ended) if task.never_ready), None)
     updated = updated_by(place.service, place.ended) if place.service.stops_first else None
-    return _last_good(survey, place), done, before, late, updated
+    is_given_up = release.status is ReleaseStatus.PAUSED and has_used_up_attempts(place, survey.now)
+    given_up = place.last if is_given_up else None
+    return _last_good(survey, place), done, before, late, updated, given_up
 
 
 def _last_placed(place: Place) -> Task | None:

@@ -23,7 +23,7 @@ from controlplane.state.former_revisions import (
 from controlplane.state.last_tasks import ended_by_itself, has_succeeded, runs_once
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import is_forbidden_copy
-from controlplane.state.tables import Service, State, Task
+from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Service, State, Task
 from orb.ids import Millis
 from orb.lifecycle import Desired, ReleaseStatus, TaskState
 from orb.sidecars import is_autoscaled
@@ -61,7 +61,8 @@ def returns_to(
     if last is not None and _was_not_replaced(state, last):
         crashes_again = ended_by_itself(last) and revision == left_by_rollback(state, place.service)
         was_good = last.served_since is not None and not crashes_again
-        keeps_turn = has_only_asked(place, last) and has_used_up_attempts(place, now)
+        may_go_on = has_only_asked(place, last) or (is_paused and _has_served_lately(gone))
+        keeps_turn = may_go_on and has_used_up_attempts(place, now)
         if last.state is TaskState.LOST or last.node is None or was_good or keeps_turn:
             return is_beside or not place.wanted
         return may_return and place.ended[-1] is not last  # they take turns until one can start
@@ -123,6 +124,12 @@ def cannot_start(tasks: Sequence[Task]) -> bool:
     return len(last) == TRIES and all(
         ended_by_itself(task) and task.served_since is None for task in last
     )
+
+
+def _has_served_lately(ended: Sequence[Task]) -> bool:
+    """Whether one of the last tasks has served. Earlier ones are not kept, so more failures of an
+    older revision than these cannot be counted."""
+    return any(task.served_since is not None for task in ended[-ENDED_TASKS_PER_REPLICA_MAX:])
 
 
 def _was_there(place: Place) -> bool:
