@@ -27,6 +27,7 @@ from controlplane.reconcilers.taken_room import taken_room
 from controlplane.state.commands import UndoRelease
 from controlplane.state.former_revisions import last_done, left_by_rollback, status_for
 from controlplane.state.last_tasks import has_completed_work
+from controlplane.state.removed_work import note_of_rollback
 from controlplane.state.restored import target
 from controlplane.state.shares import is_in_steps, step_count, steps_of
 from controlplane.state.tables import Release, Service, State
@@ -156,9 +157,12 @@ def _status_of(look: Look, survey: Survey, key: AppKey) -> str:
             return f"{name} is paused by {release.paused_by}: {_listed(look, survey, release)}"
         return f"{name} {_WORDS[release.status]}: {release.message}{_ways_on(look, release)}"
     if release.automatic:
+        then = look.state.releases[key].get(release.restores)
+        option = option_for(look.state, key.environment)
+        work = "" if then is None else note_of_rollback(look.state, then, release.spec, option)
         return (
             f"{name} returned to release {release.restores} because release "
-            f"{release.number - 1} failed"
+            f"{release.number - 1} failed{work}"
         )
     return ""
 

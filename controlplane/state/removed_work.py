@@ -13,6 +13,8 @@ from orb.spec import AppSpec, RestartCondition, ServiceSpec
 
 STAYS_REMOVED_RULES: Final = 3
 """Since these rules, an undo or rollback leaves out completed work that was removed since."""
+NAMES_MAX: Final = 5
+"""Services in the note of a rollback; the rest are counted."""
 
 
 def remember(state: State, number: int, service: Service) -> None:
@@ -25,8 +27,7 @@ def remember(state: State, number: int, service: Service) -> None:
 
 def left_out(state: State, then: Release, spec: AppSpec) -> AppSpec:
     """*spec*, which restores the release *then*, without such work that no other service needs."""
-    later = (one for one in state.releases[then.app].values() if one.number > then.number)
-    removed = {name for one in later for name in one.removed_work}
+    removed = _removed_since(state, then)
     gone = {name for name in removed if ServiceKey(*then.app, name) not in state.services}
     known = diffs.by_name(spec)
     wanted = (name for name, one in known.items() if name not in gone or _is_server(one))
@@ -35,6 +36,11 @@ def left_out(state: State, then: Release, spec: AppSpec) -> AppSpec:
         return spec
     services = [one for one in spec.services if one.name in staying]
     return replace(limited(spec, services), volumes=spec.volumes)
+
+
+def _removed_since(state: State, then: Release) -> set[str]:
+    later = (one for one in state.releases[then.app].values() if one.number > then.number)
+    return {name for one in later for name in one.removed_work}
 
 
 def _is_server(spec: ServiceSpec) -> bool:
@@ -46,6 +52,24 @@ def _is_server(spec: ServiceSpec) -> bool:
 
 def notes(then: Release, spec: AppSpec) -> Iterator[str]:
     """Messages about the services of *then* that are left out of *spec*."""
-    for name in sorted(diffs.by_name(then.spec).keys() - diffs.by_name(spec).keys()):
+    for name in _missing(then, spec):
         how = f"`orbctl undo {then.app.app} {name} {then.number}` runs it again"
         yield f"{name} is left out: it had completed before it was removed; {how}"
+
+
+def note_of_rollback(state: State, then: Release, spec: AppSpec, option: str = "") -> str:
+    """The same as the end of a message about a rollback; empty if no work is left out. The
+    *option* selects the environment."""
+    names = sorted(_removed_since(state, then).intersection(_missing(then, spec)))
+    if not names:
+        return ""
+    more = f" and {len(names) - NAMES_MAX} more" if names[NAMES_MAX:] else ""
+    undo = f"orbctl undo {then.app.app} {names[0]} {then.number}{option}"
+    return (
+        f"; the rollback leaves out completed work that was removed: {', '.join(names[:NAMES_MAX])}"
+        f"{more} (`{undo}` runs {names[0]} again)"
+    )
+
+
+def _missing(then: Release, spec: AppSpec) -> list[str]:
+    return sorted(diffs.by_name(then.spec).keys() - diffs.by_name(spec).keys())

@@ -216,6 +216,8 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
     refused = None if way is None else _objection_to_return(state, way.good, way.spec)
     stays = "" if way is None or not refused else f"; no way back to {way.good.number}: {refused}"
     why = f"{command.cause}{stays}"
+    if way is not None and not refused:
+        why += removed_work.note_of_rollback(state, way.good, way.spec)
     is_down = way is None and _is_down_with_new_secrets(state, now, command.service)
     status = ReleaseStatus.PAUSED if is_down else ReleaseStatus.FAILED
     if now.status is ReleaseStatus.DONE and state.rules >= KNOWS_WAS_DONE_RULES:

@@ -4,11 +4,14 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api.look import Filter
+from controlplane.api.status import status
 from controlplane.state.commands import Applied, ApplyApp, RollBack, UndoRelease
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Condition, Dependency, Mode, Port, ServiceSpec
 from orb.work import Report
+from tests.api.looks import a_look
 from tests.factories import a_grant, a_service_spec, an_app_with_files, with_files
 from tests.reconcilers.settling import Toy
 from tests.reconcilers.test_one_time import ONCE
@@ -65,6 +68,20 @@ def test_a_rollback_of_a_release_that_was_done_leaves_it_out(service: str) -> No
     do(toy.state, RollBack(app=SHOP, number=2, cause="web/1 died", service=service))
     toy.run(60)
     assert (images(toy), toy.release()) == ({"web": "app:v1"}, (3, ReleaseStatus.DONE, ""))
+
+
+def test_the_failed_release_and_status_name_what_a_rollback_leaves_out() -> None:
+    toy = after_removal(SEED)
+    do(toy.state, RollBack(app=SHOP, number=2, cause="web/1 died"))
+    toy.run(60)
+    note = (
+        "; the rollback leaves out completed work that was removed: seed "
+        "(`orbctl undo shop seed 1` runs seed again)"
+    )
+    assert (toy.state.releases[SHOP][2].message, status(a_look(toy.state), Filter()).rollouts) == (
+        f"web/1 died{note}",
+        (f"shop: release 3 returned to release 1 because release 2 failed{note}",),
+    )
 
 
 def test_a_service_that_still_ran_returns() -> None:
