@@ -303,11 +303,13 @@ class Client:
         return lines if changed else None
 
     async def store_secret(
-        self, environment: str, name: str, content: bytes
+        self, environment: str, name: str, content: bytes, *, spare_work: bool = False
     ) -> tuple[bool, tuple[str, ...]]:
         """Like `set_secret`; returns whether anything changed, and a line for each resulting
-        release, or else for each app that still has a former content."""
+        release, or else for each app that still has a former content. With *spare_work*, it raises
+        Conflict instead of restarting a job or migration that runs."""
         request = pb.SetSecretRequest(environment=environment, name=name, content=content)
+        request.spare_work = spare_work
         reply = await self._change("SetSecret", request, pb.SetSecretReply)
         return reply.changed, tuple(reply.changes)
 

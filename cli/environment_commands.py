@@ -104,8 +104,15 @@ def secret() -> None:
 @click.option(
     "--from-env", metavar="VARIABLE", help="Read the content from this environment variable."
 )
+@click.option(
+    "--interrupt",
+    is_flag=True,
+    help="Change it although a job or migration runs with it; that starts from the beginning.",
+)
 @with_scope
-def set_(scope: Scope, *, name: str, file: Path | None, from_env: str | None) -> None:
+def set_(
+    scope: Scope, *, name: str, file: Path | None, from_env: str | None, interrupt: bool
+) -> None:
     """Store or change the secret NAME of an environment.
 
     A change makes a release of every app that uses the secret and updates its services. The content
@@ -126,7 +133,7 @@ def set_(scope: Scope, *, name: str, file: Path | None, from_env: str | None) ->
     environment = scope.environment
 
     async def work(client: "Client") -> tuple[bool, tuple[str, ...]]:
-        return await client.store_secret(environment, name, content)
+        return await client.store_secret(environment, name, content, spare_work=not interrupt)
 
     changed, lines = scope.run(work)
     if not changed and not lines:

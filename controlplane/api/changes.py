@@ -17,6 +17,7 @@ from controlplane.api.former_secrets import still_restored
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.look import Look
 from controlplane.api.majorities import risks_of_change, warnings_of
+from controlplane.api.one_time_work import check_no_work_stops, notes_on_repeated_work
 from controlplane.api.outside_volumes import meets_outside_data, notes_on_outside_volumes
 from controlplane.api.reading import only_at_the_leader
 from controlplane.api.requests import (
@@ -146,6 +147,7 @@ class Changes:
         notes = notes_on_same_project(state, app, request)
         notes += notes_on_data_elsewhere(state, app, command.spec)
         notes += notes_on_shared_folders(state, app, command.spec)
+        notes += notes_on_repeated_work(state, app, command.spec)
         before = fork(state) if meets_outside_data(state, app, command.spec) else None
         if request.origin and state.rules >= ORIGINS_RULES:
             command = replace(command, origin=request.origin)
@@ -221,6 +223,8 @@ class Changes:
             name=request.name,
             content=request.content,
         )
+        if request.spare_work:
+            check_no_work_stops(look.state, command)
         with telemetry.span("SetSecret", trace, author=author) as span:
             applied = await self._proposed(command, request, author, span.traceparent)
             changes, rolled = [*applied.details], applied.number

@@ -18,6 +18,7 @@ from controlplane.api.checks import (
 from controlplane.api.former_images import check_former_images
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.majorities import risks_of_change, warnings_of
+from controlplane.api.one_time_work import notes_on_repeated_work
 from controlplane.api.outside_volumes import notes_on_outside_volumes
 from controlplane.api.requests import app_named, apply_command, undo_command
 from controlplane.dispatcher.images import Images
@@ -59,6 +60,7 @@ class Plans:
                 notes = notes_on_same_project(look.state, app, request.apply)
                 notes += notes_on_data_elsewhere(look.state, app, command.spec)
                 notes += notes_on_shared_folders(look.state, app, command.spec)
+                notes += notes_on_repeated_work(look.state, app, command.spec)
             else:
                 await check_former_images(look.state, self._images, command)
                 await check_undo(look.state, command)

@@ -348,18 +348,20 @@ class ForgetUserReply(_message.Message):
     def __init__(self, seen: _Optional[bool] = ...) -> None: ...
 
 class SetSecretRequest(_message.Message):
-    __slots__ = ("environment", "name", "content", "client", "sequence")
+    __slots__ = ("environment", "name", "content", "client", "sequence", "spare_work")
     ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     CONTENT_FIELD_NUMBER: _ClassVar[int]
     CLIENT_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    SPARE_WORK_FIELD_NUMBER: _ClassVar[int]
     environment: str
     name: str
     content: bytes
     client: str
     sequence: int
-    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., content: _Optional[bytes] = ..., client: _Optional[str] = ..., sequence: _Optional[int] = ...) -> None: ...
+    spare_work: bool
+    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., content: _Optional[bytes] = ..., client: _Optional[str] = ..., sequence: _Optional[int] = ..., spare_work: _Optional[bool] = ...) -> None: ...
 
 class SetSecretReply(_message.Message):
     __slots__ = ("changed", "changes")

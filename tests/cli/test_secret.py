@@ -139,3 +139,9 @@ def test_contents_go_along_with_an_app_and_config_shows_no_secret(
     assert "content: hello" in shown.stdout
     for output in (shown.output, orbctl("config", "-o", "json").output):
         assert "hunter2" not in output
+
+
+def test_running_work_is_only_interrupted_on_request(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    orbctl("secret", "set", "db_pass", given="new")
+    orbctl("secret", "set", "db_pass", "--interrupt", given="new")
+    assert [one.spare_work for one in cluster.asked("SetSecret")] == [True, False]

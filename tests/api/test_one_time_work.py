@@ -1,0 +1,100 @@
+"""Work that ends is not stopped halfway and repeated without a word."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from controlplane.api.one_time_work import check_no_work_stops
+from controlplane.state.commands import ApplyApp, SetSecret
+from orb.contents import FileKind
+from orb.errors import Conflict
+from orb.lifecycle import TaskState
+from orb.spec import Condition, Dependency, Mode, Port, ServiceSpec
+from orb.work import Report
+from tests.api.test_data_at_zero import NAMED, db
+from tests.api.test_service import apply_request
+from tests.factories import a_grant, a_service_spec, an_app_spec, an_app_with_files, with_files
+from tests.reconcilers.settling import Toy
+from tests.reconcilers.test_one_time import ONCE
+from tests.serving import Serving, serve
+
+OLD = SetSecret(environment="default", name="pass", content=b"old")
+NEW = replace(OLD, content=b"new")
+PLAIN = a_service_spec("work", replicas=1)
+TASK = replace(PLAIN, restart=ONCE)
+JOB = replace(PLAIN, mode=Mode.REPLICATED_JOB)
+SERVER = replace(TASK, task=replace(TASK.task, ports=(Port(target=80, published=8080),)))
+DATABASE = replace(db(NAMED), restart=ONCE)
+WAITING = replace(
+    a_service_spec(), depends_on=(Dependency(service="work", condition=Condition.COMPLETED),)
+)
+
+
+def using(spec: ServiceSpec) -> ServiceSpec:
+    return with_files(spec, a_grant("pass", b"", kind=FileKind.SECRET))
+
+
+def running(*services: ServiceSpec) -> Toy:
+    toy = Toy()
+    toy.do(OLD)
+    spec = an_app_with_files(*services, external=("pass",))
+    toy.do(ApplyApp(environment="default", spec=spec))
+    toy.run(10)
+    return toy
+
+
+@pytest.mark.parametrize(
+    "services",
+    [
+        (using(TASK),),
+        (using(JOB),),
+        (using(PLAIN), WAITING),
+        (using(DATABASE), replace(JOB, depends_on=(Dependency(service="db", restart=True),))),
+    ],
+    ids=["never restarted", "job", "awaited", "restarts with its dependency"],
+)
+def test_a_new_secret_is_refused_until_the_work_has_ended(
+    services: tuple[ServiceSpec, ...],
+) -> None:
+    toy = running(*services)
+    with pytest.raises(Conflict) as caught:
+        check_no_work_stops(toy.state, NEW)
+    assert caught.value.message == (
+        "pass is not changed: that would stop shop.work halfway, and start the work from the "
+        "beginning"
+    )
+    check_no_work_stops(toy.state, OLD)
+    check_no_work_stops(toy.state, replace(NEW, environment="prod"))
+    toy.behaviour = lambda task: Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+    toy.run(0.5)
+    check_no_work_stops(toy.state, NEW)
+
+
+@pytest.mark.parametrize("user", [a_service_spec(), replace(SERVER, name="web"), DATABASE])
+def test_servers_get_it_also_while_other_work_runs(user: ServiceSpec) -> None:
+    check_no_work_stops(running(using(user), JOB).state, NEW)
+
+
+@pytest.mark.parametrize(
+    ("services", "is_told"),
+    [
+        ((TASK,), True),
+        ((TASK, WAITING), False),
+        ((replace(JOB, restart=ONCE),), False),
+        ((SERVER,), False),
+    ],
+)
+def test_the_first_apply_says_that_a_lost_task_would_run_again(
+    tmp_path: Path, services: tuple[ServiceSpec, ...], *, is_told: bool
+) -> None:
+    async def story(served: Serving) -> list[list[str]]:
+        request = apply_request(an_app_spec(*services))
+        replies = [await served.control().Apply(request, timeout=10) for _ in range(2)]
+        return [[line for line in reply.changes if "despite" in line] for reply in replies]
+
+    note = (
+        'work: despite `restart: "no"`, a task starts again if its node is lost while it runs. '
+        "Add `deploy.mode: replicated-job` to work that must not run twice"
+    )
+    assert serve(tmp_path, story) == [[note] if is_told else [], []]
