@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import os
 import re
-import ssl
 from collections.abc import Iterable, Mapping
 from itertools import chain
 from pathlib import Path
@@ -14,6 +13,7 @@ from agent.contents import Contents
 from agent.runtime.task_files import own_folder
 from orb.contents import digest_of
 from orb.ids import Millis
+from orb.key_files import objection
 from orb.logs import Logger
 from orb.pem import Trust, is_elliptic, trust
 from orb.routes import Route
@@ -182,26 +182,6 @@ class DiskCertificates:
 
     def _path(self, digest: str) -> Path:
         return (self._folder or Path()) / f"{digest}.pem"
-
-
-def objection(path: Path) -> str:
-    """Why a file is not a certificate chain with its key; empty: it is one."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    try:
-        context.load_cert_chain(path, password="")
-    except (ssl.SSLError, ValueError) as error:
-        reason = getattr(error, "reason", "")
-        return _REASONS.get(reason, "it has no certificate or no readable key")
-    return ""
-
-
-_REASONS: Final = {
-    "KEY_VALUES_MISMATCH": "its key does not belong to its certificate",
-    "EE_KEY_TOO_SMALL": "its key is shorter than OpenSSL on this machine allows",
-    "CA_KEY_TOO_SMALL": "the key of its authority is shorter than OpenSSL on this machine allows",
-    "CA_MD_TOO_WEAK": "it is signed in a way that OpenSSL on this machine no longer allows",
-}
-"""Explanations by the name of OpenSSL's error."""
 
 
 def certificates_of(routes: Iterable[Route]) -> frozenset[str]:

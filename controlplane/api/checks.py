@@ -34,6 +34,7 @@ from orb import pem
 from orb.contents import SecretSpec, digest_of
 from orb.errors import Conflict, InvalidInput
 from orb.ids import AppKey, NodeName, ServiceKey
+from orb.key_files import objection_to
 from orb.sidecars import owners_of
 from orb.spec import AppSpec, MountKind, TaskSpec
 from orb.traffic import TLS_AUTO, TLS_OFF
@@ -286,10 +287,17 @@ def _named(spec: AppSpec) -> Iterator[str]:
 
 async def _check(name: str, content: bytes) -> None:
     try:
-        await off_the_loop(lambda: pem.read(content))
+        await off_the_loop(lambda: _read_as_nodes_do(content))
     except InvalidInput as error:
         what = f"the secret {name} is the certificate of a host, but {error.message}"
         raise InvalidInput(what, remedy=error.remedy) from None
+
+
+def _read_as_nodes_do(content: bytes) -> None:
+    pem.read(content)
+    if why := objection_to(content):
+        remedy = "Use the complete PEM files, with RSA keys of at least 2048 bits or ECDSA keys."
+        raise InvalidInput(why, remedy=remedy)
 
 
 def check_volumes(state: State, app: AppKey, spec: AppSpec) -> None:

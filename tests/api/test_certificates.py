@@ -1,6 +1,7 @@
 """Certificates as people see them, and secrets that are none, refused."""
 
 import asyncio
+import subprocess
 from dataclasses import replace
 
 import pytest
@@ -242,6 +243,25 @@ def test_an_apply_with_the_key_of_another_certificate_is_refused() -> None:
     assert caught.value.message == (
         "the secret cert is the certificate of a host, but its key does not match the certificate"
     )
+
+
+@pytest.mark.parametrize(
+    "content", [PAIR + AUTHORITY[:300], PAIR.replace(b"\n", b"\r")], ids=["cut", "line ends"]
+)
+def test_a_certificate_that_nodes_would_not_load_is_refused(content: bytes) -> None:
+    with pytest.raises(InvalidInput) as caught:
+        applied(content)
+    assert caught.value.message == (
+        "the secret cert is the certificate of a host, but a certificate or the key in it is "
+        "missing or damaged"
+    )
+
+
+def test_a_key_that_is_too_short_for_nodes_is_refused() -> None:
+    command = ["openssl", "req", "-x509", "-nodes", "-newkey", "rsa:512", "-subj", f"/CN={HOST}"]
+    made = subprocess.run([*command, "-keyout", "-"], capture_output=True, check=True)
+    with pytest.raises(InvalidInput, match="but its key is shorter than OpenSSL allows"):
+        applied(made.stdout)
 
 
 def test_an_apply_looks_at_what_is_stored_too() -> None:

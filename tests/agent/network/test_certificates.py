@@ -86,7 +86,7 @@ def test_one_that_is_none_is_told_and_does_not_hold_up_the_others(tmp_path: Path
         assert bench.certificates.here == wanted(PAIR)
         assert bench.certificates.bad == {
             digest_of(SWAPPED): "its key does not belong to its certificate",
-            digest_of(b"nothing"): "it has no certificate or no readable key",
+            digest_of(b"nothing"): "a certificate or the key in it is missing or damaged",
         }
         bench.certificates.want(wanted(PAIR))
         assert bench.certificates.bad == {}
