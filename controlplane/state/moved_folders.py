@@ -5,11 +5,16 @@ a rollback, both must have their own again.
 """
 
 from dataclasses import replace
+from typing import Final
 
-from controlplane.state import bound_paths, colocation, homes, indexes, left_folders
+from controlplane.state import bound_paths, colocation, events, homes, indexes, left_folders
+from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Replica, State, Task
+from orb.data_folders import written_folders
 from orb.ids import AppKey, NodeName, ServiceKey
 from orb.lifecycle import ReleaseStatus
+
+LEFT: Final = "folder.left"
 
 
 def moved(state: State, replica: Replica, task: Task, node: NodeName) -> Replica:
@@ -23,6 +28,21 @@ def moved(state: State, replica: Replica, task: Task, node: NodeName) -> Replica
             return replace(replica, bound=node, returns_to=own)
         left_folders.take_over(state, replica.key, node)
     return replace(replica, bound=node, written_paths=(), returns_to=None)
+
+
+def tell(state: State, stamp: Stamp, replica: Replica, task: Task, node: NodeName) -> None:
+    """Store an event if the replica begins to run on the *node* without the files that it has
+    written. Only replicas of rules 3 have a node with copies."""
+    own, spec = (
+        replica.returns_to or bound_paths.node_with_copies(state, replica),
+        state.spec_of(task),
+    )
+    if own in {None, node} or state.services[replica.key.owner].spec.is_global:
+        return
+    paths = sorted(bound_paths.own_paths(state, replica, spec) & written_folders(spec))
+    if paths and _is_known_copy(state, replica, task, node):
+        what = f"{replica.key.name} runs on {node} without the files that it has written on {own}"
+        events.record(state, stamp, LEFT, f"{what} to {', '.join(paths)}", events.of_task(task))
 
 
 def on_empty_copy(state: State, replica: Replica, task: Task, node: NodeName) -> Replica:

@@ -39,7 +39,7 @@ def explained(state: State, task: Task, report: Report) -> Task:
     return changed(task, message=said[:MESSAGE_CHARACTERS_MAX])
 
 
-def note(state: State, task: Task, report: Report) -> None:
+def note(state: State, stamp: Stamp, task: Task, report: Report) -> None:
     """Record the nodes that have, and that lack, the paths that the task's container binds. One
     without room lacks them too, so that the replica starts elsewhere."""
     old = state.replicas.get(task.replica)
@@ -58,7 +58,7 @@ def note(state: State, task: Task, report: Report) -> None:
             found = (*earlier, *_pairs(state, task, task.node, {*report.found_paths}))
             replica = replace(replica, found_paths=found, missing_paths=report.missing_paths)
     elif task.state is TaskState.RUNNING and _binds(state, task):
-        replica = _running(state, replica, task)
+        replica = _running(state, stamp, replica, task)
     if replica != old:
         indexes.put_replica(state, replica)
     if is_detailed:
@@ -133,10 +133,11 @@ def _told_during_start(state: State, task: Task) -> set[str]:
     return told
 
 
-def _running(state: State, replica: Replica, task: Task) -> Replica:
+def _running(state: State, stamp: Stamp, replica: Replica, task: Task) -> Replica:
     """The replica once the task runs with its paths. What it has written must outlast its tasks:
     a later revision may only read."""
     if task.node is not None and replica.bound != task.node:
+        moved_folders.tell(state, stamp, replica, task, task.node)
         replica = moved_folders.moved(state, replica, task, task.node)
     if not replica.local_paths:
         return replica

@@ -73,7 +73,7 @@ def _store(state: State, stamp: Stamp, before: Task, after: Task, seen: Report) 
     indexes.put_task(state, after)
     is_to_blame = not seen.unseen
     replicas.note(state, stamp, before, after, is_to_blame=is_to_blame, is_attempt=not has_looked)
-    path_reports.note(state, after, seen)
+    path_reports.note(state, stamp, after, seen)
     path_reports.tell(state, stamp, before, after, seen)
 
 
