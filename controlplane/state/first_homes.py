@@ -79,24 +79,39 @@ def _record_own(state: State, copies: Iterable[_Copy]) -> None:
 
 def _copies(state: State, app: AppKey, reported: Mapping[str, set[NodeName]]) -> Iterator[_Copy]:
     """The newest comes last. A volume that only other nodes have *reported* is from before the
-    replica got its home, as when its service was removed and added again."""
+    replica got its home, as when its service was removed and added again. One that no node
+    has reported may never have been created: its release may have ended before a task had it."""
     names = state.services_of_app.get(app, ())
     services = (state.services[ServiceKey(*app, name)] for name in names)
     now = {volume_of(m) for one in services for m in one.spec.task.container.mounts}
     former = dict(_former_homes(state, app, reported))
     unclear = {volume for (_, volume), nodes in former.items() if len(nodes) > 1}
+    used = set(_used(state, app))
     for spec, mount in _declared(state, app):
         key, volume = ServiceKey(*app, spec.name), f"{app.environment}.{app.app}.{mount.source}"
         task = replace(spec.task, container=replace(spec.task.container, mounts=(mount,)))
         nodes = former.get((key, volume), ())
         there = {ReplicaKey(*key, 1): (one, volume in unclear) for one in nodes if len(nodes) == 1}
         is_replicated = key in state.services and not state.services[key].spec.is_global
+        is_unreported = volume not in reported and (spec.name, mount.source) in used
         for replica in state.replicas_in(key)[: spec.replicas] if is_replicated else ():
             node = None if replica.home is None else state.nodes.get(replica.home)
-            if node is not None and (volume in node.facts.volumes or volume not in reported):
+            if node is not None and (volume in node.facts.volumes or is_unreported):
                 there[replica.key] = (node.name, False)
         for one, (home, is_only_own) in there.items():
             yield _Copy(one, home, volume, task, volume_of(mount) not in now, is_only_own)
+
+
+def _used(state: State, app: AppKey) -> Iterator[tuple[str, str]]:
+    """Each service with the volumes that it has had in a finished release, or in a placed task."""
+    for release in state.releases[app].values():
+        for spec in release.spec.services if release.status is ReleaseStatus.DONE else ():
+            yield from ((spec.name, volume) for volume in spec.task.local_volumes)
+    for name in state.services_of_app.get(app, ()):
+        for replica in state.replicas_in(ServiceKey(*app, name)):
+            for task in state.tasks_in(replica.key):
+                if task.node is not None:
+                    yield from ((name, volume) for volume in state.spec_of(task).local_volumes)
 
 
 def _former_homes(
