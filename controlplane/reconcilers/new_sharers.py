@@ -14,7 +14,7 @@ from controlplane.scheduler.amounts import listed
 from controlplane.scheduler.data_nodes import counterparts, kept_sidecars
 from controlplane.state import bound_paths, colocation, last_uses
 from controlplane.state.former_revisions import is_outgoing
-from controlplane.state.homes import data_home
+from controlplane.state.homes import data_home, tracked_volumes
 from controlplane.state.tables import State
 from orb.ids import NodeName, ReplicaKey
 
@@ -103,6 +103,19 @@ def _required_nodes(survey: Survey, together: Sequence[Place]) -> set[NodeName]:
         tasks = (task for one in others for task in reversed(state.tasks_in(one)))
         placed = [task for task in tasks if task.node and (task.wanted or leaders)]
         beside = max(placed, key=lambda task: task.wanted).node if placed else None
-        nodes.add(data_home(state, key) or beside or survey.data_home(key))
+        home = data_home(state, key) or _home_of_sharer(state, key)
+        nodes.add(home or beside or survey.data_home(key))
         nodes.update(data_home(state, one) for one in kept_sidecars(state, key))
     return {node for node in nodes if node is not None}
+
+
+def _home_of_sharer(state: State, key: ReplicaKey) -> NodeName | None:
+    """The home that the replica gets with its next task: the first rules give it none with the
+    release. None if a volume is only on other nodes, because those rules keep a home whichever
+    volumes it is for."""
+    home = colocation.shared_home(state, key)
+    for volume in tracked_volumes(key.owner, state.services[key.owner].spec.task) if home else ():
+        nodes = [node.name for node in state.nodes.values() if volume in node.facts.volumes]
+        if nodes and home not in nodes:
+            return None
+    return home

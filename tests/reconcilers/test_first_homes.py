@@ -1,0 +1,81 @@
+"""Releases that give volumes to replicas whose homes are from the rules of the first release."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.own_commands import SetRules
+from controlplane.state.rules import FIRST_RELEASE
+from controlplane.state.tables import RULES, State
+from orb.lifecycle import ReleaseStatus
+from orb.spec import ServiceSpec, VolumeSpec
+from tests.factories import a_service_spec, a_volume
+from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.volume_histories import Disks, Version
+
+NFS = replace(
+    a_volume("nfs", "/nfs"),
+    volume=VolumeSpec(name="nfs", driver_opts={"type": "nfs", "o": "addr=nas", "device": ":/x"}),
+)
+
+
+def of_first_release() -> Disks:
+    return Disks(Real(nodes=3, state=State(rules=FIRST_RELEASE)))
+
+
+def with_nfs(name: str, volumes: str = "", replicas: int = 1) -> ServiceSpec:
+    mounts = (NFS, *(a_volume(one, f"/{one}") for one in volumes))
+    return a_service_spec(name, replicas=replicas, mounts=mounts)
+
+
+@pytest.mark.parametrize("upgrades", [False, True])
+def test_replicas_on_several_nodes_get_a_new_volume_of_a_service_with_a_home(
+    *, upgrades: bool
+) -> None:
+    disks = of_first_release()
+    disks.release(20, db=Version("y"), web=Version("", 2))
+    disks.release(0, db=Version("xy"), web=Version("x", 2))
+    if upgrades:
+        disks.cluster.do(SetRules(rules=RULES))
+    disks.cluster.run(60, step_ms=2_000)
+    assert disks.cluster.living() == [f"{one}@n1 r2 RUNNING" for one in ("db/1", "web/1", "web/2")]
+    assert disks.cluster.release() == (2, ReleaseStatus.DONE, "")
+
+
+def test_they_do_not_follow_it_away_from_the_data_of_that_volume() -> None:
+    disks, db = of_first_release(), Version("x", avoids="n1")
+    disks.release(20, api=Version("y"), db=db, web=Version("", 3))
+    disks.release(60, api=Version("xy"), db=db._replace(volumes="z"), web=Version("x", 3))
+    assert disks.empty_starts == []
+
+
+def test_a_volume_that_no_task_has_had_ties_no_replica_to_a_lost_node() -> None:
+    cluster = of_first_release().cluster
+    cluster.apply_app(with_nfs("web", replicas=2))
+    cluster.run(20)
+    cluster.apply_app(with_nfs("web", "x", 2))
+    cluster.apply_app(with_nfs("web", replicas=2))
+    cluster.do(SetRules(rules=RULES))
+    cluster.silent.append("n2")
+    cluster.run(60, step_ms=2_000)
+    cluster.apply_app(with_nfs("web", "x", 2))
+    cluster.run(60, step_ms=2_000)
+    assert cluster.living() == ["web/1@n1 r4 RUNNING", "web/2@n3 r4 RUNNING"]
+    assert cluster.release() == (4, ReleaseStatus.DONE, "")
+
+
+@pytest.mark.parametrize(("upgrades", "home"), [(False, "n1"), (True, "n2")])
+def test_only_the_first_rules_keep_the_home_of_a_remote_volume_for_a_shared_one(
+    home: str, *, upgrades: bool
+) -> None:
+    """Servers of the first release derive that home from the same log."""
+    cluster, db = of_first_release().cluster, Version("x", avoids="n1").spec("db")
+    cluster.apply_app(with_nfs("api"), db)
+    cluster.run(20)
+    if upgrades:
+        cluster.do(SetRules(rules=RULES))
+    cluster.apply_app(with_nfs("api", "x"), db)
+    cluster.run(40, step_ms=2_000)
+    api = "api/1@n2 r2 RUNNING" if upgrades else "api/1@n1 r1 RUNNING"
+    assert cluster.living() == [api, "db/1@n2 r1 RUNNING"]
+    assert [one.home for one in cluster.state.replicas.values()] == [home, "n2"]
