@@ -6,6 +6,7 @@ former ones without a record. Now such a release changes the home, and only reco
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
+from math import inf
 from typing import NamedTuple
 
 from controlplane.state import homes, indexes, last_uses
@@ -27,7 +28,7 @@ class _Copy(NamedTuple):
     spec: TaskSpec
     """A spec with only this volume."""
     is_former: bool
-    """Whether no service of the app has it now."""
+    """Whether no replica of the app with that number has it now."""
     is_only_own: bool
     """Whether its service was removed, like another one whose home may be any of several nodes
     with the volume. That one must not be sent to this copy."""
@@ -81,9 +82,7 @@ def _copies(state: State, app: AppKey, reported: Mapping[str, set[NodeName]]) ->
     """The newest comes last. A volume that only other nodes have *reported* is from before the
     replica got its home, as when its service was removed and added again. One that no node
     has reported may never have been created: its release may have ended before a task had it."""
-    names = state.services_of_app.get(app, ())
-    services = (state.services[ServiceKey(*app, name)] for name in names)
-    now = {volume_of(m) for one in services for m in one.spec.task.container.mounts}
+    users = _users(state, app)
     former = dict(_former_homes(state, app, reported))
     unclear = {volume for (_, volume), nodes in former.items() if len(nodes) > 1}
     used = set(_used(state, app))
@@ -99,7 +98,20 @@ def _copies(state: State, app: AppKey, reported: Mapping[str, set[NodeName]]) ->
             if node is not None and (volume in node.facts.volumes or is_unreported):
                 there[replica.key] = (node.name, False)
         for one, (home, is_only_own) in there.items():
-            yield _Copy(one, home, volume, task, volume_of(mount) not in now, is_only_own)
+            is_former = one.number > users.get(volume_of(mount), 0)
+            yield _Copy(one, home, volume, task, is_former, is_only_own)
+
+
+def _users(state: State, app: AppKey) -> dict[tuple[str, str], float]:
+    """The highest number of a replica that has each volume now; no limit for a global service."""
+    found: dict[tuple[str, str], float] = {}
+    for name in state.services_of_app.get(app, ()):
+        service = state.services[ServiceKey(*app, name)]
+        numbers = (one.key.number for one in state.replicas_in(service.key))
+        highest = inf if service.spec.is_global else max(1, service.spec.replicas, *numbers)
+        for volume in map(volume_of, service.spec.task.container.mounts):
+            found[volume] = max(highest, found.get(volume, 0))
+    return found
 
 
 def _used(state: State, app: AppKey) -> Iterator[tuple[str, str]]:

@@ -79,3 +79,13 @@ def test_only_the_first_rules_keep_the_home_of_a_remote_volume_for_a_shared_one(
     api = "api/1@n2 r2 RUNNING" if upgrades else "api/1@n1 r1 RUNNING"
     assert cluster.living() == [api, "db/1@n2 r1 RUNNING"]
     assert [one.home for one in cluster.state.replicas.values()] == [home, "n2"]
+
+
+def test_a_second_replica_returns_to_a_volume_that_only_a_single_one_has_kept() -> None:
+    disks, api = of_first_release(), Version("z")
+    disks.release(20, api=api)
+    disks.release(20, api=api, db=Version("z", 2))
+    disks.release(30, api=api, db=Version("y", 2))
+    disks.cluster.do(SetRules(rules=RULES))
+    disks.release(60, api=Version(""), db=Version("z", 2))
+    assert (disks.cluster.where("db/2"), disks.empty_starts) == (["n1"], [])
