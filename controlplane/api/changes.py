@@ -17,7 +17,11 @@ from controlplane.api.former_secrets import still_restored
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.look import Look
 from controlplane.api.majorities import risks_of_change, warnings_of
-from controlplane.api.one_time_work import check_no_work_stops, notes_on_repeated_work
+from controlplane.api.one_time_work import (
+    check_no_work_stops,
+    notes_on_repeated_work,
+    warnings_of_stopped_work,
+)
 from controlplane.api.outside_volumes import meets_outside_data, notes_on_outside_volumes
 from controlplane.api.reading import only_at_the_leader
 from controlplane.api.requests import (
@@ -223,8 +227,10 @@ class Changes:
             name=request.name,
             content=request.content,
         )
+        warnings: tuple[str, ...] = ()
         if request.spare_work:
             check_no_work_stops(look.state, command)
+            warnings = warnings_of_stopped_work(look.state, command)
         with telemetry.span("SetSecret", trace, author=author) as span:
             applied = await self._proposed(command, request, author, span.traceparent)
             changes, rolled = [*applied.details], applied.number
@@ -232,6 +238,7 @@ class Changes:
                 answer = self._proposer.propose(command, author=author, trace=span.traceparent)
                 more = done(await answer)
                 changes, rolled = [*changes, *more.details], more.number
+        changes += warnings
         if not applied.changed:
             changes = [*still_restored(look.state, environment, request.name)]
         return pb.SetSecretReply(changed=applied.changed, changes=changes)

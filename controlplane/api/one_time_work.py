@@ -1,6 +1,6 @@
 """Guards work that ends, such as a migration, against being stopped halfway and repeated."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from controlplane.api.nodes import listed
 from controlplane.reconcilers.replica_tasks import is_asked_for_health
@@ -16,19 +16,8 @@ from orb.spec import AppSpec, Condition, RestartCondition, ServiceSpec
 
 
 def check_no_work_stops(state: State, command: SetSecret) -> None:
-    """Raises Conflict if the new content would replace a task that is doing such work."""
-    digest = digest_of(command.content)
-    stored = state.secrets.get((command.environment, command.name))
-    if stored is None or stored.digest == digest:
-        return
-    working = [
-        f"{key.app}.{name}"
-        for key, app in sorted(state.apps.items())
-        if key.environment == command.environment
-        for name in _renewed_work(state.releases[key][app.release].spec, command.name, digest)
-        if _runs(state, ServiceKey(*key, name))
-    ]
-    if working:
+    """Raises Conflict if the new content would replace a task whose work is known to end."""
+    if working := _interrupted(state, command, _is_known_work):
         raise Conflict(
             f"{command.name} is not changed: that would stop {listed(working)} halfway, and start "
             "the work from the beginning",
@@ -36,17 +25,51 @@ def check_no_work_stops(state: State, command: SetSecret) -> None:
         )
 
 
-def _renewed_work(spec: AppSpec, secret: str, digest: str) -> Iterator[str]:
-    """The work that gets new tasks with this content, or because a dependency does."""
+def warnings_of_stopped_work(state: State, command: SetSecret) -> tuple[str, ...]:
+    """A warning if it replaces tasks that only look like such work. A refusal would never end for
+    a worker."""
+    names = _interrupted(state, command, _looks_like_work)
+    warning = (
+        f'warning: {listed(names)}: despite `restart: "no"`, the release stops a running task and '
+        "starts it again. Add `deploy.mode: replicated-job` to work that must not be interrupted"
+    )
+    return (warning,) if names else ()
+
+
+def _interrupted(
+    state: State, command: SetSecret, counts: Callable[[AppSpec, ServiceSpec], bool]
+) -> list[str]:
+    """The running services that the new content replaces, of those that *counts* selects."""
+    digest = digest_of(command.content)
+    stored = state.secrets.get((command.environment, command.name))
+    if stored is None or stored.digest == digest:
+        return []
+    specs = {
+        key: state.releases[key][app.release].spec
+        for key, app in state.apps.items()
+        if key.environment == command.environment
+    }
+    return [
+        f"{key.app}.{one.name}"
+        for key in sorted(specs)
+        for one in _renewed(specs[key], command.name, digest)
+        if counts(specs[key], one) and _runs(state, ServiceKey(*key, one.name))
+    ]
+
+
+def _renewed(spec: AppSpec, secret: str, digest: str) -> Iterator[ServiceSpec]:
+    """The services that get new tasks with this content, or because a dependency does."""
     after = externals.with_content(spec, secret, digest)
     if after is spec:
         return
     new, followers = diffs.by_name(after), release_tasks.with_dependents(spec, after, ())
-    awaited = _awaited(spec, Condition.COMPLETED)
     for one in spec.services:
-        is_renewed = one.name in followers or new[one.name].task != one.task
-        if is_renewed and (one.is_job or one.name in awaited or _looks_like_work(spec, one)):
-            yield one.name
+        if one.name in followers or new[one.name].task != one.task:
+            yield one
+
+
+def _is_known_work(app: AppSpec, spec: ServiceSpec) -> bool:
+    return spec.is_job or spec.name in _awaited(app, Condition.COMPLETED)
 
 
 def _runs(state: State, key: ServiceKey) -> bool:

@@ -3,21 +3,23 @@
 from dataclasses import replace
 from pathlib import Path
 
+import grpc
 import pytest
 
-from controlplane.api.one_time_work import check_no_work_stops
+from controlplane.api.one_time_work import check_no_work_stops, warnings_of_stopped_work
 from controlplane.state.commands import ApplyApp, SetSecret
 from orb.contents import FileKind
 from orb.errors import Conflict
 from orb.lifecycle import TaskState
 from orb.spec import Condition, Dependency, Mode, Port, ServiceSpec
+from orb.v1 import control_pb2 as pb
 from orb.work import Report
 from tests.api.test_data_at_zero import NAMED, db
-from tests.api.test_service import apply_request
+from tests.api.test_service import apply_request, told
 from tests.factories import a_grant, a_service_spec, an_app_spec, an_app_with_files, with_files
 from tests.reconcilers.settling import Toy
 from tests.reconcilers.test_one_time import ONCE
-from tests.serving import Serving, serve
+from tests.serving import Agent, Serving, serve, until
 
 OLD = SetSecret(environment="default", name="pass", content=b"old")
 NEW = replace(OLD, content=b"new")
@@ -47,12 +49,11 @@ def running(*services: ServiceSpec) -> Toy:
 @pytest.mark.parametrize(
     "services",
     [
-        (using(TASK),),
         (using(JOB),),
         (using(PLAIN), WAITING),
         (using(DATABASE), replace(JOB, depends_on=(Dependency(service="db", restart=True),))),
     ],
-    ids=["never restarted", "job", "awaited", "restarts with its dependency"],
+    ids=["job", "awaited", "restarts with its dependency"],
 )
 def test_a_new_secret_is_refused_until_the_work_has_ended(
     services: tuple[ServiceSpec, ...],
@@ -73,7 +74,46 @@ def test_a_new_secret_is_refused_until_the_work_has_ended(
 
 @pytest.mark.parametrize("user", [a_service_spec(), replace(SERVER, name="web"), DATABASE])
 def test_servers_get_it_also_while_other_work_runs(user: ServiceSpec) -> None:
-    check_no_work_stops(running(using(user), JOB).state, NEW)
+    state = running(using(user), JOB).state
+    check_no_work_stops(state, NEW)
+    assert warnings_of_stopped_work(state, NEW) == ()
+
+
+RELEASE = "shop: release 2"
+WARNING = (
+    'warning: shop.work: despite `restart: "no"`, the release stops a running task and starts it '
+    "again. Add `deploy.mode: replicated-job` to work that must not be interrupted"
+)
+
+
+@pytest.mark.parametrize(
+    ("spec", "spare_work", "answer"),
+    [
+        (JOB, True, ["Conflict"]),
+        (JOB, False, [RELEASE]),
+        (TASK, True, [RELEASE, WARNING]),
+        (TASK, False, [RELEASE]),
+    ],
+)
+def test_a_server_refuses_only_for_a_job_and_warns_of_what_may_be_a_worker(
+    tmp_path: Path, spec: ServiceSpec, answer: list[str], *, spare_work: bool
+) -> None:
+    async def story(served: Serving) -> list[str]:
+        agent, app = Agent(served), an_app_with_files(using(spec), external=("pass",))
+        await agent.connect()
+        await served.control().SetSecret(pb.SetSecretRequest(name="pass", content=b"old"))
+        await served.control().Apply(apply_request(app), timeout=10)
+        while not agent.desired:
+            await agent.assignments()
+        await agent.run_all()
+        await until(lambda: any(task.ready for task in served.state.tasks.values()))
+        request = pb.SetSecretRequest(name="pass", content=b"new", spare_work=spare_work)
+        try:
+            return list((await served.control().SetSecret(request, timeout=10)).changes)
+        except grpc.aio.AioRpcError as error:
+            return [told(error)[0]]
+
+    assert serve(tmp_path, story) == answer
 
 
 @pytest.mark.parametrize(
