@@ -306,10 +306,14 @@ def check_volumes(state: State, app: AppKey, spec: AppSpec) -> None:
     found = running or written_volumes.conflict_at_zero(state, app, spec)
     if found is None:
         return
+    name, kind = found.holder.app, "folder" if found.use.is_folder else "volume"
     if found.free_after:
-        name, number = found.holder.app, found.free_after
-        kind = "folder" if found.use.is_folder else "volume"
-        remedy = f"the {kind} is free once release {number} of {name} is done"
+        remedy = f"the {kind} is free once release {found.free_after} of {name} is done"
+    elif running is None:
+        remedy = (
+            f"use another {kind}. To take the data over, first apply that app without "
+            f"{found.holder.service}, or delete it if it has no other service: the {kind} stays"
+        )
     elif found.use.is_folder:
         remedy = (
             "two databases on one folder destroy it: use another path or a named volume, or "

@@ -66,8 +66,7 @@ def conflict(state: State, app: AppKey, spec: AppSpec) -> Conflict | None:
 def conflict_at_zero(state: State, app: AppKey, spec: AppSpec) -> Conflict | None:
     """The same, also with services that were scaled to 0, as for a repair: their data is still
     there, and they could not start again."""
-    found = _first(state, app, spec, _kept)
-    return None if found is None else found._replace(free_after=0)
+    return _first(state, app, spec, _kept)
 
 
 def _first(state: State, app: AppKey, spec: AppSpec, held: _Holdings) -> Conflict | None:
@@ -133,7 +132,8 @@ def _may_run(state: State, service: Service, revision: int) -> bool:
 
 
 def _free_after(state: State, service: Service, use: Use) -> int:
-    stays = use in _uses(service.spec, service.spec.task) and not is_outgoing(state, service.key)
+    is_declared = use in _declared(service.spec.name, service.spec.task)
+    stays = is_declared and not is_outgoing(state, service.key)
     return 0 if stays else state.apps[service.key.owner].release
 
 

@@ -242,6 +242,7 @@ VOLUMES: Final = (
     "refused if a known database has its files there, and a service of the same name in another",
     "app or environment has too, unless their `constraints` select different nodes. A service",
     "that is scaled to 0 keeps such a folder, or a volume with a `name`, if it has run with it.",
+    "To hand the data over to another app, remove the service from its own: the data stays.",
     "",
     "A task does not start with an empty volume where there was data before, also if another",
     "machine has taken the name of the node. It waits, and its message explains how to start it",

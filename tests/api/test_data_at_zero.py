@@ -64,6 +64,25 @@ def test_two_that_have_taken_turns_before_may_go_on() -> None:
     check_volumes(toy.state, SHOP, an_app_spec(db(NAMED)))
 
 
+@pytest.mark.parametrize(("mount", "kind"), [(NAMED, "volume"), (FILES, "folder")])
+def test_it_is_handed_over_while_the_rest_of_its_app_runs_on(mount: Mount, kind: str) -> None:
+    toy, web, remedies = after(db(mount)), a_service_spec(), []
+    for services in ((web, db(mount, replicas=0)), (web,)):
+        toy.apply_app(*services)
+        with pytest.raises(Conflict) as caught:
+            check_volumes(toy.state, STAGING, an_app_spec(db(mount)))
+        remedies.append(caught.value.remedy)
+        toy.run(60, step_ms=2_000)
+    check_volumes(toy.state, STAGING, an_app_spec(db(mount)))
+    assert remedies == [
+        (
+            f"use another {kind}. To take the data over, first apply that app without db, or "
+            f"delete it if it has no other service: the {kind} stays"
+        ),
+        f"the {kind} is free once release 3 of shop is done",
+    ]
+
+
 def test_it_is_free_once_the_service_no_longer_declares_it() -> None:
     toy = after(db(NAMED), db(replace(NAMED, read_only=True), replicas=0))
     check_volumes(toy.state, STAGING, an_app_spec(db(NAMED)))
