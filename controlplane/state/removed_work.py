@@ -3,12 +3,14 @@ may have been a task that empties a database or restores a dump."""
 
 from collections.abc import Iterator
 from dataclasses import replace
+from itertools import pairwise
 from typing import Final
 
 from controlplane.state import diffs, release_tasks
 from controlplane.state.tables import Release, Service, State
 from orb.combined_specs import limited, needed_by
 from orb.ids import ServiceKey
+from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec, RestartCondition, ServiceSpec
 
 STAYS_REMOVED_RULES: Final = 3
@@ -23,6 +25,18 @@ def remember(state: State, number: int, service: Service) -> None:
         kept = state.releases[service.key.owner]
         names = (*kept[number].removed_work, service.key.service)
         kept[number] = replace(kept[number], removed_work=names)
+
+
+def remember_earlier(state: State) -> None:
+    """Note the jobs that were removed under earlier rules. A release that is done shows that its
+    jobs have completed; whether other services have, nothing tells any more."""
+    for kept in state.releases.values():
+        done = sorted(number for number, one in kept.items() if one.status is ReleaseStatus.DONE)
+        for before, number in pairwise(done):
+            staying = diffs.by_name(kept[number].spec)
+            jobs = (one.name for one in kept[before].spec.services if one.is_job and one.replicas)
+            if names := tuple(name for name in jobs if name not in staying):
+                kept[number] = replace(kept[number], removed_work=names)
 
 
 def left_out(state: State, then: Release, spec: AppSpec) -> AppSpec:

@@ -16,6 +16,7 @@ from controlplane.state import (
     last_uses,
     path_reports,
     releases,
+    removed_work,
     times,
 )
 from controlplane.state.codec import NEWER
@@ -62,6 +63,8 @@ def _upgrade(state: State, stamp: Stamp, rules: int, words: frozenset[str] | Non
     learns_disks = state.rules < indexes.DISKS_RULES <= rules
     learns_data = state.rules == FIRST_RELEASE and rules >= last_uses.LAST_USES_RULES
     learns_folders = state.rules < path_reports.NOTES_EACH_PATH_RULES <= rules
+    if state.rules < removed_work.STAYS_REMOVED_RULES <= rules:
+        removed_work.remember_earlier(state)
     state.rules, state.words = rules, words
     for app in state.services_of_app if learns_disks else ():
         indexes.tie(state, app)

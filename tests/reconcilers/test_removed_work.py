@@ -7,6 +7,9 @@ import pytest
 from controlplane.api.look import Filter
 from controlplane.api.status import status
 from controlplane.state.commands import Applied, ApplyApp, RollBack, UndoRelease
+from controlplane.state.own_commands import SetRules
+from controlplane.state.rules import FIRST_RELEASE
+from controlplane.state.tables import RULES
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Condition, Dependency, Mode, Port, ServiceSpec
@@ -82,6 +85,24 @@ def test_the_failed_release_and_status_name_what_a_rollback_leaves_out() -> None
         f"web/1 died{note}",
         (f"shop: release 3 returned to release 1 because release 2 failed{note}",),
     )
+
+
+@pytest.mark.parametrize(
+    ("seed", "returning"),
+    [(JOB, {"web"}), (replace(JOB, replicas=0), {"web", "seed"}), (SEED, {"web", "seed"})],
+    ids=["a job", "a job that has not run", "a service that may have been running"],
+)
+def test_a_job_that_was_removed_before_the_upgrade_is_left_out_too(
+    seed: ServiceSpec, returning: set[str]
+) -> None:
+    toy = a_toy()
+    toy.state.rules = FIRST_RELEASE
+    for services in ((seed, WEB), (a_service_spec(replicas=1, image="app:v2"),)):
+        toy.apply_app(*services)
+        toy.run(60)
+    toy.do(SetRules(rules=RULES))
+    do(toy.state, UndoRelease(app=SHOP))
+    assert images(toy) == dict.fromkeys(returning, "app:v1")
 
 
 def test_a_service_that_still_ran_returns() -> None:
