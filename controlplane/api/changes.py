@@ -1,6 +1,5 @@
 """Handles changes: converts each request to a command for the log."""
 
-import asyncio
 from dataclasses import replace
 from typing import Final, Protocol
 
@@ -22,7 +21,7 @@ from controlplane.api.one_time_work import (
     notes_on_repeated_work,
     warnings_of_stopped_work,
 )
-from controlplane.api.outside_volumes import meets_outside_data, notes_on_outside_volumes
+from controlplane.api.outside_volumes import meets_outside_data, notes_after_release
 from controlplane.api.reading import only_at_the_leader
 from controlplane.api.requests import (
     app_named,
@@ -35,7 +34,7 @@ from controlplane.api.requests import (
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import done
 from controlplane.raft.log import Log
-from controlplane.rehearse.play import fork, play
+from controlplane.rehearse.play import fork
 from controlplane.state.commands import (
     Answer,
     Applied,
@@ -157,8 +156,7 @@ class Changes:
             command = replace(command, origin=request.origin)
         reply = await self._released(state, app, command, request, author, trace)
         if before is not None:  # only now: the checks above must not grow old
-            course = await asyncio.to_thread(play, before, command, app, look.now)
-            notes += notes_on_outside_volumes(course, command.spec)
+            notes += await notes_after_release(before, command, app, look.now)
         reply.changes.extend(notes)
         return reply
 

@@ -4,23 +4,48 @@ Other volumes, sharers and sidecars also decide where a replica starts, so a reh
 it gets that data.
 """
 
+import asyncio
+import threading
 from collections.abc import Iterator, Sequence
+from typing import Final
 
+from controlplane.api.look import log
 from controlplane.api.nodes import listed, natural
-from controlplane.rehearse.play import Course
+from controlplane.rehearse.play import Course, play
 from controlplane.state import releases
+from controlplane.state.commands import Applied, ApplyApp
 from controlplane.state.other_apps import nodes_by_outside_volume
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State
-from orb.ids import AppKey, NodeName, ReplicaKey
+from orb.ids import AppKey, Millis, NodeName, ReplicaKey
 from orb.spec import AppSpec, Mount, MountKind, ServiceSpec
 
+REHEARSAL_S: Final = 1.5
+"""How long `apply` waits for its rehearsal; then it warns without one. Clients wait for 5 s."""
 _Use = tuple[ServiceSpec, Mount]
 
 
 def meets_outside_data(state: State, app: AppKey, spec: AppSpec) -> bool:
     """Whether there may be a warning, for which the change must be rehearsed."""
     return any(_with_data(state, app, spec))
+
+
+async def notes_after_release(
+    before: State, command: ApplyApp, app: AppKey, now: Millis
+) -> tuple[str, ...]:
+    """The warnings for a release that is accepted, so its answer must neither fail nor be late."""
+    course = Course(app=app, before=before, after=before, answer=Applied(number=0), is_cut=True)
+    late = threading.Event()
+    try:
+        async with asyncio.timeout(REHEARSAL_S):
+            course = await asyncio.to_thread(play, before, command, app, now, late.is_set)
+    except TimeoutError:
+        log.info("the rehearsal of a release took too long", app=app.app)
+    except Exception as error:  # noqa: BLE001 - the release is made in any case
+        log.failure("the rehearsal of a release failed", error, app=app.app)
+    finally:
+        late.set()
+    return notes_on_outside_volumes(course, command.spec)
 
 
 def notes_on_outside_volumes(course: Course, spec: AppSpec) -> tuple[str, ...]:
@@ -90,6 +115,8 @@ def _warning(course: Course, use: _Use, name: str, nodes: Sequence[NodeName]) ->
     if len(suitable) > 1:
         which = "one" if service.replicas == 1 else "the right ones"
         return f"and {service.name} may start on any node: name {which} in `placement`"
+    if course.is_cut and home not in nodes:
+        return f"but it is not known whether {service.name} starts there: see `orbctl get replicas`"
     if home is None or home in nodes:
         return ""
     return (

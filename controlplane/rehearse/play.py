@@ -78,13 +78,15 @@ class Course:
     """The largest number of tasks of the app at one time; *held_max* has their reservations."""
     held_max: Resources = field(default_factory=Resources)
     is_cut: bool = False
-    """Whether the simulation took too many passes."""
+    """Whether the simulation took too many passes, or too long."""
     is_coarse: bool = False
     """Whether more replicas at a time were replaced than in the real rollout."""
 
 
-def play(state: State, command: Single, app: AppKey, now: Millis) -> Course:
-    """Simulate a change of *app*. *state* is not changed."""
+def play(
+    state: State, command: Single, app: AppKey, now: Millis, is_late: Callable[[], bool] = bool
+) -> Course:
+    """Simulate a change of *app*, but not further once it *is_late*. *state* is not changed."""
     copy = fork(state)
     answer = _apply(copy, command, now)
     course = Course(app=app, before=state, after=copy, answer=answer)
@@ -98,6 +100,8 @@ def play(state: State, command: Single, app: AppKey, now: Millis) -> Course:
     served = [key for key in _replicas(state, app) if _is_served(state, key)]
     scheduler, idle, leap, passes, did = Scheduler(), 0, LEAP_MS, 0, True
     while passes < PASSES_MAX and idle < IDLE_MS_MAX and (did or not _is_over(course)):
+        if is_late():
+            return replace(course, is_cut=True)
         passes += 1
         did, course.pending = _pass(copy, scheduler, now, lambda: _watch(course, served))
         did |= _promote(course, now)

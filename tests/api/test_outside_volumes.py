@@ -4,13 +4,20 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api import outside_volumes
+from controlplane.api.changes import Changes
 from controlplane.api.outside_volumes import meets_outside_data, notes_on_outside_volumes
 from controlplane.api.renamed_volumes import with_known_keys
 from controlplane.rehearse.play import play
 from controlplane.state.commands import ApplyApp, RegisterNode, RemoveNode
+from orb.clock import SystemClock
 from orb.ids import AppKey, NodeName
 from orb.lifecycle import Availability
 from orb.spec import Mode, Mount, MountKind, Placement, ServiceSpec, VolumeSpec
+from orb.v1 import control_pb2 as pb
+from orb.v1 import types_pb2
+from orb.wire import to_message
+from tests.api.test_majorities import Server, warnings
 from tests.factories import a_service_spec, a_task_spec, an_app_spec
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_left_folders import down
@@ -170,3 +177,27 @@ def test_a_return_to_its_own_data_is_not_warned_of(volume: VolumeSpec) -> None:
     apply(toy, volume, replicas=2)
     down(left_on(toy, "n1", "n2"))
     assert apply(toy, volume, replicas=2) == ()
+
+
+@pytest.mark.parametrize("trouble", ["", "REHEARSAL_S", "play"])
+async def test_apply_answers_although_its_rehearsal_is_slow_or_fails(
+    trouble: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(outside_volumes, "REHEARSAL_S", 60)
+    if trouble:
+        monkeypatch.setattr(outside_volumes, trouble, 0)
+    server = Server(left_on(Real(), "n3"))
+    spec = replace(an_app_spec(using("db", NAMED)), volumes=(NAMED,))
+    request = pb.ApplyRequest(spec=to_message(spec, types_pb2.AppSpec))
+    reply = await Changes(server, server, SystemClock()).apply(request, "ann", "")
+    unknown = (
+        "warning: the volume shop_data has data on n3, but it is not known whether db starts "
+        "there: see `orbctl get replicas`"
+    )
+    assert (reply.release, warnings(reply.changes)) == (1, [unknown] if trouble else [])
+
+
+def test_a_late_rehearsal_ends() -> None:
+    toy, command = Real(), ApplyApp(environment="default", spec=an_app_spec(using("db")))
+    course = play(toy.state, command, AppKey("default", "shop"), toy.now, lambda: True)
+    assert (course.is_cut, course.after.tasks) == (True, {})
