@@ -56,7 +56,7 @@ def status(look: Look, wanted: Filter) -> StatusView:
         servers=_servers(look),
         nodes=_node_counts(look),
         services=_service_counts(views),
-        problems=_bounded(list(_problems(look, views)), "problems"),
+        problems=_bounded(list(_problems(look, views, wanted)), "problems"),
         brake_since=look.state.brake_since,
         reserved=amounts(sum(reserved, Resources())),
         resources=amounts(sum((node.facts.capacity for node in alive), Resources())),
@@ -111,7 +111,7 @@ def _service_counts(views: tuple[ServiceView, ...]) -> dict[str, int]:
     }
 
 
-def _problems(look: Look, views: tuple[ServiceView, ...]) -> Iterator[str]:
+def _problems(look: Look, views: tuple[ServiceView, ...], wanted: Filter) -> Iterator[str]:
     """The problems, worst first. If one check fails, the others still report."""
     survey = look.survey
     looks: tuple[Callable[[], Iterator[str]], ...] = (
@@ -128,7 +128,7 @@ def _problems(look: Look, views: tuple[ServiceView, ...]) -> Iterator[str]:
         lambda: registries.problems(look.state, look.refusals),
         lambda: capacity.problems(look),
         *(partial(_of_service, look, survey, view) for view in views),
-        lambda: left_files.problems(look),
+        lambda: left_files.problems(look, wanted),
         lambda: _of_majorities(look, views),
         lambda: _of_drains(look),
         lambda: certificates.problems(look),

@@ -12,7 +12,8 @@ from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Replica, State, Task
 from orb.data_folders import written_folders
 from orb.ids import AppKey, NodeName, ServiceKey
-from orb.lifecycle import ReleaseStatus
+from orb.lifecycle import ReleaseStatus, TaskState
+from orb.work import Report
 
 LEFT: Final = "folder.left"
 
@@ -30,19 +31,33 @@ def moved(state: State, replica: Replica, task: Task, node: NodeName) -> Replica
     return replace(replica, bound=node, written_paths=(), returns_to=None)
 
 
-def tell(state: State, stamp: Stamp, replica: Replica, task: Task, node: NodeName) -> None:
-    """Store an event if the replica begins to run on the *node* without the files that it has
-    written. Only replicas of rules 3 have a node with copies."""
-    own, spec = (
-        replica.returns_to or bound_paths.node_with_copies(state, replica),
-        state.spec_of(task),
-    )
-    if own in {None, node} or state.services[replica.key.owner].spec.is_global:
+def without_stand_in(state: State, replica: Replica, ended: Task) -> Replica:
+    """The replica with its own copy again, if the task that has *ended* only stood in for one that
+    still runs there."""
+    if replica.local_paths and ended.node == replica.bound:
+        staying = [one for one in state.tasks_in(replica.key) if one.wanted and not one.ended]
+        for one in staying if len(staying) == 1 else ():
+            is_peer = one.state is TaskState.RUNNING and one.revision == ended.revision
+            if is_peer and one.node not in {None, ended.node}:
+                returns_to = None if replica.returns_to == one.node else replica.returns_to
+                return replace(replica, bound=one.node, returns_to=returns_to)
+    return replica
+
+
+def tell(state: State, stamp: Stamp, replica: Replica, task: Task, report: Report) -> None:
+    """Store an event if the task begins to run without the files that its replica has written. That
+    is only certain on an empty folder. Only replicas of rules 3 have a node with copies."""
+    own = replica.returns_to or bound_paths.node_with_copies(state, replica)
+    node, spec = task.node, state.spec_of(task)
+    if not own or not node or own == node or state.services[replica.key.owner].spec.is_global:
         return
     paths = sorted(bound_paths.own_paths(state, replica, spec) & written_folders(spec))
     if paths and _is_known_copy(state, replica, task, node):
         what = f"{replica.key.name} runs on {node} without the files that it has written on {own}"
-        events.record(state, stamp, LEFT, f"{what} to {', '.join(paths)}", events.of_task(task))
+        is_empty = report.starts_empty or {*paths} <= {*report.made_paths}
+        doubt = "" if is_empty else ", unless a file server or a copy provides them"
+        about = replace(events.of_task(task), nodes=(own, node))
+        events.record(state, stamp, LEFT, f"{what} to {', '.join(paths)}{doubt}", about)
 
 
 def on_empty_copy(state: State, replica: Replica, task: Task, node: NodeName) -> Replica:

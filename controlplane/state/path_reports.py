@@ -45,9 +45,8 @@ def note(state: State, stamp: Stamp, task: Task, report: Report) -> None:
     old = state.replicas.get(task.replica)
     if old is None or task.node is None:
         return
-    replica, is_detailed = old, state.rules >= NOTES_EACH_PATH_RULES
-    if is_detailed:
-        replica = _with_made(state, replica, task, task.node, report)
+    is_detailed = state.rules >= NOTES_EACH_PATH_RULES
+    replica = _with_made(state, old, task, task.node, report) if is_detailed else old
     if report.path_missing and task.ended:
         others = tuple(name for name in replica.lacks if name != task.node)
         lacks = (*others, task.node)[-LACKING_NODES_MAX:]
@@ -58,7 +57,9 @@ def note(state: State, stamp: Stamp, task: Task, report: Report) -> None:
             found = (*earlier, *_pairs(state, task, task.node, {*report.found_paths}))
             replica = replace(replica, found_paths=found, missing_paths=report.missing_paths)
     elif task.state is TaskState.RUNNING and _binds(state, task):
-        replica = _running(state, stamp, replica, task)
+        replica = _running(state, stamp, replica, task, report)
+    elif task.ended:
+        replica = moved_folders.without_stand_in(state, replica, task)
     if replica != old:
         indexes.put_replica(state, replica)
     if is_detailed:
@@ -133,11 +134,11 @@ def _told_during_start(state: State, task: Task) -> set[str]:
     return told
 
 
-def _running(state: State, stamp: Stamp, replica: Replica, task: Task) -> Replica:
+def _running(state: State, stamp: Stamp, replica: Replica, task: Task, report: Report) -> Replica:
     """The replica once the task runs with its paths. What it has written must outlast its tasks:
     a later revision may only read."""
     if task.node is not None and replica.bound != task.node:
-        moved_folders.tell(state, stamp, replica, task, task.node)
+        moved_folders.tell(state, stamp, replica, task, report)
         replica = moved_folders.moved(state, replica, task, task.node)
     if not replica.local_paths:
         return replica

@@ -9,6 +9,7 @@ from controlplane.api.look import Filter
 from controlplane.api.status import status
 from orb.ids import Millis
 from orb.lifecycle import Availability
+from orb.spec import UpdateConfig
 from tests.api.looks import a_look
 from tests.reconcilers.test_database_folders import FILES, db, prepared
 from tests.reconcilers.test_joiners import Real
@@ -18,7 +19,7 @@ from tests.reconcilers.test_several_folders import release
 BLOG = db(1, "blog:1", replace(FILES, source="/srv/blog", target="/var/www"))
 LEFT = (
     "shop.db: db/1 runs on n2 without the files that it has written on n1 to /srv/blog; if it "
-    "needs them, copy them or name their node in `placement`"
+    "misses them, merge them with its new files, or name their node in `placement`"
 )
 
 
@@ -61,3 +62,48 @@ def test_a_folder_on_a_file_server_is_not_left() -> None:
     release(toy, BLOG)
     leave_n1(toy, "silent")
     assert told(toy) == []
+
+
+def test_a_second_move_still_names_the_first_node() -> None:
+    toy, _ = prepared()
+    release(toy, BLOG)
+    for node in ("n1", "n2"):
+        toy.set_availability(node, Availability.DRAINING)
+        toy.run(60, step_ms=1_000)
+    assert [line.partition("; if")[0] for line in told(toy)] == [
+        (
+            "shop.db: db/1 runs on n3 without the files that it has written on n2 to /srv/blog; "
+            "it has left older files on n1"
+        )
+    ]
+    look = replace(a_look(toy.state), now=toy.now)
+    assert status(look, Filter(environment="prod")).problems == ()
+
+
+def test_beside_another_replica_it_is_not_certain_and_placement_is_no_remedy() -> None:
+    toy, _ = prepared(is_shared=True)
+    release(toy, BLOG)
+    release(toy, replace(BLOG, replicas=3))
+    leave_n1(toy, "drained")
+    assert told(toy) == [
+        (
+            "shop.db: db/1 runs on n2 without the files that it has written on n1 to /srv/blog, "
+            "unless a file server or a copy provides them; if it misses them, compare before you "
+            "copy: another replica may use the same folder"
+        )
+    ]
+
+
+def test_a_stand_in_that_has_stopped_leaves_the_replica_its_own_copy() -> None:
+    toy, _ = prepared()
+    release(toy, BLOG)
+    three = replace(BLOG, replicas=3, update=UpdateConfig())
+    release(toy, three)
+    toy.silent.append("n1")
+    toy.run(8, step_ms=1_000)
+    assert sorted(toy.where("db/1")) == ["n1", "n2"]
+    toy.silent.clear()
+    toy.run(60, step_ms=1_000)
+    assert told(toy) == []
+    release(toy, replace(three, task=db(3, "blog:2", BLOG.task.container.mounts[0]).task))
+    assert toy.where("db/1") == ["n1"]
