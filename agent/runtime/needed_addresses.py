@@ -1,4 +1,4 @@
-"""Refuses a subnet that would cut the node off. An engine does not check those of a manifest.
+"""Refuses a network that would cut the node off. An engine does not check those of a manifest.
 
 A bridge takes its gateway address, and all others of its subnet without a narrower route. A node
 that loses the servers cannot be told to remove it, and the replacement cuts off the next node.
@@ -7,91 +7,155 @@ that loses the servers cannot be told to remove it, and the replacement cuts off
 import contextlib
 import socket
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from ipaddress import IPv4Address, IPv4Network, ip_network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.connections import is_here
 from agent.runtime.lookups import Lookups
 from agent.runtime.zones import BRIDGE_NAME
 from orb.container import IpamPool, NetworkSpec
 
+_NO_ADDRESS: Final = "com.docker.network.bridge.inhibit_ipv4"
+
+_Address = IPv4Address | IPv6Address
+_Needed = Mapping[_Address, str]
+"""Addresses, and whose they are."""
+
 
 class _Route(NamedTuple):
     interface: str
-    network: IPv4Network
-    router: IPv4Address
+    network: IPv4Network | IPv6Network
+    router: _Address
+
+
+_Find = Callable[[NetworkSpec, Sequence[IpamPool], _Needed, Sequence[_Route]], str]
+"""Says what a network would take, with the remedy; empty: nothing."""
 
 
 class NeededAddresses:
-    """The IPv4 addresses of the node, of its servers and of its default routers."""
+    """The addresses of the node, of its servers and of its default routers."""
 
     def __init__(
-        self, node: str = "", servers: Sequence[str] = (), routes: Path = Path("/proc/net/route")
+        self, node: str = "", servers: Sequence[str] = (), tables: Path = Path("/proc/net")
     ) -> None:
         """*node* and *servers* are addresses or names. Without *node*, nothing is refused."""
         self._hosts = {**dict.fromkeys(servers, "a server"), node: "this node"} if node else {}
-        self._routes = routes
-        self._lookups = Lookups[Sequence[IPv4Address]]()
+        self._tables = tables
+        self._lookups = Lookups[Sequence[_Address]]()
 
-    async def check(self, spec: NetworkSpec) -> None:
-        """Raises RuntimeFailure if a new network would take one of them."""
-        pools = [pool for pool in spec.ipam.pools if pool.subnet and ":" not in pool.subnet]
-        if not (pools and self._hosts):
+    async def check(self, spec: NetworkSpec, pools: Sequence[IpamPool]) -> None:
+        """Raises RuntimeFailure if a new network with these *pools* would take one of them."""
+        pools, options = [pool for pool in pools if pool.subnet], spec.driver_opts
+        if spec.driver in {"", "bridge"} and (pools or BRIDGE_NAME in options):
+            find: _Find = _taken_by_bridge
+        elif spec.driver == "macvlan" and options.get("macvlan_mode") == "passthru":
+            find = _taken_with_parent
+        else:
             return
-        routes = [*_routes_in(self._routes)]
-        if not _adds_route(spec, routes):
-            return
-        needed = await self._needed(routes)
-        for pool in pools:
-            for address, whose in needed.items():
-                if _takes(pool, address, routes):
-                    raise RuntimeFailure(
-                        f"the network {spec.name} needs {pool.subnet}, which contains {address}, "
-                        f"the address of {whose}: the node would be cut off; use another subnet"
-                    )
+        routes = [*_routes_in(self._tables), *_ipv6_routes_in(self._tables)]
+        if self._hosts and (why := find(spec, pools, await self._needed(routes), routes)):
+            raise RuntimeFailure(f"the network {spec.name} {why}")
 
-    async def _needed(self, routes: Sequence[_Route]) -> Mapping[IPv4Address, str]:
-        found = {one.router: "its router" for one in routes if not one.network.prefixlen}
+    async def _needed(self, routes: Sequence[_Route]) -> _Needed:
+        found: dict[_Address, str] = {}
         for host, whose in self._hosts.items():
             with contextlib.suppress(OSError, UnicodeError):  # also TimeoutError
                 addresses = await self._lookups.result(host, partial(_addresses_of, host))
                 found |= dict.fromkeys(addresses, whose)
-        return found
+        # Networks often get a part of their machine's IPv6 prefix, which IPv4 nodes do not need.
+        versions = {4, *(address.version for address in found)}
+        routers = (one.router for one in routes if not one.network.prefixlen)
+        used = (one for one in routers if one.version in versions and not one.is_unspecified)
+        return dict.fromkeys(used, "its router") | found
 
 
-def _adds_route(spec: NetworkSpec, routes: Sequence[_Route]) -> bool:
-    """A network may also use a bridge that the machine has, or one without an address."""
-    is_there = spec.driver_opts.get(BRIDGE_NAME) in {one.interface for one in routes}
-    inhibits = spec.driver_opts.get("com.docker.network.bridge.inhibit_ipv4", "").lower()
-    return spec.driver in {"", "bridge"} and not is_there and inhibits not in {"1", "t", "true"}
+def _taken_by_bridge(
+    spec: NetworkSpec, pools: Sequence[IpamPool], needed: _Needed, routes: Sequence[_Route]
+) -> str:
+    bridge = spec.driver_opts.get(BRIDGE_NAME, "")
+    has_ipv4 = spec.driver_opts.get(_NO_ADDRESS, "").lower() not in {"1", "t", "true"}
+    ipv4 = [pool for pool in pools if ":" not in pool.subnet]
+    if _leads_to(bridge, needed, routes):
+        if not has_ipv4 or any(_is_address_of(bridge, pool, routes) for pool in ipv4):
+            return ""
+        return (
+            f"would replace the address of {bridge}: the node would be cut off; use another "
+            f"bridge, or add `{_NO_ADDRESS}: 'true'` to `driver_opts`"
+        )
+    ipv6 = [pool for pool in pools if ":" in pool.subnet and spec.enable_ipv6]
+    for pool in (*ipv4, *ipv6) if has_ipv4 else ipv6:
+        for address, whose in needed.items():
+            if _takes(pool, address, routes):
+                return (
+                    f"needs {pool.subnet}, which contains {address}, the address of {whose}: the "
+                    "node would be cut off; use another subnet"
+                )
+    return ""
 
 
-def _takes(pool: IpamPool, address: IPv4Address, routes: Sequence[_Route]) -> bool:
-    subnet = IPv4Network(pool.subnet, strict=False)
+def _taken_with_parent(
+    spec: NetworkSpec, _pools: Sequence[IpamPool], needed: _Needed, routes: Sequence[_Route]
+) -> str:
+    parent = spec.driver_opts.get("parent", "")
+    why = f"would take all packets of {parent}: the node would be cut off"
+    is_needed = _leads_to(parent, needed, routes)
+    return f"{why}; use another `parent` or `macvlan_mode`" if is_needed else ""
+
+
+def _leads_to(interface: str, needed: _Needed, routes: Sequence[_Route]) -> bool:
+    """Whether the machine reaches a needed address through the interface."""
+    ways = ([one for one in routes if address in one.network] for address in needed)
+    best = (max(way, key=lambda one: one.network.prefixlen) for way in ways if way)
+    return any(one.interface == interface for one in best)
+
+
+def _is_address_of(bridge: str, pool: IpamPool, routes: Sequence[_Route]) -> bool:
+    """Whether the bridge has the gateway, with its prefix. If not, it loses its own for good."""
+    there = {one.network for one in routes if one.interface == bridge}
+    return ip_network(pool.subnet, strict=False) in there and is_here(str(_gateway(pool)))
+
+
+def _takes(pool: IpamPool, address: _Address, routes: Sequence[_Route]) -> bool:
+    subnet = ip_network(pool.subnet, strict=False)
     if address not in subnet:
         return False
-    first = ip_network(pool.ip_range or subnet, strict=False).network_address
-    gateway = pool.gateway or str(first + (first == subnet.network_address))
-    return str(address) == gateway or not any(
+    return address == _gateway(pool) or not any(
         address in one.network and one.network.prefixlen > subnet.prefixlen for one in routes
     )
 
 
-def _addresses_of(host: str) -> Sequence[IPv4Address]:
-    found = socket.getaddrinfo(host, None, socket.AF_INET, socket.SOCK_STREAM)
-    return [IPv4Address(one[4][0]) for one in found]
+def _gateway(pool: IpamPool) -> _Address:
+    start = ip_network(pool.subnet, strict=False).network_address
+    first = ip_network(pool.ip_range or pool.subnet, strict=False).network_address
+    return ip_address(pool.gateway) if pool.gateway else first + (first == start)
 
 
-def _routes_in(path: Path) -> Iterator[_Route]:
+def _addresses_of(host: str) -> Sequence[_Address]:
+    """Those of IPv4. Without any, those of IPv6 that belong to other machines."""
+    found = [str(one[4][0]) for one in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
+    ipv4 = [one for one in found if ":" not in one]
+    return [ip_address(one) for one in ipv4 or (one for one in found if not is_here(one))]
+
+
+def _routes_in(tables: Path) -> Iterator[_Route]:
     """The kernel's main table, whose addresses are in the byte order of the machine."""
     with contextlib.suppress(OSError, ValueError):
-        for line in path.read_text(errors="replace").splitlines()[1:]:
+        for line in (tables / "route").read_text(errors="replace").splitlines()[1:]:
             interface, start, router, _, _, _, _, mask, *_ = line.split()
             network = IPv4Network(f"{_address(start)}/{_address(mask)}", strict=False)
             yield _Route(interface, network, _address(router))
+
+
+def _ipv6_routes_in(tables: Path) -> Iterator[_Route]:
+    with contextlib.suppress(OSError, ValueError):
+        for line in (tables / "ipv6_route").read_text(errors="replace").splitlines():
+            start, prefix, _, _, router, *_, interface = line.split()
+            network = IPv6Network((int(start, 16), int(prefix, 16)), strict=False)
+            yield _Route(interface, network, IPv6Address(int(router, 16)))
 
 
 def _address(digits: str) -> IPv4Address:

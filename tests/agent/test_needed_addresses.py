@@ -1,9 +1,10 @@
-"""Subnets of manifests that would cut a node off."""
+"""Networks of manifests that would cut a node off."""
 
 import asyncio
 import sys
+from collections.abc import Sequence
 from dataclasses import replace
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address
 from pathlib import Path
 
 import pytest
@@ -12,11 +13,20 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import Owner
 from agent.runtime.containers.networks import Networks
 from agent.runtime.needed_addresses import NeededAddresses
+from agent.runtime.zones import BRIDGE_NAME
 from orb.container import Ipam, IpamPool, NetworkSpec
 from tests.agent.test_docker_networks import Refusing, with_subnets
 
-ROUTES = (("eth0", "0.0.0.0/0", "10.5.0.1"), ("br0", "10.5.0.0/24", "0.0.0.0"))  # noqa: S104 - no router
+ROUTES = (
+    ("eth0", "0.0.0.0/0", "10.5.0.1"),
+    ("br0", "10.5.0.0/24", "0.0.0.0"),  # noqa: S104 - no router
+    ("br1", "10.7.0.0/24", "0.0.0.0"),  # noqa: S104 - no router
+)
+IPV6_ROUTES = (("br0", "2001:db8::", 64, "::"), ("br0", "::", 0, "2001:db8::1"))
+OWN = ("10.5.0.200", "2001:db8::200")
+SERVERS = ("10.5.0.11", "172.20.2.11")
 LAN = with_subnets("10.5.0.0/24")
+NO_ADDRESS = "com.docker.network.bridge.inhibit_ipv4"
 ASKS_THE_ENGINE = "no"
 
 
@@ -24,18 +34,40 @@ def digits(address: IPv4Address) -> str:
     return f"{int.from_bytes(address.packed, sys.byteorder):08X}"
 
 
-def answer_to(spec: NetworkSpec, folder: Path) -> str:
+@pytest.fixture(autouse=True)
+def _own_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("agent.runtime.needed_addresses.is_here", OWN.__contains__)
+
+
+def on_bridge(name: str, *pools: IpamPool) -> NetworkSpec:
+    return replace(LAN, ipam=Ipam(pools=pools), driver_opts={BRIDGE_NAME: name})
+
+
+def passthru(parent: str) -> NetworkSpec:
+    options = {"parent": parent, "macvlan_mode": "passthru"}
+    return replace(LAN, driver="macvlan", driver_opts=options)
+
+
+def answer_to(
+    spec: NetworkSpec, folder: Path, servers: Sequence[str] = SERVERS, reserved: Sequence[str] = ()
+) -> str:
     lines = ["Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT"]
     for interface, text, router in ROUTES:
         start, mask = IPv4Network(text).network_address, IPv4Network(text).netmask
         way = f"{digits(start)} {digits(IPv4Address(router))}"
         lines.append(f"{interface} {way} 0001 0 0 100 {digits(mask)} 0 0 0")
     (folder / "route").write_text("\n".join(lines))
+    (folder / "ipv6_route").write_text(
+        "".join(
+            f"{int(IPv6Address(first)):032x} {prefix:02x} {0:032x} 00 "
+            f"{int(IPv6Address(router)):032x} 00000100 00000001 00000000 00000001     {interface}\n"
+            for interface, first, prefix, router in IPV6_ROUTES
+        )
+    )
     networks = Networks(Refusing(), Owner("cluster", "n1"))
-    servers = ("10.5.0.11", "172.20.2.11", "2001:db8::1")
-    networks.needed = NeededAddresses("10.5.0.200", servers, folder / "route")
+    networks.needed = NeededAddresses("10.5.0.200", servers, folder)
     with pytest.raises(RuntimeFailure) as caught:
-        asyncio.run(networks.have("default", "shop", spec))
+        asyncio.run(networks._get_or_create("back", spec, reserved=reserved))
     assert not caught.value.temporary
     return str(caught.value)
 
@@ -67,11 +99,71 @@ def test_a_subnet_that_takes_a_needed_address_is_refused(
         replace(LAN, ipam=Ipam(pools=(IpamPool(subnet="10.5.0.0/16", gateway="10.5.9.1"),))),
         replace(LAN, ipam=Ipam(pools=(IpamPool(subnet="10.5.0.0/16", ip_range="10.5.9.0/24"),))),
         replace(LAN, driver="macvlan"),
-        replace(LAN, driver_opts={"com.docker.network.bridge.name": "br0"}),
-        replace(LAN, driver_opts={"com.docker.network.bridge.inhibit_ipv4": "true"}),
+        replace(LAN, driver="macvlan", driver_opts={"parent": "br0"}),
+        passthru("eth1"),
+        passthru("eth0.10"),
+        on_bridge("br0", IpamPool(subnet="10.5.0.0/24", gateway="10.5.0.200")),
+        on_bridge("br1", IpamPool(subnet="10.8.0.0/24")),
+        on_bridge("new"),
+        replace(LAN, driver_opts={BRIDGE_NAME: "br0", NO_ADDRESS: "true"}),
+        replace(LAN, driver_opts={NO_ADDRESS: "true"}),
     ],
 )
 def test_a_network_that_leaves_them_their_routes_is_not_refused(
     spec: NetworkSpec, tmp_path: Path
 ) -> None:
     assert answer_to(spec, tmp_path) == ASKS_THE_ENGINE
+
+
+@pytest.mark.parametrize(
+    "pools",
+    [
+        (),
+        (IpamPool(subnet="10.8.0.0/24"),),
+        (IpamPool(subnet="10.5.0.0/24"),),
+        (IpamPool(subnet="10.5.0.0/24", gateway="10.5.0.201"),),
+        (IpamPool(subnet="10.5.0.128/25", gateway="10.5.0.200"),),
+    ],
+)
+def test_the_bridge_of_the_lan_keeps_its_address(pools: Sequence[IpamPool], tmp_path: Path) -> None:
+    assert answer_to(on_bridge("br0", *pools), tmp_path) == (
+        "the network back would replace the address of br0: the node would be cut off; use another "
+        f"bridge, or add `{NO_ADDRESS}: 'true'` to `driver_opts`"
+    )
+
+
+def test_no_container_gets_all_packets_of_a_needed_interface(tmp_path: Path) -> None:
+    assert answer_to(passthru("eth0"), tmp_path) == (
+        "the network back would take all packets of eth0: the node would be cut off; use another "
+        "`parent` or `macvlan_mode`"
+    )
+
+
+def test_a_fixed_address_may_move_the_gateway_to_that_of_the_router(tmp_path: Path) -> None:
+    spec = replace(LAN, ipam=Ipam(pools=(IpamPool(subnet="10.5.0.0/16", ip_range="10.5.9.0/24"),)))
+    assert answer_to(spec, tmp_path, reserved=["10.5.9.9"]) == (
+        "the network back needs 10.5.0.0/16, which contains 10.5.0.1, the address of its router: "
+        "the node would be cut off; use another subnet"
+    )
+
+
+@pytest.mark.parametrize(
+    ("server", "subnet", "taken"),
+    [
+        ("2001:db8:9::11", "2001:db8:9::/64", "2001:db8:9::11, the address of a server"),
+        ("2001:db8:9::11", "2001:db8::/48", "2001:db8::1, the address of its router"),
+        ("2001:db8::11", "2001:db8:0:0:1::/80", ""),
+        ("2001:db8::200", "2001:db8::/80", ""),
+        ("10.5.0.11", "2001:db8::/80", ""),
+    ],
+)
+def test_an_ipv6_subnet_is_refused_only_if_the_way_to_a_server_needs_it(
+    server: str, subnet: str, taken: str, tmp_path: Path
+) -> None:
+    refusal = (
+        f"the network back needs {subnet}, which contains {taken}: the node would be cut off; use "
+        "another subnet"
+    )
+    spec = with_subnets(subnet)
+    answers = [answer_to(replace(spec, enable_ipv6=on), tmp_path, [server]) for on in (True, False)]
+    assert answers == [refusal if taken else ASKS_THE_ENGINE, ASKS_THE_ENGINE]

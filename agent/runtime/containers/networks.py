@@ -38,7 +38,7 @@ from agent.runtime.containers.network_names import (
 )
 from agent.runtime.containers.network_settings import settings_of
 from agent.runtime.containers.segments import PARTS_MAX, drop_ways, is_full, may_grow, open_ways
-from agent.runtime.containers.subnets import Subnets, ipam_body, room_of
+from agent.runtime.containers.subnets import Subnets, ipam_body, room_of, sparing
 from agent.runtime.containers.way_out import way_out, with_ipv6
 from agent.runtime.firewall import FORWARDING, Firewall, precedes_engine
 from agent.runtime.names import Resolving, no_resolver
@@ -247,7 +247,7 @@ class Networks:
             remedy = f"`docker network create {name}` makes it there"
             why = f"the external network {name} is not on this node: {remedy}"
             raise RuntimeFailure(why, path_missing=True)
-        await self.needed.check(spec)
+        await self.needed.check(spec, [sparing(pool, reserved) for pool in spec.ipam.pools])
         try:
             return await self._create(name, spec, prefix, reserved)
         except docker.errors.NotFound as error:
