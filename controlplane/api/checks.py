@@ -95,9 +95,15 @@ def _new_certificates(state: State, app: AppKey, spec: AppSpec) -> dict[str, byt
     now, then = releases.current(state, app), externals.completed(state, app.environment, spec)
     if now is None or isinstance(then, str):
         return {}  # the state refuses the change
-    shown = {one.digest for one in _certificates(now.spec)}
+    shown = _shown(state, app)
     new = (one for one in _certificates(then) if one.external and one.digest not in shown)
     return {one.name: state.blobs[one.digest] for one in new if one.digest in state.blobs}
+
+
+def _shown(state: State, app: AppKey) -> set[str]:
+    """The digests of the secrets that are certificates of the app now."""
+    now = releases.current(state, app)
+    return set() if now is None else {one.digest for one in _certificates(now.spec)}
 
 
 def check_restart(state: State, command: RestartServices) -> None:
@@ -249,15 +255,17 @@ def shows_certificates(spec: AppSpec) -> bool:
 
 
 async def check_app(state: State, command: ApplyApp) -> None:
-    """Raises InvalidInput unless each secret that a rule names holds a certificate and its key."""
+    """Raises InvalidInput unless each secret that a rule names holds a certificate and its key.
+    One that the app shows already must not hold up other changes."""
     brought = {digest_of(content): content for content in command.contents}
+    shown = _shown(state, app_named(command))
     for secret in _certificates(command.spec):
         digest = secret.digest
         if secret.external:
             stored = state.secrets.get((command.environment, secret.stored_name))
             digest = "" if stored is None else stored.digest
         content = brought.get(digest) or state.blobs.get(digest)
-        if content is not None:
+        if content is not None and digest not in shown:
             await _check(secret.name, content)
 
 

@@ -271,6 +271,18 @@ def test_an_apply_looks_at_what_is_stored_too() -> None:
     applied(b"", external=True)  # that it is missing is said by the state
 
 
+@pytest.mark.parametrize("external", [False, True])
+def test_a_certificate_that_the_app_shows_already_prevents_no_apply(*, external: bool) -> None:
+    cut = PAIR + AUTHORITY[:300]
+    state = do(State(), SetSecret(environment="default", name="cert", content=cut))
+    secret = SecretSpec(name="cert", digest="" if external else digest_of(cut), external=external)
+    spec = shop(Ingress(host=HOST, tls="cert"), secrets=(secret,))
+    do(state, ApplyApp(environment="default", spec=spec, contents=() if external else (cut,)))
+    applied(cut, external=external, state=state)
+    with pytest.raises(InvalidInput, match="missing or damaged"):
+        applied(cut + b"A", state=state)
+
+
 def test_a_stored_secret_that_is_shown_stays_a_certificate() -> None:
     state = do(State(), SetSecret(environment="default", name="cert", content=PAIR))
     secret = SecretSpec(name="cert", external=True)
