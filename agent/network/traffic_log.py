@@ -16,7 +16,7 @@ from typing import Final
 
 from agent.network.layout import TCP_END, server_name, service_of
 from agent.network.parts import NOBODY
-from agent.network.proxy.grpc_calls import has_expired
+from agent.network.proxy.grpc_calls import NO_DEADLINE, has_expired
 from agent.network.route_table import Table
 from orb.ids import ServiceKey
 from orb.logs import Logger
@@ -43,7 +43,7 @@ REVISIONS_MAX: Final = 50_000
 """Servers whose revisions are remembered; the oldest are dropped first."""
 EXPIRED_MAX_US: Final = 15_000_000
 """A gRPC call that its client ends at a later deadline is no error: it may be a long poll. By then
-`agent.network.unanswered` has seen it."""
+`agent.network.unanswered` has seen it. A longer wait of another client is no response time."""
 _BOUNDS_US: Final = tuple(bound * 1_000 for bound in LATENCY_BOUNDS_MS)
 _ANSWERED: Final = frozenset({b"-", b"D", b"L"})
 """The termination state of a request whose target had sent response headers."""
@@ -53,6 +53,8 @@ _SENT: Final = _ANSWERED | {b"H"}
 """The termination state of a request that a server has got."""
 _NO_SERVER: Final = "<NOSRV>"
 """The server of a request that the proxy has answered before it chose one."""
+_GIVEN_UP: Final = b"499"
+"""The status that stands for a request whose client has left before the answer. It is no error."""
 _CONNECTING: Final = b"C"
 """The termination state of a request whose server accepted no connection."""
 
@@ -119,6 +121,7 @@ class TrafficLog:
             return
         if _has_left(words):
             words[2:4] = b"-", b"-"
+        words[2:4] = _given_up(words) or words[2:4]
         words, expired_us = words[:6], _expired_after(words)
         backend, server = (word.decode(errors="replace") for word in words[:2])
         if backend.count(".") == 3 and _is_refused(server, status=words[2], ended=words[4]):
@@ -150,7 +153,7 @@ class TrafficLog:
 
     def _count(self, key: tuple[ServiceKey, int], words: Sequence[bytes]) -> None:
         backend, server, status, took, ended, retries = words
-        # A request that its client cancelled says nothing about the service.
+        # A cancelled call, or a request that no task has got, says nothing about the service.
         if not status.isdigit() and ended[:1] in {b"C", b"c", b"-"}:
             return
         if not self._hear(backend.decode(), status, ended):
@@ -229,10 +232,22 @@ class TrafficLog:
 
 def _has_left(words: Sequence[bytes]) -> bool:
     """Whether the status is the 400 that HAProxy gives to a client that has left: version 3 always,
-    2.6 at services on demand. There (`CH`) a request that is no gRPC call keeps it, because its
+    2.6 at services on demand. There (`CH`) a request without a deadline keeps it, because its
     wait is the only sign of a slow task."""
     _, _, status, _, ended, _, timeout = (*words, b"-")[:7]
-    return status == b"400" and ended[:1] == b"C" and (ended[:2] != b"CH" or timeout != b"-")
+    has_deadline = timeout not in {b"-", NO_DEADLINE.encode()}
+    return status == b"400" and ended[:1] == b"C" and (ended[:2] != b"CH" or has_deadline)
+
+
+def _given_up(words: Sequence[bytes]) -> tuple[bytes, bytes] | None:
+    """The status and microseconds of a request whose client has left while a task had it; None for
+    others and for gRPC calls. With HTTP/2 that ends the request at once, so nothing else would show
+    that the task is slow or overloaded."""
+    _, _, status, _, ended, retries, timeout, lasted = (*words, b"-", b"-")[:8]
+    is_own = ended[1:2] in _SENT and retries == b"0" and lasted.isdigit()
+    if status.isdigit() or ended[:1] != b"C" or not is_own or timeout != b"-":
+        return None
+    return _GIVEN_UP, lasted if int(lasted) <= EXPIRED_MAX_US else b"-"
 
 
 def _expired_after(words: Sequence[bytes]) -> int | None:

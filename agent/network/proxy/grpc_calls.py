@@ -15,7 +15,13 @@ _UNITS_US: Final = {"H": 3.6e9, "M": 6e7, "S": 1e6, "m": 1e3, "u": 1.0, "n": 1e-
 EXPIRED_SHARE: Final = 0.9
 """A call that its client ends after this share of its timeout has missed its deadline. Clients
 round the timeout up, and the call may have taken longer to arrive than its end."""
+NO_DEADLINE: Final = "none"
+"""The timeout of a call without one; other requests have `-` in the log."""
 RULES: Final = (
+    (
+        f"    http-request set-var(txn.timeout) str({NO_DEADLINE}) "
+        "if { req.hdr(content-type) -m beg application/grpc }"
+    ),
     (
         "    http-request set-var(txn.timeout) req.hdr(grpc-timeout) "
         f"if {{ req.hdr_cnt(grpc-timeout) eq 1 }} {{ req.hdr(grpc-timeout) -m reg ^{_TIMEOUT}$ }}"

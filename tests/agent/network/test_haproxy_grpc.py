@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -23,10 +24,13 @@ pytestmark = [pytest.mark.slow, needs_haproxy]
 Code = grpc.StatusCode
 
 
-async def answer(request: bytes, context: Any) -> AsyncIterator[bytes]:
+async def answer(watching: asyncio.Event, request: bytes, context: Any) -> AsyncIterator[bytes]:
     for word in request.decode().split():
         if word == "message":
             yield b"hello"
+        elif word == "watch":
+            watching.set()
+            await asyncio.Event().wait()
         elif word == "hang":
             await asyncio.Event().wait()
         else:
@@ -54,7 +58,8 @@ def test_calls_count_as_errors_if_the_service_fails_them_or_lets_them_expire(
         log = TrafficLog(lambda _, __: 1, count(step=10).__next__)
         listening = asyncio.ensure_future(listen(socket, log.add, lines.put_nowait))
         server = grpc.aio.server()
-        methods = {"Do": grpc.unary_stream_rpc_method_handler(answer)}
+        watching = asyncio.Event()
+        methods = {"Do": grpc.unary_stream_rpc_method_handler(partial(answer, watching))}
         server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("S", methods)])
         target = a_target(1, server.add_insecure_port(f"{HERE}:0"), address=HERE)
         await server.start()
@@ -73,6 +78,11 @@ def test_calls_count_as_errors_if_the_service_fails_them_or_lets_them_expire(
                 await lines.get()
                 (row,) = log.take({})
                 found[words] = (code, row.requests, row.errors, sum(row.expired_ms))
+            watch = channel.unary_stream("/S/Do")(b"watch")
+            await watching.wait()
+            watch.cancel()
+            await lines.get()
+            assert log.take({}) == (), "a cancelled call without a deadline does not count"
         await server.stop(0)
         listening.cancel()
         assert found == wanted

@@ -179,7 +179,7 @@ def test_requests_are_counted_once_another_program_has_released_the_socket(
         (b"CD-- 0 1S 950000", [(1, 1, counts(16))]),
         (b"CH-- 0 500000u 500000", [(1, 1, counts(14))]),
         (b"CD-- 0 1S 800000", []),
-        (b"CD-- 0 - 950000", []),
+        (b"CD-- 0 none 950000", []),
         (b"CD-- 0 1M 60000000", []),
         (b"CH-- 0 1M 60000000", []),
         (b"CC-- 0 1S 950000", []),
@@ -196,10 +196,31 @@ def test_a_call_without_an_answer_until_its_deadline_is_a_slow_error(
     assert [(one.requests, one.errors, one.latency_ms) for one in log.take({})] == counted
 
 
-def test_the_wait_of_a_client_that_gives_up_counts_for_a_service_on_demand() -> None:
+@pytest.mark.parametrize(
+    ("end", "counted"),
+    [
+        (b"CD-- 0 - 950000", [(1, 0, counts(16))]),
+        (b"CD-- 0 - 30000000", [(1, 0, counts())]),
+        (b"CC-- 0 - 950000", []),
+        (b"CD-- +1 - 950000", []),
+    ],
+    ids=["waited", "poll", "not sent", "moved"],
+)
+@pytest.mark.parametrize("answer", [b"- -", b"400 950000"], ids=["no status", "HAProxy's own"])
+def test_a_request_that_its_client_cancels_counts_with_its_wait_and_is_no_error(
+    answer: bytes, end: bytes, counted: list[tuple[int, int, tuple[int, ...]]]
+) -> None:
+    """Otherwise a task that is slower than the patience of clients of HTTP/2 seems to be idle."""
+    log = a_log()
+    log.add(b"default.shop.web.80 t1 %s %s" % (answer, end))
+    assert [(one.requests, one.errors, one.latency_ms) for one in log.take({})] == counted
+
+
+@pytest.mark.parametrize("timeout", [b"-", b"none"], ids=["request", "call without a deadline"])
+def test_the_wait_of_a_client_that_gives_up_counts_for_a_service_on_demand(timeout: bytes) -> None:
     """The proxy ends its request, so nothing else would show that the task is slow."""
     log = a_log()
-    log.add(b"default.shop.web.80 t1 400 950000 CH-- 0 - 950000")
+    log.add(b"default.shop.web.80 t1 400 950000 CH-- 0 %s 950000" % timeout)
     assert log.take({}) == (Traffic(service=WEB, revision=4, requests=1, latency_ms=counts(16)),)
 
 
