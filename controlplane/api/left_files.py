@@ -28,8 +28,7 @@ def problems(look: Look, wanted: Filter) -> Iterator[str]:
     """A line for each such service, until its replicas move again or its app has a new release."""
     found: dict[ServiceKey, list[str]] = {}
     for key, moves in sorted(_moves(look).items()):
-        replica = look.state.replicas.get(key)
-        if replica and replica.bound == moves[0].node and wanted.takes(*key.owner):
+        if wanted.takes(*key.owner):
             found.setdefault(key.owner, []).append(_told(moves))
     for service, messages in found.items():
         where = "" if service.environment == "default" else f" in {service.environment}"
@@ -39,14 +38,17 @@ def problems(look: Look, wanted: Filter) -> Iterator[str]:
 
 
 def _moves(look: Look) -> dict[ReplicaKey, list[Event]]:
-    """The recent events of each replica since the last release, the newest first."""
+    """The recent events of each replica since the last release, the newest first. They begin with
+    the move to its present node: later ones were those of stand-ins that have stopped."""
     stored = chain(reversed(look.state.events), reversed(look.state.lasting))
     recent = takewhile(lambda one: look.now - one.at <= SHOWN_MS, stored)
     moves: dict[ReplicaKey, list[Event]] = {}
     for event in (one for one in recent if one.kind == LEFT):
         key = ReplicaKey(event.environment, event.app, event.service, event.replica)
         release = releases.current(look.state, key.owner.owner)
-        if release is not None and release.at <= event.at:
+        replica = look.state.replicas.get(key)
+        counts = key in moves or (replica is not None and replica.bound == event.node)
+        if counts and release is not None and release.at <= event.at:
             moves.setdefault(key, []).append(event)
     return moves
 

@@ -107,3 +107,18 @@ def test_a_stand_in_that_has_stopped_leaves_the_replica_its_own_copy() -> None:
     assert told(toy) == []
     release(toy, replace(three, task=db(3, "blog:2", BLOG.task.container.mounts[0]).task))
     assert toy.where("db/1") == ["n1"]
+
+
+def test_a_stand_in_that_has_stopped_does_not_hide_an_earlier_move() -> None:
+    toy, _ = prepared()
+    release(toy, BLOG)
+    release(toy, replace(BLOG, replicas=2, update=UpdateConfig()))
+    toy.set_availability("n1", Availability.DRAINING)
+    toy.run(60, step_ms=1_000)
+    (line,) = told(toy)
+    toy.silent.append("n3")
+    toy.run(8, step_ms=1_000)
+    assert sorted(toy.where("db/1")) == ["n2", "n3"]
+    toy.silent.clear()
+    toy.run(60, step_ms=1_000)
+    assert told(toy) == [line]
