@@ -4,6 +4,7 @@ A bridge takes its gateway address, and all others of its subnet without a narro
 that loses the servers cannot be told to remove it, and the replacement cuts off the next node.
 """
 
+import asyncio
 import contextlib
 import socket
 import sys
@@ -62,15 +63,20 @@ class NeededAddresses:
 
     async def _needed(self, routes: Sequence[_Route]) -> _Needed:
         found: dict[_Address, str] = {}
-        for host, whose in self._hosts.items():
-            with contextlib.suppress(OSError, UnicodeError):  # also TimeoutError
-                addresses = await self._lookups.result(host, partial(_addresses_of, host))
-                found |= dict.fromkeys(addresses, whose)
+        answers = await asyncio.gather(*map(self._looked_up, self._hosts))  # other tasks wait
+        for addresses, whose in zip(answers, self._hosts.values(), strict=True):
+            found |= dict.fromkeys(addresses, whose)
         # Networks often get a part of their machine's IPv6 prefix, which IPv4 nodes do not need.
         versions = {4, *(address.version for address in found)}
         routers = (one.router for one in routes if not one.network.prefixlen)
         used = (one for one in routers if one.version in versions and not one.is_unspecified)
         return dict.fromkeys(used, "its router") | found
+
+    async def _looked_up(self, host: str) -> Sequence[_Address]:
+        try:
+            return await self._lookups.result(host, partial(_addresses_of, host))
+        except (OSError, UnicodeError):  # also TimeoutError
+            return ()
 
 
 def _taken_by_bridge(

@@ -1,7 +1,9 @@
 """Networks of manifests that would cut a node off."""
 
 import asyncio
+import socket
 import sys
+import threading
 from collections.abc import Sequence
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network, IPv6Address
@@ -167,3 +169,22 @@ def test_an_ipv6_subnet_is_refused_only_if_the_way_to_a_server_needs_it(
     spec = with_subnets(subnet)
     answers = [answer_to(replace(spec, enable_ipv6=on), tmp_path, [server]) for on in (True, False)]
     assert answers == [refusal if taken else ASKS_THE_ENGINE, ASKS_THE_ENGINE]
+
+
+def test_names_are_looked_up_together_and_one_that_fails_is_skipped(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """All other tasks wait for their networks meanwhile."""
+    together = threading.Barrier(3, timeout=5)
+
+    def addresses_of(host: str) -> Sequence[IPv4Address]:
+        together.wait()
+        if host == "s1":
+            raise socket.gaierror
+        return [IPv4Address("172.20.2.11" if host == "s2" else host)]
+
+    monkeypatch.setattr("agent.runtime.needed_addresses._addresses_of", addresses_of)
+    assert answer_to(with_subnets("172.20.0.0/16"), tmp_path, ["s1", "s2"]) == (
+        "the network back needs 172.20.0.0/16, which contains 172.20.2.11, the address of a "
+        "server: the node would be cut off; use another subnet"
+    )
