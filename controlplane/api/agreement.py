@@ -175,6 +175,16 @@ def _no_majority(voters: Sequence[Member]) -> NoQuorum:
                 "the logs of the servers name the cause, such as an expired certificate"
             ),
         )
+    if silent := ", ".join(name for name in missing if name not in lost):
+        return NoQuorum(
+            f"only {there} of {len(voters)} servers can be reached with the cluster's data: "
+            f"{', '.join(lost)} came back with an empty folder, and there is no answer from "
+            f"{silent}",
+            remedy=(
+                f"start {silent} first: the newest changes may be only there. If a majority has "
+                "lost its data for good, see `orb-server recover` in docs/install.md"
+            ),
+        )
     return NoQuorum(
         f"only {there} of {len(voters)} servers have the cluster's data: "
         f"{', '.join(lost)} came back with an empty folder",

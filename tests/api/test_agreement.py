@@ -64,6 +64,24 @@ def test_a_majority_without_its_data_is_named_with_the_way_back() -> None:
     )
 
 
+def test_a_server_that_is_only_silent_is_started_before_any_recovery() -> None:
+    lost, off = replace(S2, healthy=False, has_lost_folder=True), replace(S3, healthy=False)
+    status = replace(an_agreement([S1, lost, off], leader=None, quorum=False), role=Role.FOLLOWER)
+
+    why = why_not_here(status)
+
+    assert (why.message, why.remedy) == (
+        (
+            "only 1 of 3 servers can be reached with the cluster's data: s2 came back with an "
+            "empty folder, and there is no answer from s3"
+        ),
+        (
+            "start s3 first: the newest changes may be only there. If a majority has lost its "
+            "data for good, see `orb-server recover` in docs/install.md"
+        ),
+    )
+
+
 def test_servers_without_a_vote_do_not_count_for_the_majority() -> None:
     down, new = replace(S3, healthy=False), a_member("s4", Role.LEARNER)
 
