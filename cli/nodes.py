@@ -326,7 +326,8 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
             again, end = (f"`orbctl {verb} {' '.join(nodes)}`" for verb in ("drain", "uncordon"))
             raise Failed(
                 "\n".join(obstacles),
-                remedy=f"stop these services and run {again} again, or end the drain with {end}",
+                remedy=f"if these services may stop on all nodes, stop them and run {again} again; "
+                f"{end} ends the drain",
             )
         if is_empty:
             screen.keep()

@@ -1,5 +1,6 @@
 """Views of nodes, with what a drain waits for and why tasks cannot leave."""
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
@@ -235,16 +236,27 @@ def _held_by_brake(look: Look, node: Node) -> Iterator[str]:
 
 
 def _way_out(look: Look, node: Node, bound: Sequence[ReplicaKey]) -> str:
-    """How to move services whose data is on a node that needs repair."""
+    """What to do with services whose data is on a node that needs repair. Scaling would also stop
+    their replicas on other nodes."""
+    here = Counter(key.owner for key in set(bound))
     keys = dict.fromkeys(key.owner for key in bound)
     specs = {key: own.spec for key in keys if (own := look.state.services.get(key))}
+    spread = [key for key, spec in specs.items() if spec.replicas > here[key]]
+    specs = {key: spec for key, spec in specs.items() if key not in spread}
     counts = {key: spec.replicas for key, spec in specs.items() if spec.autoscale is None}
     told = ""
-    if counts:
+    if spread:
         told += (
-            f". {_scaling(look, dict.fromkeys(counts, 0))} stops them for the time of the repair;"
-            f" afterwards `orbctl uncordon {node.name}` and {_scaling(look, counts)} start them"
-            " with their data"
+            f". Scaling {listed([_full_name(key) for key in spread])} to 0 would also stop"
+            " replicas on other nodes. For a repair, leave those here: they start again with the"
+            f" node. Afterwards run `orbctl uncordon {node.name}`"
+        )
+    if counts:
+        which = "the other services" if spread else "them"
+        told += (
+            f". {_scaling(look, dict.fromkeys(counts, 0))} stops {which} for the time of the"
+            f" repair; afterwards `orbctl uncordon {node.name}` and {_scaling(look, counts)} start"
+            " them with their data"
         )
     if automatic := [f"{key.app}.{key.service}" for key in specs if key not in counts]:
         told += (

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from controlplane.api.look import Filter, Look, reported
+from controlplane.api.look import Filter, Look, option_for, reported
 from controlplane.api.paused_services import why_down_in_pause
 from controlplane.api.replicas import message_of
 from controlplane.api.traffic import (
@@ -118,10 +118,12 @@ def _with_remedy(look: Look, service: Service, why: str) -> str:
     key = next((one for one in keys if is_spare_without_node(look.state, one)), None)
     if key is None:
         return why
-    where = "" if key.environment == "default" else f" --env {key.environment}"
+    where = option_for(look.state, key.environment)
+    higher = "" if key.number == service.spec.replicas else ", which also stops those above it"
     return (
         f"{why.rstrip('.')}. Or give up the data of {key.name} with `orbctl scale{where} "
-        f"{key.app}.{key.service}={key.number - 1}`; autoscaling then adds it with empty volumes"
+        f"{key.app}.{key.service}={key.number - 1}`{higher}; autoscaling then adds it with empty "
+        "volumes"
     )
 
 

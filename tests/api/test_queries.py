@@ -444,6 +444,31 @@ def test_a_drain_names_the_environment_of_services_that_must_be_stopped() -> Non
     assert node.obstacles == (OF_DB.replace("orbctl scale", "orbctl scale -e prod"),)
 
 
+@pytest.mark.parametrize("autoscale", [None, Autoscale(most=3)])
+def test_a_drain_does_not_advise_to_stop_replicas_on_other_nodes(
+    autoscale: Autoscale | None,
+) -> None:
+    database = a_service_spec("db", replicas=2, mounts=(a_volume(),))
+    state = a_state_with(
+        a_service("db", spec=replace(database, autoscale=autoscale)),
+        a_service("mail", spec=replace(database, name="mail", replicas=1)),
+        a_task(1, "db/1", node="n1"),
+        a_task(2, "db/2", node="n2"),
+        a_task(3, "mail/1", node="n1"),
+        a_node("n1", availability=Availability.DRAINING),
+        a_node("n2"),
+    )
+    assert next(nodes(a_look(state), ALL)).obstacles == (
+        (
+            "the volumes of db/1, mail/1 lie there. Scaling shop.db to 0 would also stop replicas"
+            " on other nodes. For a repair, leave those here: they start again with the node."
+            " Afterwards run `orbctl uncordon n1`. `orbctl scale shop.mail=0` stops the other"
+            " services for the time of the repair; afterwards `orbctl uncordon n1` and `orbctl"
+            " scale shop.mail=1` start them with their data"
+        ),
+    )
+
+
 def test_a_drain_does_not_advise_scale_for_a_service_that_autoscales() -> None:
     database = a_service_spec("db", replicas=1, mounts=(a_volume(),))
     state = a_state_with(

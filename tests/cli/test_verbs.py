@@ -410,8 +410,8 @@ def test_a_drain_ends_when_only_replicas_with_local_data_are_left(
     result = orbctl("drain", "n1", "-y")
     assert result.exit_code == 1
     assert result.stderr == (
-        f"error: n1 cannot be drained: {why}\n  → stop these services and run `orbctl drain n1` "
-        "again, or end the drain with `orbctl uncordon n1`\n"
+        f"error: n1 cannot be drained: {why}\n  → if these services may stop on all nodes, stop "
+        "them and run `orbctl drain n1` again; `orbctl uncordon n1` ends the drain\n"
     )
 
 
