@@ -51,8 +51,13 @@ def _how_to_unite(state: State, key: ReplicaKey, home: NodeName, leader: Replica
             return f". {one.name} has its data on {there}: {remedy}"
     return (
         f". Once {home} takes tasks and has room for {first.name} with all its sidecars, "
-        f"`orbctl restart {first.service}` moves them there. Or {empty}"
+        f"{_restart(first)} moves them there. Or {empty}"
     )
+
+
+def _restart(key: ReplicaKey) -> str:
+    """The command for this very service: `status` shows those of all apps and environments."""
+    return f"`orbctl restart {key.app}.{key.service} -e {key.environment}`"
 
 
 def _same_numbers(state: State, key: ReplicaKey, leader: ReplicaKey) -> str:
@@ -71,7 +76,7 @@ def why_it_waits(state: State, key: ReplicaKey, home: NodeName | None, leader: R
     ended = [task for task in tasks if task.ended]
     done = ended[-1].node if ended and last_uses.has_completed(ended[-1]) else None
     if not placed and done is not None and done not in state.nodes:
-        remedy = f"`orbctl restart {leader.service}` runs it again"
+        remedy = f"{_restart(leader)} runs it again"
         return f"waits until {name} runs, whose container it joins: its node is gone; {remedy}"
     node = placed[-1] if placed else done
     if node is not None and home is not None and home != node:

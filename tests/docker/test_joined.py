@@ -111,7 +111,7 @@ def test_the_remedy_for_a_pruned_container_with_mounts_names_both_services(clust
             await made.start(assignment(2, "web", beside={"data": 1}, volumes_from=("data:ro",)))
         why = (
             "it needs the mounts of data, which has no container. If that has completed and was "
-            "pruned, `orbctl restart shop.data shop.web` runs both again"
+            "pruned, `orbctl restart shop.data shop.web -e default` runs both again"
         )
         assert (str(caught.value), caught.value.temporary) == (why, True)
 

@@ -254,7 +254,8 @@ def test_status_says_what_helps_if_its_node_has_no_room_for_all() -> None:
         history.wait(80)
     assert why_pending(history) == (
         "its data lies on n1, and shop.db/1, with which it must be, is on n2. Once n1 takes tasks "
-        "and has room for db/1 with all its sidecars, `orbctl restart db` moves them there. Or "
+        "and has room for db/1 with all its sidecars, `orbctl restart shop.db -e default` moves "
+        "them there. Or "
         "give the sidecar another key for its volume, which is then empty"
     )
     history.cluster.apply_app(*others, log, proxy)

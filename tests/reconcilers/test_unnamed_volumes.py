@@ -119,7 +119,7 @@ def test_the_user_of_a_completed_owner_on_a_removed_node_names_the_remedy(cluste
     cluster.do(RemoveNode(node="n1"))
     cluster.wait()
     waits = "waits until shop.data/1 runs, whose container it joins: its node is gone"
-    assert reasons(cluster) == [f"{waits}; `orbctl restart data` runs it again"]
+    assert reasons(cluster) == [f"{waits}; `orbctl restart shop.data -e default` runs it again"]
     cluster.do(RestartServices(app=SHOP, services=("data",)))
     cluster.wait()
     assert cluster.living() == ["db/1@n2 r1 RUNNING"]

@@ -40,7 +40,8 @@ async def joined_containers(here: TaskContainers, assignment: Assignment) -> Map
             both = f"{app}.{service} {app}.{assignment.replica.service}"
             message = (
                 f"it needs the mounts of {service}, which has no container. If that has completed "
-                f"and was pruned, `orbctl restart {both}` runs both again"
+                f"and was pruned, `orbctl restart {both} -e {assignment.replica.environment}` "
+                "runs both again"
             )
             raise RuntimeFailure(message, temporary=True)
         if found is None or (must_run(container, service) and found["State"] != "running"):
