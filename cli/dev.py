@@ -1,6 +1,7 @@
 """`orbctl dev`: starts, shows and stops a local cluster of processes."""
 
 import os
+import shlex
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, cast
@@ -200,7 +201,8 @@ def _dir_option(plan: "Plan") -> str:
     """The option with which other `dev` commands find the cluster from this folder."""
     from cli.devplan import directory_of
 
-    return "" if directory_of(None, Path.cwd()) == plan.directory else f" --dir {plan.directory}"
+    is_here = directory_of(None, Path.cwd()) == plan.directory
+    return "" if is_here else f" --dir {shlex.quote(str(plan.directory))}"
 
 
 def _is_running(directory: Path) -> bool:

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -94,9 +95,10 @@ def check_original(plan: Plan) -> None:
         return
     if cluster_mark(other) == cluster_mark(own):
         original = other.parents[3]
+        copy = shlex.quote(str(plan.directory))  # unquoted, `shop copy/…` names the original
         raise Conflict(
             f"{plan.directory} is a copy of the local cluster in {original}: nothing was done",
-            remedy=f"delete the copy with `rm -r {plan.directory}`; `orbctl dev` starts a new one",
+            remedy=f"delete the copy with `rm -r {copy}`; `orbctl dev` starts a new one",
         )
 
 

@@ -7,6 +7,7 @@ machine.
 import dataclasses
 import json
 import os
+import shlex
 import socket
 import time
 import zlib
@@ -146,7 +147,8 @@ def check_folder(directory: Path) -> None:
     if others:
         raise InvalidInput(
             f"{directory} contains {others[0]}, which does not belong to a local cluster",
-            remedy=f"give the cluster a folder of its own: --dir {directory / DEFAULT_DIRECTORY}",
+            remedy="give the cluster a folder of its own: --dir "
+            f"{shlex.quote(str(directory / DEFAULT_DIRECTORY))}",
         )
 
 

@@ -2,6 +2,7 @@
 an error if that is impossible."""
 
 import os
+import shlex
 import stat
 from pathlib import Path
 from typing import Final
@@ -48,7 +49,7 @@ def _restrict(path: Path, rights: int, most: int) -> None:
         raise InvalidInput(
             f"other users can read or change {path} (mode {rights:03o}), and the mode "
             f"cannot be corrected: {os.strerror(error.errno or 0)}",
-            remedy=f"run `chmod {rights & most:o} {path}` as its owner",
+            remedy=f"run `chmod {rights & most:o} {shlex.quote(str(path))}` as its owner",
         ) from error
     log.warning(
         "others could read or change a private path: its mode is corrected",

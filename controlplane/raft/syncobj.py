@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import errno
 import random
+import shlex
 import ssl
 from collections.abc import Iterator, Mapping
 from importlib.metadata import version
@@ -365,7 +366,7 @@ def _writable(name: str, directory: Path) -> Iterator[None]:
         elif error.errno == errno.EACCES:
             remedy = (
                 "the folder and all its files must belong to the user of the server, for example "
-                f"by `chown -R orb: {directory}`"
+                f"by `chown -R orb: {shlex.quote(str(directory))}`"
             )
         raise StorageFull(
             f"server {name} cannot write in {directory}: {error.strerror}", remedy=remedy

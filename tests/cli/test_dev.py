@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import shutil
 import signal
 import socket
@@ -148,6 +149,15 @@ def test_a_copy_of_a_local_cluster_ends_and_deletes_nothing_of_the_original(
         assert result.exit_code == 1
         assert f"is a copy of the local cluster in {home / 'shop/.orb/dev'}" in result.output
     assert (home / "copy/.orb/dev/cluster.json").is_file()
+
+
+def test_the_command_that_deletes_a_copy_names_nothing_else(
+    home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    prepare(a_plan(home / "shop/.orb/dev"))
+    monkeypatch.chdir(shutil.copytree(home / "shop", home / "shop copy"))
+    command = CliRunner().invoke(main, ["dev", "status"]).output.split("`")[1]
+    assert shlex.split(command) == ["rm", "-r", str(home / "shop copy/.orb/dev")]
 
 
 def test_the_cluster_here_is_not_wiped_in_place_of_a_named_one(home: Path) -> None:

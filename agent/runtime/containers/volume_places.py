@@ -10,6 +10,7 @@ import datetime as dt
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
+from shlex import quote
 from typing import Any, Final
 
 import docker.errors
@@ -71,10 +72,11 @@ def check_former_names(
     for former, its in reversed(list(book.items())):
         is_former = its == full and former.startswith(start) and former.endswith(end)
         if is_former and _has_files(root / former):
+            old, new = quote(str(root / former)), quote(str(root / name))
             raise RuntimeFailure(
                 "this node has data of the volume from before it was renamed; if that is the "
-                f"newest, `mv -T {root / former} {root / name}` there continues with it. `mkdir "
-                f"{root / name}` lets it start empty",
+                f"newest, `mv -T {old} {new}` there continues with it. `mkdir {new}` lets it start "
+                "empty",
                 temporary=True,
             )
 

@@ -11,6 +11,7 @@ import os
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from shlex import quote
 from typing import Any, Final, cast
 
 import docker.errors
@@ -227,7 +228,7 @@ class Volumes:
         else:
             check_former_names(self._book, self._owner, full, root, name)
             return
-        command = f"docker volume create {name}" if root is None else f"mkdir -p {root / name}"
+        command = f"mkdir -p {quote(str(root / name))}" if root else f"docker volume create {name}"
         raise RuntimeFailure(
             f"the volume {name} {why}; `{command}` there lets it start empty", temporary=True
         )
