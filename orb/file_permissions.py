@@ -2,6 +2,7 @@
 an error if that is impossible."""
 
 import os
+import pwd
 import shlex
 import stat
 from pathlib import Path
@@ -36,6 +37,21 @@ def keep_key_private(key: Path) -> None:
     rights = stat.S_IMODE(key.stat().st_mode)
     if rights & ~KEY_RIGHTS & 0o777:
         _restrict(key, rights, KEY_RIGHTS)
+
+
+def how_to_read(folder: Path) -> str:
+    """The remedy for a folder that this user cannot read. It may be that of a server, which `chown`
+    would lock out."""
+    command = f"chown -R {_user()}: {shlex.quote(str(folder))}"
+    return f"run this as its owner; or if only the user {_user()} needs the folder: `{command}`"
+
+
+def _user() -> str:
+    """The user of this process; its ID if it has no name."""
+    try:
+        return pwd.getpwuid(os.geteuid()).pw_name
+    except KeyError:
+        return str(os.geteuid())
 
 
 def _restrict(path: Path, rights: int, most: int) -> None:

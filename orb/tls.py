@@ -6,8 +6,6 @@ An identity is the common name of a certificate: `server:s1`, `node:n1`, `user:a
 import datetime as dt
 import hashlib
 import ipaddress
-import os
-import pwd
 import re
 import ssl
 from collections.abc import Sequence
@@ -24,7 +22,7 @@ from orb.certificate_files import (
     write_together,
 )
 from orb.errors import InvalidInput, NotFound
-from orb.file_permissions import keep_key_private
+from orb.file_permissions import how_to_read, keep_key_private
 from orb.ids import Millis
 
 if TYPE_CHECKING:
@@ -120,17 +118,9 @@ class Credentials:
             except OSError as error:
                 raise InvalidInput(
                     f"cannot read the certificate file {path}: {error.strerror}",
-                    remedy=f"let the user {_user()} read it: `chown -R {_user()}: {path.parent}`",
+                    remedy=how_to_read(path.parent),
                 ) from None
         keep_key_private(self.key)
-
-
-def _user() -> str:
-    """The user of this process; its ID if it has no name."""
-    try:
-        return pwd.getpwuid(os.geteuid()).pw_name
-    except KeyError:
-        return str(os.geteuid())
 
 
 def cluster_mark(ca: Path) -> str:

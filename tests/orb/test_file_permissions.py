@@ -6,7 +6,7 @@ import pytest
 
 from controlplane.raft.disk import FolderDisk
 from orb.errors import InvalidInput, NotFound
-from orb.file_permissions import keep_folder_private
+from orb.file_permissions import how_to_read, keep_folder_private
 from orb.tls import Authority, Credentials, Identity
 
 
@@ -54,3 +54,13 @@ def test_a_certificate_file_that_cannot_be_read_is_named(tmp_path: Path) -> None
     credentials.key.mkdir()  # nobody can read a folder as a file, root included
     with pytest.raises(InvalidInput, match=r"cannot read the certificate file .*key\.pem: Is a"):
         Credentials.in_directory(tmp_path).check()
+
+
+def test_another_user_is_not_simply_told_to_take_the_certificates_of_a_server(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("os.geteuid", lambda: 61_234)
+    assert how_to_read(Path("/etc/orb/my certs")) == (
+        "run this as its owner; or if only the user 61234 needs the folder: "
+        "`chown -R 61234: '/etc/orb/my certs'`"
+    )
