@@ -365,7 +365,7 @@ def _needs_room(state: State, key: ReplicaKey, home: NodeName | None, *, is_behi
         return not gets_no_next_task(state, service, key)
     if not is_behind:
         return all(task.node is None for task in living)
-    return not (service.stops_first and any(task.node == home for task in living))
+    return not (service.stops_first and home and any(task.node == home for task in living))
 
 
 def tasks_joining(state: State, tasks: Iterable[TaskId]) -> list[TaskId]:

@@ -1,12 +1,16 @@
-"""After an undo, a new sidecar joins the task that stays, although a newer one still runs."""
+"""After an undo or a rollback, a sidecar finds a task of its service to join."""
 
 from dataclasses import replace
 
 from controlplane.state.commands import RollBack
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus
+from orb.spec import Dependency
+from tests.factories import a_service_spec
+from tests.reconcilers.test_first_homes import NFS
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_sidecars import STOPS_FIRST, vpn
+from tests.reconcilers.volume_histories import Version
 
 SIDE = replace(STOPS_FIRST, replicas=3)
 
@@ -25,3 +29,21 @@ def test_it_is_not_replaced_again_and_again():
     names = ("side/1", "side/2", "side/3", "vpn/1")
     assert cluster.living() == [f"{name}@n1 r1 RUNNING" for name in names]
     assert cluster.release()[:2] == (3, ReleaseStatus.DONE)
+
+
+def test_a_rollback_moves_a_service_to_a_node_for_its_waiting_sidecar_that_stops_first() -> None:
+    def release(api: str, db: str, side: str) -> None:
+        task = Version(side, avoids="n2").spec("web").task
+        mounts = (*task.container.mounts, NFS)
+        container = replace(task.container, mounts=mounts, volumes_from=("api",))
+        spec = a_service_spec("web", replicas=1, task=replace(task, container=container))
+        spec = replace(spec, depends_on=(Dependency(service="api"),))
+        cluster.apply_app(Version(api).spec("api"), Version(db, avoids="n1").spec("db"), spec)
+        cluster.run(30, step_ms=2_000)
+
+    cluster = Real(nodes=3)
+    release("", "z", "")
+    release("y", "xz", "x")
+    cluster.run(700, step_ms=20_000)
+    assert cluster.living() == [f"{one} r3 RUNNING" for one in ("api/1@n1", "db/1@n2", "web/1@n1")]
+    assert cluster.release() == (3, ReleaseStatus.DONE, "")
