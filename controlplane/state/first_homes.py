@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from controlplane.state import homes, indexes, last_uses
 from controlplane.state.records import Use
-from controlplane.state.tables import State
+from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, State
 from controlplane.state.used_volumes import volume_of
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
@@ -115,15 +115,21 @@ def _users(state: State, app: AppKey) -> dict[tuple[str, str], float]:
 
 
 def _used(state: State, app: AppKey) -> Iterator[tuple[str, str]]:
-    """Each service with the volumes that it has had in a finished release, or in a placed task."""
-    for release in state.releases[app].values():
-        for spec in release.spec.services if release.status is ReleaseStatus.DONE else ():
-            yield from ((spec.name, volume) for volume in spec.task.local_volumes)
+    """Each service with the volumes that it has had in a finished release or in a placed task, or
+    may have had in a task that is no longer known."""
+    forgotten: dict[str, int] = {}
     for name in state.services_of_app.get(app, ()):
         for replica in state.replicas_in(ServiceKey(*app, name)):
-            for task in state.tasks_in(replica.key):
-                if task.node is not None:
-                    yield from ((name, volume) for volume in state.spec_of(task).local_volumes)
+            tasks = state.tasks_in(replica.key)
+            for task in (one for one in tasks if one.node is not None):
+                yield from ((name, volume) for volume in state.spec_of(task).local_volumes)
+            ended = [task.created_at for task in tasks if task.ended]
+            if len(ended) >= ENDED_TASKS_PER_REPLICA_MAX:
+                forgotten[name] = max(ended[-ENDED_TASKS_PER_REPLICA_MAX], forgotten.get(name, 0))
+    for release in state.releases[app].values():
+        for spec in release.spec.services:
+            if release.status is ReleaseStatus.DONE or release.at <= forgotten.get(spec.name, -1):
+                yield from ((spec.name, volume) for volume in spec.task.local_volumes)
 
 
 def _former_homes(

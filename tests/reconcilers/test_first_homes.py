@@ -10,6 +10,7 @@ from controlplane.state.tables import RULES, State
 from orb.lifecycle import ReleaseStatus
 from orb.spec import ServiceSpec, VolumeSpec
 from tests.factories import a_service_spec, a_volume
+from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.volume_histories import Disks, Version
 
@@ -89,3 +90,22 @@ def test_a_second_replica_returns_to_a_volume_that_only_a_single_one_has_kept() 
     disks.cluster.do(SetRules(rules=RULES))
     disks.release(60, api=Version(""), db=Version("z", 2))
     assert (disks.cluster.where("db/2"), disks.empty_starts) == (["n1"], [])
+
+
+def test_a_replica_returns_to_an_unreported_volume_whose_tasks_are_forgotten() -> None:
+    """Nodes do not report a volume that existed before Orb used it."""
+    cluster = Real(nodes=3, state=State(rules=FIRST_RELEASE))
+    volume = replace(a_volume("x", "/x"), volume=VolumeSpec(name="x", external=True))
+    db = a_service_spec("db", replicas=1, mounts=(volume,))
+    cluster.behaviour = lambda task: failed(task) if task.replica.service == "web" else None
+    cluster.apply_app(db, a_service_spec("web"))
+    cluster.run(20, step_ms=2_000)
+    for volumes in "abcd":
+        cluster.apply_app(Version(volumes).spec("db"))
+        cluster.run(20, step_ms=2_000)
+    cluster.do(SetRules(rules=RULES))
+    cluster.silent.append("n1")
+    cluster.run(30, step_ms=2_000)
+    cluster.apply_app(db)
+    cluster.run(30, step_ms=2_000)
+    assert cluster.living() == ["db/1@None r6 NEW"]
