@@ -32,10 +32,12 @@ class _Copy(NamedTuple):
     is_only_own: bool
     """Whether its service was removed, like another one whose home may be any of several nodes
     with the volume. That one must not be sent to this copy."""
+    is_used: bool
+    """Whether its service may have had it in a task. If not, the home has it for another one."""
 
 
 def record(state: State) -> None:
-    """Record the volumes of running tasks, those that only earlier releases have, and those of
+    """Record where each volume was last used, those that only earlier releases have, and those of
     which replicas have their own copies on several nodes."""
     reported: dict[str, set[NodeName]] = {}
     for node in state.nodes.values():
@@ -44,6 +46,7 @@ def record(state: State) -> None:
     copies = [one for app in sorted(state.apps) for one in _copies(state, app, reported)]
     _record_left(state, (one for one in copies if one.is_former and not one.is_only_own))
     _record_own(state, copies)
+    _record_last(state, (one for one in copies if one.is_used and not one.is_only_own))
     last_uses.note_running(state, [state.services[key] for key in sorted(state.services)])
 
 
@@ -59,6 +62,16 @@ def _record_left(state: State, copies: Iterable[_Copy]) -> None:
     for home, there in left.items():
         node = state.nodes[home]
         indexes.put_node(state, replace(node, left=(*node.left, *there)[-homes.LEFT_MAX :]))
+
+
+def _record_last(state: State, copies: Iterable[_Copy]) -> None:
+    """A replica that has yet to start with a volume must find it, also if no task has it now."""
+    found = {d.key: one.home for one in copies for d in last_uses.named(one.replica, one.spec)}
+    uses: dict[NodeName, list[Use]] = {}
+    for key, home in found.items():
+        uses.setdefault(home, []).append(Use(key=key))
+    for home, there in uses.items():
+        last_uses.record(state, home, there)
 
 
 def _record_own(state: State, copies: Iterable[_Copy]) -> None:
@@ -92,14 +105,15 @@ def _copies(state: State, app: AppKey, reported: Mapping[str, set[NodeName]]) ->
         nodes = former.get((key, volume), ())
         there = {ReplicaKey(*key, 1): (one, volume in unclear) for one in nodes if len(nodes) == 1}
         is_replicated = key in state.services and not state.services[key].spec.is_global
-        is_unreported = volume not in reported and (spec.name, mount.source) in used
+        is_used = (spec.name, mount.source) in used
+        is_unreported = is_used and volume not in reported
         for replica in state.replicas_in(key)[: spec.replicas] if is_replicated else ():
             node = None if replica.home is None else state.nodes.get(replica.home)
             if node is not None and (volume in node.facts.volumes or is_unreported):
                 there[replica.key] = (node.name, False)
         for one, (home, is_only_own) in there.items():
             is_former = one.number > users.get(volume_of(mount), 0)
-            yield _Copy(one, home, volume, task, is_former, is_only_own)
+            yield _Copy(one, home, volume, task, is_former, is_only_own, is_used)
 
 
 def _users(state: State, app: AppKey) -> dict[tuple[str, str], float]:

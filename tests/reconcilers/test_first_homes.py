@@ -109,3 +109,28 @@ def test_a_replica_returns_to_an_unreported_volume_whose_tasks_are_forgotten() -
     cluster.apply_app(db)
     cluster.run(30, step_ms=2_000)
     assert cluster.living() == ["db/1@None r6 NEW"]
+
+
+def test_a_release_from_before_the_upgrade_starts_no_task_without_its_data_after_it() -> None:
+    disks = of_first_release()
+    disks.release(20, api=Version("y"), db=Version("z", avoids="n1"))
+    disks.release(20, api=Version("x"), db=Version("z", avoids="n1"))
+    disks.release(0, api=Version("x"), db=Version("y"))
+    disks.cluster.do(SetRules(rules=RULES))
+    disks.cluster.run(40, step_ms=2_000)
+    assert disks.cluster.living() == ["api/1@n1 r2 RUNNING", "db/1@n2 r1 RUNNING"]
+    disks.cluster.run(700, step_ms=20_000)
+    disks.release(40, api=Version("x"), db=Version("y"))
+    assert (disks.cluster.where("db/1"), disks.empty_starts) == (["n1"], [])
+
+
+def test_a_task_that_waits_for_a_silent_home_does_not_leave_it_after_a_further_release() -> None:
+    disks = of_first_release()
+    disks.release(20, api=Version("z"), db=Version("xz"))
+    disks.release(20, api=Version("z"), db=Version("y"))
+    disks.release(0, api=Version("x"), db=Version(""))
+    disks.cluster.do(SetRules(rules=RULES))
+    disks.cluster.silent.append("n1")
+    disks.cluster.run(30, step_ms=2_000)
+    disks.release(40, api=Version("y"), db=Version(""))
+    assert (disks.cluster.where("api/1"), disks.empty_starts) == (["-"], [])
