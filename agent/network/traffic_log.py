@@ -169,7 +169,7 @@ class TrafficLog:
         elif retries != b"0":
             self._rescued[backend.decode()] += 1
         is_own = took.isdigit() and retries == b"0"  # else it includes the wait for another
-        if is_own and key[1] != NO_REVISION and self._is_warm(server.decode()):
+        if is_own and key[1] != NO_REVISION and self._is_timed(server.decode(), status):
             counts[2 + bisect_left(_BOUNDS_US, int(took))] += 1
 
     def _hear(self, name: str, status: bytes, ended: bytes) -> bool:
@@ -215,6 +215,13 @@ class TrafficLog:
     def has_warmed_up(self, server: str) -> bool:
         """Whether the latency of a server counts by now."""
         return server in self._first and self._is_warm(server)
+
+    def _is_timed(self, server: str, status: bytes) -> bool:
+        """Whether the time of a request counts. Clients that leave have a warm-up of their own:
+        the others may still wait for the task's first answer."""
+        if status != _GIVEN_UP:
+            return self._is_warm(server)
+        return self.has_warmed_up(server) or self._is_warm(f"{server} left")
 
     def _is_warm(self, server: str) -> bool:
         now = self._now()

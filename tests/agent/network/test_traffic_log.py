@@ -216,6 +216,18 @@ def test_a_request_that_its_client_cancels_counts_with_its_wait_and_is_no_error(
     assert [(one.requests, one.errors, one.latency_ms) for one in log.take({})] == counted
 
 
+def test_a_client_that_leaves_a_cold_task_does_not_make_its_first_answers_count() -> None:
+    now = 1.0
+    log = TrafficLog(lambda _, __: 4, lambda: now)
+    left = b"default.shop.web.80 t1 - - CD-- 0 - 950000"
+    log.add(left)
+    now = 20.0
+    assert not log.has_warmed_up("t1")
+    log.add(left)  # counts, or a task that answers nobody would stay cold
+    log.add(b"default.shop.web.80 t1 200 20000000 ---- 0 - 20000000")
+    assert log.take({}) == (Traffic(service=WEB, revision=4, requests=3, latency_ms=counts(16)),)
+
+
 @pytest.mark.parametrize("timeout", [b"-", b"none"], ids=["request", "call without a deadline"])
 def test_the_wait_of_a_client_that_gives_up_counts_for_a_service_on_demand(timeout: bytes) -> None:
     """The proxy ends its request, so nothing else would show that the task is slow."""
