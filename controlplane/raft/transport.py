@@ -168,7 +168,7 @@ class PeerTransport:
         mine, said = self._members.get(self._me), self.hello.address
         if mine is None:
             return
-        if len(self._members) == 1 and self._group is not None:
+        if all(map(self.has_left, self._known)) and self._group is not None:
             self.moved[self._me] = (said, self.hello.client)  # nobody else could find out
             return
         dialled = {self.greetings.dialled(name) for name in self._known}

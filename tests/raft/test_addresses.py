@@ -85,6 +85,18 @@ async def test_the_only_server_knows_by_itself_that_it_has_moved(contexts: Conte
         assert alone.transport.moved == {"s1": (at(here), f"client of {at(here)}")}
 
 
+async def test_a_recovered_server_knows_that_it_has_moved_without_its_former_members(
+    contexts: Contexts,
+) -> None:
+    gone, lost, here = free_ports(3)
+    known = {"s1": MemberRecord(at(gone), votes=True), "s2": MemberRecord(at(lost), votes=True)}
+    alone = Place("s1", S1, at(here), contexts["s1"], known)
+    alone.transport.has_left = lambda name: name == "s2"
+    async with running(alone):
+        await until(lambda: bool(alone.transport.moved))
+        assert alone.transport.moved == {"s1": (at(here), f"client of {at(here)}")}
+
+
 async def test_a_member_with_a_new_port_for_clients_is_known_by_it(contexts: Contexts) -> None:
     port1, port2 = free_ports(2)
     agreed = {
