@@ -190,11 +190,14 @@ class Traffic:
     expired_ms: tuple[int, ...] = ()
     """The part of `latency_ms` that are gRPC calls without an answer at their deadline; empty if
     there are none. They are also errors, but a gate judges them apart: they may be long polls."""
+    cancelled: int = 0
+    """gRPC calls that a task has got and that ended without an answer, but are not among the
+    `requests`. They say nothing about the version, and are only load for autoscaling."""
 
     @property
     def has_only_dropped(self) -> bool:
         """Whether it only tells of dropped requests, which are no sign that it is in use."""
-        return self.dropped > 0 and not (self.requests or self.sessions)
+        return self.dropped > 0 and not (self.requests or self.sessions or self.cancelled)
 
 
 NO_REVISION: Final = 0

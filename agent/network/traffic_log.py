@@ -101,13 +101,15 @@ class TrafficLog:
         """Requests, errors and latency histogram."""
         self._expired: dict[tuple[ServiceKey, int], list[int]] = {}
         """The expired gRPC calls in each histogram."""
+        self._cancelled: Counter[tuple[ServiceKey, int]] = Counter()
+        """The calls that are only load."""
         self._rescued: Counter[str] = Counter()
         """The requests of each backend that were answered after a failed attempt."""
 
     @property
     def is_empty(self) -> bool:
         """Whether nothing was counted."""
-        return not self._counts and not self._ended
+        return not (self._counts or self._ended or self._cancelled)
 
     def learned(self, known: frozenset[str]) -> frozenset[str]:
         """The backends that speak HTTP, given those *known* before."""
@@ -131,9 +133,17 @@ class TrafficLog:
         if key is not None and backend.endswith(TCP_END):
             if len(self._ended) < COUNTED_MAX:
                 self._ended.add(key)
-        elif key is not None and expired_us is not None:
-            self._count_expired(key, words, expired_us)
         elif key is not None:
+            self._add_request(key, words, expired_us)
+
+    def _add_request(
+        self, key: tuple[ServiceKey, int], words: Sequence[bytes], expired_us: int | None
+    ) -> None:
+        if expired_us is not None:
+            self._count_expired(key, words, expired_us)
+        elif _is_cancelled(status=words[2], ended=words[4]):
+            self._count_cancelled(key)
+        else:
             self._count(key, words)
 
     def _count_expired(
@@ -145,6 +155,7 @@ class TrafficLog:
         # Any such call begins the warm-up, or a task that answers none would stay cold.
         is_warm = self._is_warm(server.decode(errors="replace"))
         if not is_warm or (lasted_us > EXPIRED_MAX_US and not status.isdigit()):
+            self._count_cancelled(key)
             return
         self._count(key, (backend, server, b"504", b"%d" % lasted_us, b"sH", retries))
         if key in self._counts:
@@ -153,7 +164,7 @@ class TrafficLog:
 
     def _count(self, key: tuple[ServiceKey, int], words: Sequence[bytes]) -> None:
         backend, server, status, took, ended, retries = words
-        # A cancelled call, or a request that no task has got, says nothing about the service.
+        # A client that left before a task had its request, or fell silent, is no fault.
         if not status.isdigit() and ended[:1] in {b"C", b"c", b"-"}:
             return
         if not self._hear(backend.decode(), status, ended):
@@ -171,6 +182,10 @@ class TrafficLog:
         is_own = took.isdigit() and retries == b"0"  # else it includes the wait for another
         if is_own and key[1] != NO_REVISION and self._is_timed(server.decode(), status):
             counts[2 + bisect_left(_BOUNDS_US, int(took))] += 1
+
+    def _count_cancelled(self, key: tuple[ServiceKey, int]) -> None:
+        if key in self._cancelled or len(self._cancelled) < COUNTED_MAX:
+            self._cancelled[key] += 1
 
     def _hear(self, name: str, status: bytes, ended: bytes) -> bool:
         """Record whether the target has answered by HTTP; errors that the proxy sends in its place
@@ -192,6 +207,7 @@ class TrafficLog:
         counts, self._counts = self._counts, {}
         ended, self._ended = self._ended, set()
         expired, self._expired = self._expired, {}
+        cancelled, self._cancelled = self._cancelled, Counter()
         nothing = [0] * (2 + len(_BOUNDS_US) + 1)
         return tuple(
             Traffic(
@@ -202,8 +218,9 @@ class TrafficLog:
                 latency_ms=tuple(found[2:]),
                 sessions=sessions.get(key, 0) or int(key in ended),
                 expired_ms=tuple(expired.get(key, ())),
+                cancelled=cancelled[key],
             )
-            for key in sorted({*counts, *sessions, *ended})[:COUNTED_MAX]
+            for key in sorted({*counts, *sessions, *ended, *cancelled})[:COUNTED_MAX]
         )
 
     def take_rescued(self) -> Counter[str]:
@@ -246,13 +263,18 @@ def _has_left(words: Sequence[bytes]) -> bool:
     return status == b"400" and ended[:1] == b"C" and (ended[:2] != b"CH" or has_deadline)
 
 
+def _is_cancelled(*, status: bytes, ended: bytes) -> bool:
+    """Whether a client has left while a task had its request and had not answered."""
+    return not status.isdigit() and ended[:1] == b"C" and ended[1:2] in _SENT
+
+
 def _given_up(words: Sequence[bytes]) -> tuple[bytes, bytes] | None:
     """The status and microseconds of a request whose client has left while a task had it; None for
     others and for gRPC calls. With HTTP/2 that ends the request at once, so nothing else would show
     that the task is slow or overloaded."""
     _, _, status, _, ended, retries, timeout, lasted = (*words, b"-", b"-")[:8]
-    is_own = ended[1:2] in _SENT and retries == b"0" and lasted.isdigit()
-    if status.isdigit() or ended[:1] != b"C" or not is_own or timeout != b"-":
+    is_own = retries == b"0" and lasted.isdigit()
+    if not _is_cancelled(status=status, ended=ended) or not is_own or timeout != b"-":
         return None
     return _GIVEN_UP, lasted if int(lasted) <= EXPIRED_MAX_US else b"-"
 

@@ -153,7 +153,7 @@ def checked_size(rows: Sequence[Row]) -> Sequence[Row]:
 def checked_counts(counts: Traffic) -> Traffic:
     """The request counts of a proxy, if they are plausible. Raises InvalidInput."""
     numbers = (counts.revision, counts.requests, counts.errors, counts.sessions, *counts.latency_ms)
-    numbers += (counts.attempts, counts.dropped, counts.hung, *counts.expired_ms)
+    numbers += (counts.attempts, counts.dropped, counts.hung, counts.cancelled, *counts.expired_ms)
     buckets = len(counts.latency_ms)
     is_one = 0 <= min(numbers) <= max(numbers) <= COUNT_MAX and counts.errors <= counts.requests
     is_one = is_one and counts.dropped <= counts.attempts

@@ -133,7 +133,8 @@ class Workloads:
                 if record.is_by_latency:
                     record.latency.add(one.latency_ms)
                 requests, sessions = sums.get(one.service, (0, 0))
-                sums[one.service] = (requests + one.requests, sessions + one.sessions)
+                requests += one.requests + one.cancelled
+                sums[one.service] = (requests, sessions + one.sessions)
         for service, (requests, sessions) in sums.items():
             proxies = self._records[service].proxies
             old = proxies.get(node)

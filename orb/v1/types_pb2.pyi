@@ -1226,7 +1226,7 @@ class Trouble(_message.Message):
     def __init__(self, service: _Optional[_Union[ServiceKey, _Mapping]] = ..., message: _Optional[str] = ..., elsewhere: _Optional[bool] = ...) -> None: ...
 
 class Traffic(_message.Message):
-    __slots__ = ("service", "revision", "requests", "errors", "latency_ms", "sessions", "attempts", "dropped", "hung", "expired_ms")
+    __slots__ = ("service", "revision", "requests", "errors", "latency_ms", "sessions", "attempts", "dropped", "hung", "expired_ms", "cancelled")
     SERVICE_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     REQUESTS_FIELD_NUMBER: _ClassVar[int]
@@ -1237,6 +1237,7 @@ class Traffic(_message.Message):
     DROPPED_FIELD_NUMBER: _ClassVar[int]
     HUNG_FIELD_NUMBER: _ClassVar[int]
     EXPIRED_MS_FIELD_NUMBER: _ClassVar[int]
+    CANCELLED_FIELD_NUMBER: _ClassVar[int]
     service: ServiceKey
     revision: int
     requests: int
@@ -1247,7 +1248,8 @@ class Traffic(_message.Message):
     dropped: int
     hung: int
     expired_ms: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, service: _Optional[_Union[ServiceKey, _Mapping]] = ..., revision: _Optional[int] = ..., requests: _Optional[int] = ..., errors: _Optional[int] = ..., latency_ms: _Optional[_Iterable[int]] = ..., sessions: _Optional[int] = ..., attempts: _Optional[int] = ..., dropped: _Optional[int] = ..., hung: _Optional[int] = ..., expired_ms: _Optional[_Iterable[int]] = ...) -> None: ...
+    cancelled: int
+    def __init__(self, service: _Optional[_Union[ServiceKey, _Mapping]] = ..., revision: _Optional[int] = ..., requests: _Optional[int] = ..., errors: _Optional[int] = ..., latency_ms: _Optional[_Iterable[int]] = ..., sessions: _Optional[int] = ..., attempts: _Optional[int] = ..., dropped: _Optional[int] = ..., hung: _Optional[int] = ..., expired_ms: _Optional[_Iterable[int]] = ..., cancelled: _Optional[int] = ...) -> None: ...
 
 class Seen(_message.Message):
     __slots__ = ("version", "settled", "troubles", "busy", "requests")

@@ -129,6 +129,7 @@ REST = (0,) * len(LATENCY_BOUNDS_MS)
     [
         {"requests": -1},
         {"errors": 11},
+        {"cancelled": -1},
         {"latency_ms": (1, 2)},
         {"latency_ms": (-1, *[0] * len(LATENCY_BOUNDS_MS))},
         {"requests": 2**60},

@@ -129,6 +129,20 @@ def test_refused_requests_add_no_replicas() -> None:
     assert world.decided() == []
 
 
+@pytest.mark.parametrize("wanted", [BY_REQUESTS, BY_LATENCY], ids=["requests", "latency"])
+def test_a_service_whose_calls_are_all_cancelled_keeps_its_replicas(wanted: Autoscale) -> None:
+    world = World(wanted, replicas=4)
+    none = (0,) * (len(LATENCY_BOUNDS_MS) + 1)
+    stalled = Traffic(service=WEB, revision=1, latency_ms=none, cancelled=400)
+
+    for _ in range(200):
+        world.now = Millis(world.now + 2_000)
+        world.workloads.counted(NODES[0], [stalled], world.now)
+        world.watch()
+
+    assert world.decided() == []
+
+
 def test_requests_that_wait_for_an_answer_count_as_they_come() -> None:
     world = World(BY_REQUESTS)
     world.serve(20, each=45, under_way=5)

@@ -82,7 +82,7 @@ def test_calls_count_as_errors_if_the_service_fails_them_or_lets_them_expire(
             await watching.wait()
             watch.cancel()
             await lines.get()
-            assert log.take({}) == (), "a cancelled call without a deadline does not count"
+            assert [(row.requests, row.cancelled) for row in log.take({})] == [(0, 1)]
         await server.stop(0)
         listening.cancel()
         assert found == wanted

@@ -79,7 +79,7 @@ def test_requests_are_counted_by_revision_with_what_failed_and_how_long_it_took(
             latency_ms=counts(0, 1, len(LATENCY_BOUNDS_MS)),
             sessions=7,
         ),
-        Traffic(service=WEB, revision=5, requests=2, errors=1, latency_ms=counts(2)),
+        Traffic(service=WEB, revision=5, requests=2, errors=1, latency_ms=counts(2), cancelled=1),
     )
     assert log.take({}) == ()
 
@@ -178,14 +178,9 @@ def test_requests_are_counted_once_another_program_has_released_the_socket(
     [
         (b"CD-- 0 1S 950000", [(1, 1, counts(16))]),
         (b"CH-- 0 500000u 500000", [(1, 1, counts(14))]),
-        (b"CD-- 0 1S 800000", []),
-        (b"CD-- 0 none 950000", []),
-        (b"CD-- 0 1M 60000000", []),
-        (b"CH-- 0 1M 60000000", []),
         (b"CC-- 0 1S 950000", []),
-        (b"CD-- +1 1S 950000", []),
     ],
-    ids=["expired", "in us", "cancelled", "no deadline", "poll", "on demand", "not sent", "moved"],
+    ids=["expired", "in us", "not sent"],
 )
 @pytest.mark.parametrize("answer", [b"- -", b"400 950000"], ids=["no status", "HAProxy's own"])
 def test_a_call_without_an_answer_until_its_deadline_is_a_slow_error(
@@ -202,9 +197,8 @@ def test_a_call_without_an_answer_until_its_deadline_is_a_slow_error(
         (b"CD-- 0 - 950000", [(1, 0, counts(16))]),
         (b"CD-- 0 - 30000000", [(1, 0, counts())]),
         (b"CC-- 0 - 950000", []),
-        (b"CD-- +1 - 950000", []),
     ],
-    ids=["waited", "poll", "not sent", "moved"],
+    ids=["waited", "poll", "not sent"],
 )
 @pytest.mark.parametrize("answer", [b"- -", b"400 950000"], ids=["no status", "HAProxy's own"])
 def test_a_request_that_its_client_cancels_counts_with_its_wait_and_is_no_error(
@@ -214,6 +208,27 @@ def test_a_request_that_its_client_cancels_counts_with_its_wait_and_is_no_error(
     log = a_log()
     log.add(b"default.shop.web.80 t1 %s %s" % (answer, end))
     assert [(one.requests, one.errors, one.latency_ms) for one in log.take({})] == counted
+
+
+@pytest.mark.parametrize(
+    "end",
+    [
+        b"CD-- 0 1S 800000",
+        b"CD-- 0 none 950000",
+        b"CD-- 0 1M 60000000",
+        b"CH-- 0 1M 60000000",
+        b"CD-- +1 1S 950000",
+        b"CD-- +1 - 950000",
+    ],
+    ids=["cancelled", "no deadline", "poll", "on demand", "moved", "moved request"],
+)
+@pytest.mark.parametrize("answer", [b"- -", b"400 950000"], ids=["no status", "HAProxy's own"])
+def test_a_cancelled_call_is_only_load(answer: bytes, end: bytes) -> None:
+    log = a_log()
+    log.add(b"default.shop.web.80 t1 %s %s" % (answer, end))
+    assert not log.is_empty
+    assert log.take({}) == (Traffic(service=WEB, revision=4, latency_ms=counts(), cancelled=1),)
+    assert log.take({}) == ()
 
 
 def test_a_client_that_leaves_a_cold_task_does_not_make_its_first_answers_count() -> None:
