@@ -83,7 +83,7 @@ class Mesh:
         self._checked_at = clock.monotonic()
         """When all of the network was last compared with the plan."""
         self._key = ""
-        self._port = Port(clock)
+        self._port = Port(clock, folder)
         self._reach = Reach(clock, self._peers_changed)
         self._delivery = Delivery(clock, self._peers_changed)
         self.peers_changed: Callable[[], None] = lambda: None

@@ -1,11 +1,13 @@
 """Leaves the port of the tunnel to another program that has it, such as the VPN of this machine.
 
 Such a program closes the port for a moment when it restarts, and could not start again if the agent
-took the port meanwhile.
+took the port meanwhile. After a reboot the agent may start first, so it keeps the failure in a
+file.
 """
 
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import Final
 
 from agent.mesh.commands import MeshFailure
@@ -13,6 +15,7 @@ from orb.clock import Clock
 
 AGAIN_SECONDS: Final = 300.0
 """The interval of attempts to get a port that another program has."""
+FILE: Final = "port-taken"
 TAKEN: Final = "Address already in use"
 """What `wg` and `ip` write if another program has the port."""
 
@@ -37,11 +40,15 @@ def taking(port: int) -> Iterator[None]:
 class Port:
     """The port of this machine."""
 
-    def __init__(self, clock: Clock) -> None:
+    def __init__(self, clock: Clock, folder: Path) -> None:
         self._clock = clock
+        self._file = folder / FILE
         self._taken: PortTaken | None = None
         """The last failure, if it was that."""
-        self._asked_at = 0.0
+        self._asked_at = clock.monotonic()
+        with suppress(OSError, ValueError):
+            if why := self._file.read_text():
+                self._taken = PortTaken(why)
 
     async def use(self, configure: Callable[[], Awaitable[None]]) -> None:
         """Run *configure*, which needs the port. Raises MeshFailure."""
@@ -53,4 +60,9 @@ class Port:
             await configure()
         except PortTaken as failure:
             self._taken = failure
+            with suppress(OSError):
+                self._file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+                self._file.write_text(str(failure))
             raise
+        with suppress(OSError):
+            self._file.unlink()

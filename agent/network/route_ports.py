@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Final
 
+from agent.mesh.plan import PORT as TUNNEL_PORT
 from agent.network.parts import Machine, Place
 from agent.network.service_firewall import SHIFT, shifted
 from orb.routes import Listen, Route, Target
@@ -55,13 +56,16 @@ class Ports:
 
     @cached_property
     def moved(self) -> Mapping[int, int]:
-        """The high ports at which the proxy listens for a low one, or a task in the node's network,
-        each with a spare port. The kernel and the engine do not assign the highest ones."""
+        """The high ports at which the proxy listens for a low one, or which a task in the node's
+        network or the tunnel needs at all addresses, each with a spare port. The kernel and the
+        engine do not assign the highest ones."""
         ports = dict.fromkeys(self)
         used = {shifted(port, SHIFT) for port in ports}
         spare = (port for port in reversed(range(SHIFT, 2 * SHIFT)) if port not in used)
         high = (port for port in ports if port >= SHIFT)
-        needed = (port for port in high if self._route.on_node or port - SHIFT in ports)
+        theirs = {port + SHIFT for port in ports}
+        theirs |= {TUNNEL_PORT} if self._protocol == "udp" else set()
+        needed = (port for port in high if self._route.on_node or port in theirs)
         return dict(zip(needed, spare, strict=False))
 
     def application(self, port: int) -> str:
