@@ -48,6 +48,11 @@ class Reporter:
         self.put(Report(task=task, state=TaskState.ASSIGNED))
         self.needs_new_session = self._has_begun
 
+    def task_of(self, container: str) -> TaskId | None:
+        """The task that has the container with this ID."""
+        reports = self._latest.values()
+        return next((one.task for one in reports if one.container_id == container), None)
+
     def forget(self, task: TaskId) -> None:
         """Drop the report of a removed task."""
         self._latest.pop(task, None)

@@ -75,7 +75,9 @@ def _targets(ports: Ports, port: int, machine: Machine) -> Iterator[tuple[Place,
 class Datagrams:
     """Listens at the places of *ways*, which may change at any time."""
 
-    def __init__(self, clock: Clock, ports_max: int = 0) -> None:
+    def __init__(
+        self, clock: Clock, ports_max: int = 0, neighbours: Neighbours | None = None
+    ) -> None:
         """*ports_max*: the most places; 0 derives it from the limit of open files."""
         self._clock = clock
         self._ports_max = ports_max or limit() // PART_OF_FILES
@@ -84,7 +86,7 @@ class Datagrams:
         self._conversations: dict[_Conversation, None] = {}
         """Least recently active first."""
         self._holders = Holders("udp")
-        self._neighbours = Neighbours(clock)
+        self._neighbours = neighbours or Neighbours(clock)
 
     def put(self, ways: Ways) -> Mapping[Place, str]:
         """Apply *ways*. Returns the places that are not available, with the reasons."""

@@ -5,7 +5,7 @@ them. `leave` removes them when the agent is gone for good.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -27,6 +27,7 @@ from agent.network.meshing import MeshingParts, NodeMeshing
 from agent.network.node import NetworkParts, NodeNetwork
 from agent.network.proxy.config import Balancers
 from agent.network.proxy.haproxy import Haproxy
+from agent.network.proxy.neighbours import Neighbours
 from agent.network.proxy.process import HaproxyProcess
 from agent.network.server_ports import ServerPorts
 from agent.network.service_network import ServiceNetwork, drop_route
@@ -44,6 +45,7 @@ PROXY_FOLDER: Final = "proxy"
 """In the folder of the agent."""
 MESH_FOLDER: Final = "mesh"
 ROUTES_FILE: Final = "routes.pb"
+NEIGHBOURS_FILE: Final = "taken-{}-ports.json"
 NO_PROXY: Final = (
     "HAProxy is missing or does not run, so containers here may not find services: `apt-get "
     "install haproxy`, then `orbctl rollout restart` the apps that have started here without it; "
@@ -118,14 +120,15 @@ def make(
     servers = [server.host for server in config.servers]
     firewall = Firewall() if Firewall().is_ours else None
     balancers = Balancers(config.proxy_behind, config.proxy_behind_http)
-    proxy = Haproxy(folder, clock, log_socket, certificates.folder, balancers)
     services = ServiceNetwork(mark, clock, NoCallers(), chance, servers, firewall)
     services.proxy = folder
+    tcp, udp = _neighbours(config, clock, services, reporter)
+    proxy = Haproxy(folder, clock, log_socket, certificates.folder, balancers, tcp)
     kernel = KernelWays(clock, SystemCommands())
     network = NodeNetwork(
         NetworkParts(
             proxy=proxy,
-            datagrams=Datagrams(clock),
+            datagrams=Datagrams(clock, neighbours=udp),
             clock=clock,
             certificates=certificates,
             store=DiskRoutes(folder / ROUTES_FILE),
@@ -156,6 +159,15 @@ def make(
     services.known, services.members = meshing.change, meshing.members
     services.by_kernel = lambda: kernel.leads
     return Made(network, services, contents, blocks, meshing, (folder / ROUTES_FILE).exists())
+
+
+def _neighbours(
+    config: AgentConfig, clock: Clock, services: ServiceNetwork, reporter: Reporter
+) -> Iterator[Neighbours]:
+    """Who else has TCP ports of this machine, and who has UDP ports."""
+    for protocol in ("tcp", "udp"):
+        file = config.data / NEIGHBOURS_FILE.format(protocol)
+        yield Neighbours(clock, file=file, table=lambda: services.table, task_of=reporter.task_of)
 
 
 def _own_ip(config: AgentConfig) -> str:

@@ -58,6 +58,7 @@ class Haproxy:
         log_socket: str = "",
         certificates: str = "",
         balancers: Balancers = NO_BALANCERS,
+        neighbours: Neighbours | None = None,
     ) -> None:
         self.found = ""
         """The last result of `find`."""
@@ -71,7 +72,7 @@ class Haproxy:
         self._bound: frozenset[Place] | None = None
         """The places at which the running process listens; None: not checked yet."""
         self._holders = Holders()
-        self._neighbours = Neighbours(clock)
+        self._neighbours = neighbours or Neighbours(clock)
         self._workers = Workers(self._process, clock)
         self._continued_at: list[float] = []
         self._busy = BusyServers()
