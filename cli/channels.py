@@ -194,12 +194,13 @@ class Channels:
         patience.has_lost_answer |= kind is None or isinstance(told, Unknown)
         if kind not in {None, errors.NotLeader}:
             patience.answers[address] = told
+        patience.has_heard_of_leader |= bool(self._leader)
         if patience.is_over:
             if kind is errors.NotLeader and self._leader in patience.answers:
                 raise patience.answers[self._leader] from error  # a follower only sent us back
             if kind is errors.NotLeader:
                 told.message += await self._why_no_leader(address)
-            raise told from error
+            raise (kind is Unavailable and patience.no_majority) or told from error
         await self._clock.sleep(PAUSE_S)
 
     async def _after_closing(self, patience: "_TimeLimit", *, begun: bool = False) -> None:
@@ -299,6 +300,13 @@ class _TimeLimit:
         """The last reason that each server gave for a failed attempt, by address."""
         self.has_lost_answer = False
         """Whether an attempt was sent, and its outcome is unknown."""
+        self.has_heard_of_leader = False
+
+    @property
+    def no_majority(self) -> OrbError | None:
+        """The answer that a majority is missing: it says more than that of an empty server."""
+        found = (one for one in self.answers.values() if isinstance(one, NoQuorum))
+        return None if self.has_heard_of_leader else next(found, None)
 
     @property
     def left(self) -> float:

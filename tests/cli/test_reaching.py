@@ -23,7 +23,7 @@ from cli.queries import LogQuery, Query
 from controlplane.raft.links import cause_of
 from orb import tls
 from orb.clock import SystemClock
-from orb.errors import Unavailable
+from orb.errors import NoQuorum, Unavailable
 from orb.tls import Authority, Credentials, Identity
 from orb.tls_renewal import STOP_SERVERS_FIRST
 from orb.v1 import control_pb2 as pb
@@ -154,6 +154,35 @@ def test_a_server_that_is_gone_is_passed_over(
 ) -> None:
     monkeypatch.setenv("ORB_SERVERS", f"{NOBODY},{server.address}")
     assert orbctl("status").exit_code == 0
+
+
+@pytest.mark.usefixtures("patience")
+@pytest.mark.parametrize("step", [1, -1])
+def test_a_server_that_is_no_member_yet_does_not_hide_a_missing_majority(
+    cluster: FakeCluster, server: Loopback, certificates: dict[str, Credentials], step: int
+) -> None:
+    cluster.refusals.extend([Refusal(error="Unavailable", details="it waits to be added")] * 100)
+    other = FakeCluster()
+    other.refusals.extend([Refusal(error="NoQuorum", details="only 1 of 3")] * 100)
+    member = Loopback(other, certificates["server"])
+    servers, folder = (server.address, member.address)[::step], certificates["user"].ca.parent
+
+    async def ask() -> None:
+        channels = Channels(Context(name="c", servers=servers, certificates=folder), BothAsked())
+        try:
+            await channels.call("Get", pb.GetRequest(), pb.GetReply)
+        finally:
+            await channels.close()
+
+    class BothAsked(SystemClock):
+        def monotonic(self) -> float:
+            return 1e6 * (max(len(cluster.refusals), len(other.refusals)) < 100)
+
+    try:
+        with pytest.raises(NoQuorum, match=r"^only 1 of 3"):
+            asyncio.run(ask())
+    finally:
+        member.stop()
 
 
 @pytest.mark.parametrize("error", ["Unavailable", "NoQuorum"])
