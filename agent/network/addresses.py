@@ -30,7 +30,7 @@ HOLDERS_MAX: Final = 5
 _ENGINE: Final = ("dockerd", "docker-proxy")
 _FOR_A_CONTAINER: Final = (
     "; `docker ps` there shows the container. If the engine chose the port for it, "
-    "`orbctl restart` its service; else publish another port"
+    "`orbctl restart APP.SERVICE -e ENV` its service; else publish another port"
 )
 _LISTENS: Final = {"tcp": "0A", "udp": "07"}
 """The states of sockets that listen, in the kernel's tables."""

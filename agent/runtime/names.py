@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from orb.ids import AppKey, ServiceKey
+from orb.spec import DEFAULT_ENVIRONMENT
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +109,19 @@ def search_domains(app: AppKey) -> tuple[str, str]:
 def some_of(services: Collection[ServiceKey]) -> str:
     """Services in a message: `shop.web and 2 more`."""
     first, others = min(services), len(services) - 1
-    return f"{first.app}.{first.service}" + (f" and {others} more" if others else "")
+    where = "" if first.environment == DEFAULT_ENVIRONMENT else f" in {first.environment}"
+    return f"{first.app}.{first.service}{where}" + (f" and {others} more" if others else "")
+
+
+def how_to_restart(services: Collection[ServiceKey]) -> str:
+    """The remedy that restarts the apps of these services; there may be none that are known.
+    Without names, the command would restart the app of the reader's folder."""
+    apps = {key.owner for key in services}
+    if not apps:
+        return "run `orbctl restart APP -e ENV` for their apps"
+    first = min(apps)
+    others = ", and the same for their other apps" if len(apps) > 1 else ""
+    return f"run `orbctl restart {first.app} -e {first.environment}`{others}"
 
 
 def no_resolver() -> Resolver | None:

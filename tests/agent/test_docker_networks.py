@@ -224,7 +224,8 @@ OVERLAPS = (
             NetworkSpec(name="lan", driver="macvlan", driver_opts={"parent": "eth0"}),
             (
                 "the network lan needs the parent interface eth0, which the network cams of this "
-                "node has: to change its settings, run `orbctl down` first; to share it, give it "
+                "node has: to change its settings, run `orbctl down APP -e ENV` for its app "
+                "first; to share it, give it "
                 "the same `name` in all apps (no)"
             ),
         ),

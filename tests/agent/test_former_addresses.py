@@ -10,14 +10,14 @@ from agent.runtime.names import Addresses
 from agent.runtime.processes.folder import LOST_PLAN
 from agent.runtime.processes.former_addresses import trouble_of
 from agent.runtime.processes.runtime import ProcessRuntime
-from orb.ids import Millis
+from orb.ids import Millis, ServiceKey
 from tests.agent.test_process_runtime import OWNER, TASK, running
 
 OLD, NEW = "10.210.0.0/16", "10.99.0.0/16"
 VARIABLES = {"ORB_SERVICE_DB_HOST": "10.210.0.2"}
 TROUBLE = (
     "processes {} reach no service: their variables have addresses of a former "
-    "`service-network`; run `orbctl restart` for their apps"
+    "`service-network`; run {}"
 )
 
 
@@ -39,7 +39,8 @@ async def test_a_process_with_former_addresses_is_a_trouble_while_it_runs(tmp_pa
         await first.start(running("sleep", "300"))
         told = [await trouble(network) for network in (OLD, "10.210.0.0/15", "", NEW)]
         await first.stop(TASK, "SIGKILL", Millis(0))
-        assert (told, await trouble(NEW)) == (["", "", "", TROUBLE.format("of shop.web")], "")
+        last = TROUBLE.format("of shop.web", "`orbctl restart shop -e default`")
+        assert (told, await trouble(NEW)) == (["", "", "", last], "")
     finally:
         await first.remove(TASK)
         await first.close()
@@ -48,4 +49,15 @@ async def test_a_process_with_former_addresses_is_a_trouble_while_it_runs(tmp_pa
 def test_processes_of_the_first_release_are_judged_by_their_variables() -> None:
     plan = msgspec.structs.replace(LOST_PLAN, environment=VARIABLES)
     told = [trouble_of([plan], network) for network in (OLD, NEW)]
-    assert told == ["", TROUBLE.format("that Orb 0.1 has started")]
+    remedy = "`orbctl restart APP -e ENV` for their apps"
+    assert told == ["", TROUBLE.format("that Orb 0.1 has started", remedy)]
+
+
+def test_the_restart_names_app_and_environment() -> None:
+    plan = msgspec.structs.replace(LOST_PLAN, network=OLD)
+    keys = (ServiceKey("staging", app, "web") for app in ("shop", "blog"))
+    plans = [msgspec.structs.replace(plan, service=key) for key in keys]
+    assert trouble_of(plans, NEW) == TROUBLE.format(
+        "of blog.web in staging and 1 more",
+        "`orbctl restart blog -e staging`, and the same for their other apps",
+    )

@@ -46,7 +46,7 @@ async def test_containers_that_cannot_be_led_to_the_new_network_are_a_trouble() 
 
     assert await trouble(old, old, new) == (
         "containers of shop.web find no service by name: they have started before "
-        "`service-network` was changed; run `orbctl restart` for their apps"
+        "`service-network` was changed; run `orbctl restart shop -e default`"
     )
     assert await trouble(new, None) == ""
 
@@ -66,7 +66,8 @@ async def test_containers_of_the_first_release_are_a_trouble_if_their_dns_server
     config = {"Labels": {LABEL_REPLICA: "default/shop/web/1"}}
     host = {"Dns": [server], "DnsSearch": search}
     await former.follow({"Id": "c", "Config": config, "HostConfig": host, "State": {"Pid": 9}})
-    assert former.trouble == (f"containers of shop.web {CUT_OFF}" if is_cut_off else "")
+    told = f"containers of shop.web {CUT_OFF}; run `orbctl restart shop -e default`"
+    assert former.trouble == (told if is_cut_off else "")
 
 
 @pytest.mark.parametrize(

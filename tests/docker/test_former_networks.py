@@ -95,7 +95,8 @@ async def test_rules_that_cannot_be_undone_are_a_trouble_until_the_firewall_work
 
     await former.follow(container)
 
-    assert (told, former.trouble) == (f"containers of shop.web {CUT_OFF}", "")
+    remedy = "run `orbctl restart shop -e default`"
+    assert (told, former.trouble) == (f"containers of shop.web {CUT_OFF}; {remedy}", "")
     assert rules_of(container["State"]["Pid"]) == [f"-A {CHAIN} -d {NEW} -j NETMAP --to {OLD}"]
 
 

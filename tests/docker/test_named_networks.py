@@ -21,7 +21,8 @@ pytestmark = pytest.mark.docker
 
 MTU = "com.docker.network.driver.mtu"
 REMEDY = (
-    "give it another `name`, or the same settings in all apps that use it, run `orbctl down` for "
+    "give it another `name`, or the same settings in all apps that use it, run "
+    "`orbctl down APP -e ENV` for "
     "them and apply them again"
 )
 
@@ -165,7 +166,7 @@ async def test_status_names_the_services_that_stay_behind_after_the_mesh_is_turn
     path = tmp_path / "compose.yaml"
     said = (
         "containers of shop.db are cut off from newer ones on the internal network back: run "
-        "`orbctl restart` for their apps"
+        "`orbctl restart shop -e default`"
     )
     async with a_lab(tmp_path, engine) as lab:
 

@@ -24,8 +24,8 @@ LABEL_MADE_FOR: Final = "orb.made-for"
 LABEL_OPTIONS: Final = "orb.options"
 """On such a network: the quoted names of its `driver_opts`. The agent and the engine add others."""
 _OF_OURS: Final = (
-    "give it another `name`, or the same settings in all apps that use it, run `orbctl down` for "
-    "them and apply them again"
+    "give it another `name`, or the same settings in all apps that use it, run "
+    "`orbctl down APP -e ENV` for them and apply them again"
 )
 _OF_OTHERS: Final = "Orb has not created it, so give it another `name`, or declare it as `external`"
 

@@ -22,7 +22,7 @@ from agent.runtime.containers.network_namespaces import within
 from agent.runtime.containers.tasks import read_replica
 from agent.runtime.firewall import PATIENCE, SECONDS
 from agent.runtime.flows import forget_flows
-from agent.runtime.names import Resolving, search_domains, some_of
+from agent.runtime.names import Resolving, how_to_restart, search_domains, some_of
 from agent.runtime.task_files import Places
 from orb.ids import ServiceKey
 from orb.logs import Logger
@@ -30,10 +30,7 @@ from orb.logs import Logger
 CHAIN: Final = "ORB-SERVICES"
 TRIES_MAX: Final = 20
 """Failed attempts to read the rules of a container that is not known to have any."""
-CUT_OFF: Final = (
-    "find no service by name: they have started before `service-network` was changed; run "
-    "`orbctl restart` for their apps"
-)
+CUT_OFF: Final = "find no service by name: they have started before `service-network` was changed"
 _RULE: Final = re.compile(rf"^-A {CHAIN} -d (\S+) -j NETMAP --to (\S+)$", re.MULTILINE)
 _JUMP: Final = f"OUTPUT -j {CHAIN}"
 _OWN_KERNEL: Final = re.compile("runsc|gvisor|kata")
@@ -87,7 +84,7 @@ class FormerNetworks:
         found = self._containers.values()
         why = next((one.fault for one in found if one.fault), "")
         if cut_off := {one.service for one in found if one.is_cut_off}:
-            return f"containers of {some_of(cut_off)} {CUT_OFF}"
+            return f"containers of {some_of(cut_off)} {CUT_OFF}; {how_to_restart(cut_off)}"
         faulty = {one.service for one in found if one.fault == why}
         return why and f"containers of {some_of(faulty)} {why}"
 

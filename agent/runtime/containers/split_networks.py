@@ -11,7 +11,7 @@ from agent.runtime.containers.cluster_networks import ClusterNetworks
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.network_names import FIRST, LAST, network_name
 from agent.runtime.containers.tasks import read_replica
-from agent.runtime.names import some_of
+from agent.runtime.names import how_to_restart, some_of
 from agent.runtime.zones import LABEL_NODE, LABEL_ZONE, zone_name
 from orb.container import NetworkSpec
 from orb.ids import ServiceKey
@@ -30,7 +30,7 @@ async def split_of(engine: Engine, owner: Owner, containers: Collection[Mapping[
                 if outside and outside.get("Internal"):
                     return (
                         f"containers of {some_of(left)} are cut off from newer ones on the "
-                        f"internal network {name}: run `orbctl restart` for their apps"
+                        f"internal network {name}: {how_to_restart(left)}"
                     )
     return ""
 

@@ -135,8 +135,8 @@ def explained(failure: RuntimeFailure, spec: NetworkSpec, there: Sequence[Listed
         if parent and is_same and one.get("Driver") == spec.driver:
             return (
                 f"{start} the parent interface {parent}, which the network {one['Name']} of this "
-                "node has: to change its settings, run `orbctl down` first; to share it, give it "
-                f"the same `name` in all apps ({failure})"
+                "node has: to change its settings, run `orbctl down APP -e ENV` for its app "
+                f"first; to share it, give it the same `name` in all apps ({failure})"
             )
     for subnet in (pool.subnet for pool in spec.ipam.pools):
         if other := next((one for one in there if _overlaps(subnet, one)), None):

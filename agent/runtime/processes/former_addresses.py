@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
-from agent.runtime.names import some_of
+from agent.runtime.names import how_to_restart, some_of
 from agent.runtime.processes.plan import Plan
 
 _HOST: Final = re.compile("ORB_SERVICE_.+_HOST")
@@ -21,7 +21,7 @@ def trouble_of(running: Iterable[Plan], network: str) -> str:
     which = f"of {some_of(known)}" if known else "that Orb 0.1 has started"
     return (
         f"processes {which} reach no service: their variables have addresses of a former "
-        "`service-network`; run `orbctl restart` for their apps"
+        f"`service-network`; {how_to_restart(known)}"
     )
 
 

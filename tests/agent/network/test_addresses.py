@@ -78,5 +78,5 @@ def test_each_address_of_a_port_has_its_own_holder(kind: socket.SocketKind) -> N
 def test_a_port_that_the_engine_holds_comes_with_a_remedy(name: str) -> None:
     assert str(Holder(name, 7)) == (
         f"{name} (7); `docker ps` there shows the container. If the engine chose the port for it, "
-        "`orbctl restart` its service; else publish another port"
+        "`orbctl restart APP.SERVICE -e ENV` its service; else publish another port"
     )
