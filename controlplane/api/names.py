@@ -190,5 +190,5 @@ def running(look: Look, asked: Asked) -> Task:
     raise Conflict(
         f"{first.replica.name} is not running: it is {state_word(first)}"
         f"{f', {why}' if why else ''}",
-        remedy=f"`orbctl describe {first.replica.name}` has the details",
+        remedy=f"`orbctl describe {first.replica.app}.{first.replica.name}` has the details",
     )

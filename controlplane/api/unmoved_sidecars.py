@@ -3,7 +3,7 @@
 The old task stays ready, so the numbers of the service show nothing wrong.
 """
 
-from controlplane.api.look import Look
+from controlplane.api.look import Look, option_for
 from controlplane.reconcilers.deadlines import starts_within_ms
 from controlplane.reconcilers.surplus_tasks import HOPELESS_AFTER_MS
 from controlplane.state import colocation
@@ -33,7 +33,8 @@ def _words(look: Look, new: Task) -> str:
     name, said = new.replica.name, look.pending.get(new.id) or new.message
     leaders = ", ".join(each.name for each in colocation.leaders(look.state, new.replica))
     what = f"on {new.node} is not ready" if new.node else "has no node"
+    logs = f"orbctl logs {new.replica.app}.{name}{option_for(look.state, new.replica.environment)}"
     return (
         f"{name} stays in the container of another replica, because its new task for {leaders} "
-        f"{what}: {said or f'see `orbctl logs {name}`'}"
+        f"{what}: {said or f'see `{logs}`'}"
     )

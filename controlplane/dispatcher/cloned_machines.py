@@ -128,8 +128,8 @@ class NodeNames:
             f"another machine is {twins.node}: {twins.first}; this one is {twins.refused}"
             + (until if twins.waits else ""),
             remedy=(
-                "if this machine is the clone, create a certificate with its own name with `orbctl "
-                "init --node NAME`, and empty its data folder; else stop the agent of the other"
+                "stop the agent of the one without the node's data, run `orb-agent leave` there, "
+                "and give it its own name and certificate with `orbctl init --node NAME`"
             ),
         )
 

@@ -235,7 +235,8 @@ def of_unused(state: State, release: Release, earlier: AppSpec | None) -> Iterat
                 yield (
                     f"warning: {declared.name} gets {data.words} back, which has other data on "
                     f"each of {named}. It cannot use all: check with `orbctl describe "
-                    f"{declared.name}` that it runs where the data that you need is"
+                    f"{release.app.app}.{declared.name}` that it runs where the data that you need "
+                    "is"
                 )
 
 

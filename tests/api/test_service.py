@@ -351,7 +351,7 @@ def test_a_command_needs_a_task_that_runs(tmp_path: Path) -> None:
     kind, message, remedy = serve(tmp_path, story)
     assert kind == "Conflict"
     assert message.startswith("web/1 is not running: it is pending")
-    assert remedy == "`orbctl describe web/1` has the details"
+    assert remedy == "`orbctl describe shop.web/1` has the details"
 
 
 def test_an_environment_must_allow_what_reaches_its_nodes(tmp_path: Path) -> None:

@@ -30,7 +30,7 @@ def test_it_is_named_from_a_minute_on_until_its_new_task_is_ready() -> None:
     (problem,) = problems_after(cluster, 60)
     assert problem == (
         "shop.side: side/2 stays in the container of another replica, because its new task for "
-        "web/2 on n2 is not ready: see `orbctl logs side/2`"
+        "web/2 on n2 is not ready: see `orbctl logs shop.side/2`"
     )
     cluster.behaviour = lambda task: Report(
         task=task.id, state=TaskState.RUNNING, ready=task.wanted

@@ -106,7 +106,7 @@ def test_an_undo_warns_of_a_volume_that_returns_with_several_copies(
     disks = upgraded_after({"db": Version("x"), "web": web}, {"web": web._replace(volumes="x")})
     warning = (
         "warning: db gets volume x back, which has other data on each of n1, n2. It cannot use "
-        "all: check with `orbctl describe db` that it runs where the data that you need is"
+        "all: check with `orbctl describe shop.db` that it runs where the data that you need is"
     )
     told = disks.cluster.do(UNDO).details
     assert [line for line in told if line.startswith("warning")] == [warning] * warnings
@@ -201,7 +201,7 @@ def test_a_warning_names_only_some_of_many_copies(count: int, nodes: str) -> Non
     disks.release(60, web=Version("x", count))
     warning = (
         f"warning: db gets volume x back, which has other data on each of {nodes}. It cannot use "
-        "all: check with `orbctl describe db` that it runs where the data that you need is"
+        "all: check with `orbctl describe shop.db` that it runs where the data that you need is"
     )
     told = disks.cluster.do(UNDO).details
     assert [line for line in told if line.startswith("warning")] == [warning]
