@@ -5,6 +5,7 @@ from typing import Final, NamedTuple, cast
 
 from cli.formatting import age, coloured, cpus, local_time, memory, per_second, plain, until
 from cli.queries import View
+from cli.suggestions import in_scope_of
 from cli.tables import table
 from orb.cluster import (
     CertificateView,
@@ -204,7 +205,7 @@ def table_of(given: Sequence[Column], views: Sequence[object], now: int) -> list
     columns = list(given)
     if any(getattr(view, "environment", "") not in {"", DEFAULT_ENVIRONMENT} for view in views):
         columns.insert(0, ENVIRONMENT)
-    rows = [[column.cell(view, now) for column in columns] for view in views]
+    rows = [[in_scope_of(view, column.cell(view, now)) for column in columns] for view in views]
     while columns and rows and not any(row[-1] for row in rows):
         columns.pop()
         rows = [row[:-1] for row in rows]

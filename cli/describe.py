@@ -33,7 +33,7 @@ from cli.naming import from_here, is_number
 from cli.output import JSON_VERSION, as_json, document_option, print_document
 from cli.queries import Description
 from cli.scope import Scope, with_scope
-from cli.suggestions import in_scope, suggest_environment
+from cli.suggestions import in_scope, suggest_for_all
 from orb.cluster import (
     MeshPeerView,
     MeshView,
@@ -81,15 +81,16 @@ def describe(scope: Scope, *, words: tuple[str, ...], output: str) -> None:
 
     async def work(client: "Client") -> Description:
         meant = name if kind in {"node", "app"} else await from_here(client, environment, name)
-        return await client.describe(environment, meant, kind)
+        described = await client.describe(environment, meant, kind)
+        if described.kind == "node":
+            await suggest_for_all(client)
+        return described
 
     environment = scope.environment
     found = scope.run(work)
     if output != "table":
         print_document(_document(found), output)
         return
-    if found.kind == "node":
-        suggest_environment(None)
     for section in _sections(found, now()):
         for line in section:
             click.echo(in_scope(line))

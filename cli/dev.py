@@ -12,6 +12,7 @@ from cli.formatting import coloured, count
 from cli.output import JSON_VERSION, document_option, print_document
 from cli.scope import Scope, confirm, yes_option
 from cli.screen import note
+from cli.suggestions import in_scope, suggest_directory
 from cli.tables import table
 from orb.errors import InvalidInput, NotFound
 from orb.extras import check_extra
@@ -56,6 +57,7 @@ def dev(
     the next `orbctl dev` continues with it.
     """
     context.obj = directory
+    suggest_directory(directory)
     if context.invoked_subcommand is not None:
         return
     from cli.devcluster import Wish, check_original, plan_for, prepare, supervisor_of
@@ -92,6 +94,7 @@ def stop(
     """Stop the local cluster and all its tasks. Its state stays on disk without --wipe."""
     from cli import devcluster
 
+    suggest_directory(directory)
     plan = _plan(directory or outer)
     scope = click.get_current_context().find_object(Scope)
     if scope is not None and scope.context_name not in {None, plan.context}:
@@ -103,7 +106,9 @@ def stop(
         confirm(f"This deletes {plan.directory} with all state and volumes.", yes=yes)
     devcluster.stop(plan, keep_tasks=keep_tasks, wipe=wipe, tell=click.echo)
     if not wipe:
-        click.echo(f"Its state stays in {plan.directory}; start it again with `orbctl dev`.")
+        click.echo(
+            in_scope(f"Its state stays in {plan.directory}; start it again with `orbctl dev`.")
+        )
 
 
 @dev.command()
@@ -112,6 +117,7 @@ def stop(
 @click.pass_obj
 def status(outer: Path | None, *, directory: Path | None, output: str) -> None:
     """Show the processes of the local cluster. Exits with 1 if one is missing."""
+    suggest_directory(directory)
     plan = _plan(directory or outer)
     document = describe(plan)
     if output == "table":

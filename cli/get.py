@@ -23,6 +23,7 @@ from cli.output import (
 from cli.queries import Query
 from cli.scope import Scope, with_scope
 from cli.screen import note
+from cli.suggestions import in_scope_of
 from orb.cluster import EventView
 from orb.errors import NotFound
 from orb.passwords import discreet
@@ -242,5 +243,5 @@ def line(view: EventView) -> str:
     """An event in one line."""
     colour = _COLOURS.get(view.kind.rpartition(".")[2])
     kind = click.style(view.kind.ljust(18), fg=colour) if colour else view.kind.ljust(18)
-    message = discreet(plain(view.message))
+    message = in_scope_of(view, discreet(plain(view.message)))
     return f"{local_time(view.time)}  {kind}  {about(view).ljust(16)}  {message}"

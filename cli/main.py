@@ -4,7 +4,7 @@ import contextlib
 import errno
 import os
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import IO, Any, Final
 
 import click
@@ -34,7 +34,7 @@ from cli.safe_output import harmless_output
 from cli.scope import ENVIRONMENT, Scope, context_option
 from cli.server import server
 from cli.status import status
-from cli.suggestions import in_scope
+from cli.suggestions import as_typed, in_scope
 from cli.top import top
 from cli.undo import undo
 from orb.errors import InvalidInput, OrbError
@@ -50,6 +50,8 @@ EXIT_CODES: Final[Mapping[type[OrbError], int]] = {
 }
 """The exit code of an error, by its class or a base class; all others exit with 1."""
 
+_TYPED: Final = "orb.typed"
+"""The key of the whole command line in the data of a command."""
 _NO_TEXT: Final = "a word of the command or a path is not UTF-8 text, and only that can be sent"
 
 
@@ -96,17 +98,21 @@ class CommandGroup(click.Group):
         **extra: Any,
     ) -> click.Context:
         """Parse the options before the command, of which some print and end the program."""
-        with _shown_errors(), self._naming_alternatives():
-            return super().make_context(info_name, args, parent, **extra)
+        typed = tuple(args)  # click consumes them
+        with _shown_errors(), self._naming_alternatives(typed):
+            made = super().make_context(info_name, args, parent, **extra)
+        made.meta[_TYPED] = typed
+        return made
 
     @contextlib.contextmanager
-    def _naming_alternatives(self) -> Iterator[None]:
+    def _naming_alternatives(self, typed: Sequence[str]) -> Iterator[None]:
         """Name the alternative to an option of another tool."""
         try:
             yield
         except click.NoSuchOption as error:
             if (known := unknown_option(error, self)) is None:
                 raise
+            known.remedy = as_typed(known.remedy, typed)
             raise ShownError(known) from None
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -130,12 +136,13 @@ class CommandGroup(click.Group):
         if words is not None:
             return super().resolve_command(ctx, [*words, *args[1:]])
         if (instead := INSTEAD.get(args[0])) is not None and not ctx.resilient_parsing:
-            raise InvalidInput(f"there is no command `orbctl {args[0]}`", remedy=instead)
+            remedy = as_typed(instead, ctx.meta[_TYPED])
+            raise InvalidInput(f"there is no command `orbctl {args[0]}`", remedy=remedy)
         return super().resolve_command(ctx, args)
 
     def invoke(self, ctx: click.Context) -> object:
         """Run the command."""
-        with _shown_errors(), self._naming_alternatives():
+        with _shown_errors(), self._naming_alternatives(ctx.meta[_TYPED]):
             return super().invoke(ctx)
 
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import stat
 import sys
 from collections.abc import Callable, Mapping
@@ -71,12 +72,15 @@ def new(
     it copies a Compose file and adds comments where a cluster differs. It never replaces a file
     without asking.
     """
+    from orb.manifest.files import manifest_in
+
     if source is None:
         path = target or FRESH
         _may_write(path, yes=yes)
         _write(path, _ask_for_manifest(path, name, image, port), None)
         click.echo(f"{path} is written.")
-        note("Next: `orbctl config` shows what it means, `orbctl apply` runs it.")
+        file = "" if manifest_in(Path()) == path else f" -f {shlex.quote(str(path))}"
+        note(f"Next: `orbctl config{file}` shows what it means, `orbctl apply{file}` runs it.")
         return
     if not (name is None and image is None and port is None):
         raise InvalidInput(

@@ -31,7 +31,7 @@ def refuse_missing(
 
 def _remedy(question: ImageQuestion, service: str, loaded: "Loaded") -> str:
     if service in loaded.builds:
-        return "`orbctl apply --build` builds it"
+        return "add `--build` to your `apply` to build it"
     if question.pull_policy == "never":  # nodes pull by digest, which gives an image no name
         return "check its name; `docker load` it on this machine, or remove `pull_policy: never`"
     host = host_of(question.image)

@@ -11,7 +11,7 @@ from cli.formatting import count, now, plain, until
 from cli.queries import Failed, LabelChange, Query
 from cli.scope import Duration, Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen, bar, note
-from cli.suggestions import suggest_environment
+from cli.suggestions import in_scope, suggest_for_all
 from orb.cluster import NodeView
 from orb.constraints import check_label
 from orb.errors import Conflict, InvalidInput, NotFound
@@ -92,7 +92,7 @@ def drain(
     """
     import asyncio
 
-    suggest_environment(None)
+    scope.run(suggest_for_all)
     limit = None if job_timeout is None else round(job_timeout * 1000)
     consequence = scope.run(lambda client: _consequence(client, nodes))
     scope.run(lambda client: _name_global_services(client, nodes))
@@ -338,7 +338,7 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
 def _say_done(nodes: tuple[str, ...], views: list[NodeView]) -> None:
     data = ", ".join(dict.fromkeys(name for view in views for name in view.idle_data))
     how = f"without tasks, but with the data of {plain(data)}" if data else "empty"
-    click.echo(f"done: {', '.join(nodes)} {how}; `orbctl uncordon` allows tasks again")
+    click.echo(in_scope(f"done: {', '.join(nodes)} {how}; `orbctl uncordon` allows tasks again"))
 
 
 def _check_not_ended(views: list[NodeView], begun: set[str]) -> None:

@@ -35,6 +35,7 @@ from cli.read_notes import unread
 from cli.scope import SCOPE, Scope, with_scope
 from cli.screen import note
 from cli.second_writers import share_data_option
+from cli.suggestions import in_scope
 from orb.cluster import PlanView
 from orb.errors import InvalidInput, OrbError
 from orb.passwords import discreet
@@ -228,7 +229,7 @@ def _place(word: str) -> Path:
     if path.exists() and not (path.is_file() and is_plan(path)):
         raise InvalidInput(
             f"{path} exists and is not a plan: it would be overwritten",
-            remedy="choose another name: `orbctl plan -o my.plan`",
+            remedy="choose another name: `-o my.plan`",
         )
     if not path.parent.is_dir():
         raise InvalidInput(f"there is no folder {path.parent} for the plan")
@@ -241,7 +242,7 @@ def show(view: PlanView, output: str) -> None:
         print_document(single("plan", view), output)
         return
     for line in lines(view):
-        click.echo(line)
+        click.echo(in_scope(line))
 
 
 def lines(view: PlanView) -> Iterator[str]:

@@ -16,7 +16,7 @@ from cli.contexts import Context, all_contexts, resolve
 from cli.formatting import parse_duration
 from cli.queries import Declined
 from cli.screen import note
-from cli.suggestions import OPTIONS
+from cli.suggestions import OPTIONS, imply_environment, named_context
 from orb.config_kinds import NAME
 from orb.errors import InvalidInput, OrbError, Unavailable
 from orb.spec import DEFAULT_ENVIRONMENT
@@ -79,6 +79,7 @@ class Scope:
         if not self._found:
             found = resolve(self.context_name, os.environ, Path.cwd(), changes=self.changes)
             self._found.append(found)
+            imply_environment(found.environment)
         return self._found[0]
 
     @property
@@ -199,7 +200,7 @@ def with_scope_of(command: Callable[Concatenate[Scope, P], None]) -> Callable[..
             changes=context.command.name not in READERS,
         )
         context.meta[SCOPE_OF_COMMAND] = scope
-        context.meta[OPTIONS] = scope.context_name, scope.environment_name
+        context.meta[OPTIONS] = named_context(scope.context_name), scope.environment_name
         command(scope, *args, **kwargs)
 
     return wrapped

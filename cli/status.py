@@ -11,7 +11,7 @@ from cli.output import output_option, print_compact, print_document, single, wat
 from cli.queries import Query, View
 from cli.scope import Scope, with_scope
 from cli.screen import Screen
-from cli.suggestions import in_scope, suggest_environment
+from cli.suggestions import in_scope, suggest_environment, suggest_for_all
 from cli.tables import table
 from orb.cluster import ServiceView, StatusView
 
@@ -65,6 +65,7 @@ async def _summary_lines(
     services = await client.services(Query(kind="services", stale=stale))
     if output == "name":
         return [name_of("services", service) for service in services]
+    await suggest_for_all(client, stale=stale)
     wide = output == "wide"
     nodes = await client.get(Query(kind="nodes", stale=stale)) if wide else ()
     return page(client.context.name, view, services, nodes, wide=wide)

@@ -1,47 +1,129 @@
-"""Gives suggested commands the `--context` and `-e` of the command that prints them.
+"""Gives suggested commands the `--context`, `-e` and `--dir` of the command that prints them.
 
 Without these, a copied `orbctl undo shop` would undo the app of another cluster or environment.
 """
 
+import os
 import re
 import shlex
-from typing import Final
+from collections.abc import Sequence
+from itertools import pairwise, takewhile
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from cli.queries import Query
+from orb.spec import DEFAULT_ENVIRONMENT
+
+if TYPE_CHECKING:
+    from cli.client import Client
+
 OPTIONS: Final = "orb.options"
 """The key of the values of `--context` and `-e` in the data of a command."""
-_SUGGESTION: Final = re.compile(r"`orbctl ((\S+?)(?: [^`\n]*)?)`")
-_OF_ENVIRONMENT: Final = frozenset(
-    {"apply", "delete", "describe", "logs", "registry", "restart", "rollout", "scale", "undo"}
-    | {"events", "get", "plan", "secret", "wait"}
+_IMPLIED: Final = "orb.implied"
+"""The key of the environment that the context gives to a command without `-e`."""
+_DIRECTORY: Final = "orb.directory"
+"""The key of the `--dir` of `orbctl dev`."""
+
+_SUGGESTION: Final = re.compile(r"`orbctl ((?:(?:--context|-e) \S+ )*(\S+?)(?: [^`\n]*)?)`")
+_QUOTED: Final = re.compile(r"'[^']*'")
+_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]*")
+_WITHOUT_CLUSTER: Final = frozenset(
+    {"--version", "completion", "context", "dev", "init", "new", "schema"}
 )
-"""Commands whose meaning depends on the environment."""
-_OF_CLUSTER: Final = _OF_ENVIRONMENT | {"drain", "env", "forget", "server", "status", "uncordon"}
+_WITHOUT_ENVIRONMENT: Final = _WITHOUT_CLUSTER | (
+    {"certificate", "cordon", "drain", "env", "forget", "label", "server", "status", "uncordon"}
+)
+"""Commands that need no `-e`. All others get it, so also new commands and aliases."""
 
 
 def suggest_environment(environment: str | None) -> None:
     """Replace the `-e` that suggestions get from now on. None is for a command about all
     environments: there the servers name them."""
-    command = click.get_current_context(silent=True)
-    if command is not None and OPTIONS in command.meta:
-        command.meta[OPTIONS] = command.meta[OPTIONS][0], environment
+    if OPTIONS in (data := _data()):
+        data[OPTIONS] = data[OPTIONS][0], environment
+
+
+async def suggest_for_all(client: "Client", *, stale: bool = False) -> None:
+    """Prepare the suggestions of a command about all environments. The servers name none if only
+    the default one has apps, but the context may choose another."""
+    suggest_environment(None)
+    if client.context.environment not in {"", DEFAULT_ENVIRONMENT}:
+        views = await client.services(Query(kind="services", stale=stale))
+        if {view.environment for view in views} == {DEFAULT_ENVIRONMENT}:
+            suggest_environment(DEFAULT_ENVIRONMENT)
+
+
+def imply_environment(environment: str) -> None:
+    """Remember the environment of the context; empty for the default one."""
+    _data()[_IMPLIED] = environment
+
+
+def suggest_directory(directory: Path | None) -> None:
+    """Give suggested `dev` commands that `--dir`, if there is one."""
+    if directory is not None:
+        _data()[_DIRECTORY] = str(directory)
+
+
+def named_context(option: str | None) -> str | None:
+    """The context that a suggestion must name. The variable may be set for this command only."""
+    return option or os.environ.get("ORB_CONTEXT") or None
 
 
 def in_scope(text: str) -> str:
     """The text with the options of the present command in each suggested one."""
-    command = click.get_current_context(silent=True)
-    if command is None or OPTIONS not in command.meta:
-        return text
-    context, environment = command.meta[OPTIONS]
+    data = _data()
+    context, environment = data.get(OPTIONS, (None, None))
+    return _completed(text, context, environment, data.get(_DIRECTORY))
 
+
+def in_scope_of(view: object, text: str) -> str:
+    """Like `in_scope` for a text about one object of a list, which may have all environments."""
+    if "`orbctl " not in text:
+        return text
+    data, own = _data(), getattr(view, "environment", "")
+    context, named = data.get(OPTIONS, (None, None))
+    is_clear = not named and {own, data.get(_IMPLIED, "")} <= {"", DEFAULT_ENVIRONMENT}
+    return _completed(text, context, None if is_clear else own)
+
+
+def as_typed(text: str, arguments: Sequence[str]) -> str:
+    """Like `in_scope` for a command line that cannot be parsed."""
+    words = takewhile("--".__ne__, arguments)
+    parts = [part for word in words for part in _split(word)]
+    found = {
+        "-e" if option == "--env" else option: value
+        for option, value in pairwise(parts)
+        if _NAME.fullmatch(value)
+    }
+    return _completed(text, named_context(found.get("--context")), found.get("-e"))
+
+
+def _split(word: str) -> Sequence[str]:
+    if word.startswith("--"):
+        return word.split("=", 1)
+    return ("-e", word[2:]) if word.startswith("-e") and word[2:] else (word,)
+
+
+def _completed(
+    text: str, context: str | None, environment: str | None, directory: str | None = None
+) -> str:
     def completed(found: re.Match[str]) -> str:
-        words, name = found[1].split(), found[2]
-        options = []
-        if context and name in _OF_CLUSTER and "--context" not in words:
-            options.append(f"--context {shlex.quote(context)}")
-        if environment and name in _OF_ENVIRONMENT and "-e" not in words:
-            options.append(f"-e {environment}")
-        return f"`{' '.join(('orbctl', *options, found[1]))}`"
+        words, name = set(_QUOTED.sub("", found[1]).split()), found[2]
+        parts = ["orbctl"]
+        if context and name not in _WITHOUT_CLUSTER and "--context" not in words:
+            parts.append(f"--context {shlex.quote(context)}")
+        if environment and name not in _WITHOUT_ENVIRONMENT and not words & {"-e", "--env"}:
+            parts.append(f"-e {environment}")
+        parts.append(found[1])
+        if directory and name == "dev" and "--dir" not in words:
+            parts.append(f"--dir {shlex.quote(directory)}")
+        return f"`{' '.join(parts)}`"
 
     return _SUGGESTION.sub(completed, text)
+
+
+def _data() -> dict[str, Any]:
+    command = click.get_current_context(silent=True)
+    return {} if command is None else command.meta

@@ -160,6 +160,19 @@ def test_the_command_that_deletes_a_copy_names_nothing_else(
     assert shlex.split(command) == ["rm", "-r", str(home / "shop copy/.orb/dev")]
 
 
+def test_a_suggested_wipe_names_the_folder_of_the_command(home: Path) -> None:
+    prepare(a_plan(home / "project/.orb/dev"))
+    prepare(a_plan(other := home / "other one"))
+    shown = CliRunner().invoke(main, ["dev", "--servers", "1", "--dir", str(other)]).output
+    assert shlex.split(shown.split("`")[1])[1:] == ["dev", "stop", "--wipe", "--dir", str(other)]
+
+
+def test_a_stop_says_how_the_same_cluster_starts_again(home: Path) -> None:
+    prepare(a_plan(other := home / "other one"))
+    shown = CliRunner().invoke(main, ["dev", "stop", "--dir", str(other)]).output
+    assert shlex.split(shown.split("`")[1]) == ["orbctl", "dev", "--dir", str(other)]
+
+
 def test_the_cluster_here_is_not_wiped_in_place_of_a_named_one(home: Path) -> None:
     prepare(plan := a_plan(home / "project/.orb/dev"))
     for name, expected in (("other", (2, True)), ("", (2, True)), (plan.context, (0, False))):

@@ -239,7 +239,7 @@ def test_a_written_digest_needs_no_question(
         (
             ["build: ."],
             "compose.yaml:4:5: the image shop-web of web is not available",
-            "`orbctl apply --build` builds it",
+            "add `--build` to your `apply` to build it",
         ),
     ],
 )

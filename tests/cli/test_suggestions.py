@@ -1,10 +1,13 @@
 """A suggested command acts on the cluster and environment of the command that printed it."""
 
+import os
+import re
 from pathlib import Path
 
 import click
 import pytest
 
+from cli.contexts import Context, save
 from cli.screen import Screen
 from cli.suggestions import OPTIONS, in_scope, suggest_environment
 from tests.cli.conftest import Orbctl
@@ -34,6 +37,12 @@ def test_a_remedy_names_the_environment_of_the_command(
         ("`orbctl secret set a -e us`", "`orbctl --context prod secret set a -e us`"),
         ("`orbctl logs --context dev`", "`orbctl -e eu logs --context dev`"),
         ("orbctl undo", "orbctl undo"),
+        ("`orbctl cordon n1`", "`orbctl --context prod cordon n1`"),
+        ("`orbctl down shop`", "`orbctl --context prod -e eu down shop`"),
+        ("`orbctl scale --env us a=1`", "`orbctl --context prod scale --env us a=1`"),
+        ("`orbctl apply 'a -e b'`", "`orbctl --context prod -e eu apply 'a -e b'`"),
+        ("`orbctl --context dev undo`", "`orbctl -e eu --context dev undo`"),
+        ("`orbctl --context dev status`", "`orbctl --context dev status`"),
     ],
 )
 def test_only_options_that_a_command_lacks_and_uses_are_added(text: str, expected: str) -> None:
@@ -100,3 +109,90 @@ def test_the_notes_of_a_change_name_its_environment(
     cluster.changes = ("`orbctl rollout resume shop`",)
     shown = orbctl(*words, "-e", "staging", given="text").stdout
     assert shown.splitlines()[-1] == "  `orbctl -e staging rollout resume shop`"
+
+
+def use_context(monkeypatch: pytest.MonkeyPatch, environment: str = "") -> None:
+    """Make the fake cluster that of the only context, `prod`."""
+    servers, folder = (os.environ["ORB_SERVERS"],), Path(os.environ["ORB_CERTS"])
+    save(Context(name="prod", servers=servers, certificates=folder, environment=environment))
+    for name in ("ORB_SERVERS", "ORB_CERTS"):
+        monkeypatch.delenv(name)
+
+
+def suggested(output: str) -> list[str]:
+    return re.findall("`(orbctl [^`]*)`", output)
+
+
+def test_a_context_from_the_variable_is_named(
+    orbctl: Orbctl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_context(monkeypatch)
+    monkeypatch.setenv("ORB_CONTEXT", "prod")
+    cluster.nodes = [a_node_view("n1")]
+    assert suggested(orbctl("forget", "n1").stderr) == ["orbctl --context prod drain n1"]
+
+
+@pytest.mark.parametrize(
+    ("implied", "options", "own", "expected"),
+    [
+        ("", (), "default", "orbctl down shop"),
+        ("", (), "staging", "orbctl -e staging down shop"),
+        ("", ("--context", "prod"), "default", "orbctl --context prod down shop"),
+        ("staging", ("-e", "default"), "default", "orbctl -e default down shop"),
+    ],
+)
+def test_a_row_of_a_list_names_its_cluster_and_environment(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    implied: str,
+    options: tuple[str, ...],
+    own: str,
+    expected: str,
+) -> None:
+    use_context(monkeypatch, implied)
+    cluster.services = [a_service_view(environment=own, message="`orbctl down shop`")]
+    assert suggested(orbctl("ls", *options).stdout) == [expected]
+
+
+@pytest.mark.parametrize(
+    ("environment", "expected"),
+    [("default", "orbctl -e default scale shop.db=0"), ("staging", "orbctl scale shop.db=0")],
+)
+def test_a_drain_names_the_only_environment_if_the_context_has_another(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    environment: str,
+    expected: str,
+) -> None:
+    use_context(monkeypatch, "staging")
+    cluster.services = [a_service_view(environment=environment)]
+    why = "`orbctl scale shop.db=0` stops them"
+    cluster.nodes = [a_node_view("n1", tasks=1, tied_tasks=1, obstacles=(why,))]
+    assert suggested(orbctl("drain", "n1", "-y").stderr)[0] == expected
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("up --force-recreate -e eu --context=prod", "orbctl --context prod -e eu restart web"),
+        ("--context prod --env eu kill web", "orbctl --context prod -e eu restart web"),
+        ("-e us kill web -eeu", "orbctl -e eu restart web"),
+        ("kill web -e A=b -- -e eu", "orbctl restart web"),
+    ],
+)
+def test_the_alternative_to_a_word_of_compose_keeps_the_options(
+    orbctl: Orbctl, line: str, expected: str
+) -> None:
+    error, remedy = orbctl(*line.split()).stderr.splitlines()
+    assert ("-e" in error, suggested(remedy)) == (False, [expected])
+
+
+def test_a_new_manifest_is_named_unless_it_is_the_one_of_the_folder(orbctl: Orbctl) -> None:
+    new = ("new", "--name", "shop", "--image", "app", "--port", "none")
+    assert [suggested(orbctl(*new, *more).stderr) for more in ((), ("-f", "a b.yaml"))] == [
+        ["orbctl config", "orbctl apply"],
+        ["orbctl config -f 'a b.yaml'", "orbctl apply -f 'a b.yaml'"],
+    ]

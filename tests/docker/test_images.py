@@ -170,7 +170,7 @@ async def building_and_bringing_is_one_command(made: Lab) -> None:
     service = SERVICE.format(image=made.image)
     path = made.compose(f"{service}    build: {{context: web, args: {{WORD: hello}}}}\n")
     code, said = await made.cluster.orbctl("apply", "-f", str(path))
-    assert (code, "`orbctl apply --build` builds it" in said) == (1, True)
+    assert (code, "add `--build` to your `apply` to build it" in said) == (1, True)
     await made.apply(path, "--build")
     identity = str(made.here.images.get(made.image).id)
     await patiently(lambda: running(there, [identity]))
