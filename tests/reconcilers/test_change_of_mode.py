@@ -8,6 +8,7 @@ from tests.factories import a_service_spec, joining
 from tests.reconcilers.settling import Toy
 from tests.reconcilers.test_joiners import a_cluster
 from tests.reconcilers.test_room_of_returning import after_releases, plain
+from tests.reconcilers.volume_histories import Disks, Version
 
 STOP_FIRST = UpdateConfig(order=UpdateOrder.STOP_FIRST)
 
@@ -75,3 +76,23 @@ def test_unchanged_sidecars_start_only_where_they_have_a_container_to_join():
         ("web/2", 0),
         ("web/3", 0),
     ]
+
+
+def replicated_while_n1_is_silent(*former: str) -> list[str]:
+    disks = Disks()
+    for volumes in former:
+        disks.release(40, web=Version(volumes, mode=Mode.GLOBAL))
+    disks.cluster.silent.append("n1")
+    disks.cluster.run(30, step_ms=2_000)
+    disks.release(40, web=Version("x"))
+    return disks.cluster.living()
+
+
+def test_a_replica_that_is_no_longer_global_does_not_wait_for_a_node_without_its_data():
+    assert replicated_while_n1_is_silent("") == ["web/1@n2 r2 RUNNING"]
+    assert replicated_while_n1_is_silent("y") == ["web/1@n2 r2 RUNNING"]
+
+
+def test_it_waits_for_the_copy_that_it_had_while_it_was_global():
+    assert replicated_while_n1_is_silent("x") == ["web/1@None r1 NEW"]
+    assert replicated_while_n1_is_silent("x", "y") == ["web/1@None r3 NEW"]
