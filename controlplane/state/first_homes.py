@@ -4,7 +4,7 @@ Under those, a replica kept its home whichever volumes a release gave it, so an 
 former ones without a record. Now such a release changes the home, and only records lead back.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from math import inf
 from typing import NamedTuple
@@ -98,7 +98,7 @@ def _copies(state: State, app: AppKey, reported: Mapping[str, set[NodeName]]) ->
     users = _users(state, app)
     former = dict(_former_homes(state, app, reported))
     unclear = {volume for (_, volume), nodes in former.items() if len(nodes) > 1}
-    used = set(_used(state, app))
+    used = set(_used(state, app, reported))
     for spec, mount in _declared(state, app):
         key, volume = ServiceKey(*app, spec.name), f"{app.environment}.{app.app}.{mount.source}"
         task = replace(spec.task, container=replace(spec.task.container, mounts=(mount,)))
@@ -128,7 +128,7 @@ def _users(state: State, app: AppKey) -> dict[tuple[str, str], float]:
     return found
 
 
-def _used(state: State, app: AppKey) -> Iterator[tuple[str, str]]:
+def _used(state: State, app: AppKey, reported: Collection[str]) -> Iterator[tuple[str, str]]:
     """Each service with the volumes that it has had in a finished release or in a placed task, or
     may have had in a task that is no longer known."""
     forgotten: dict[str, int] = {}
@@ -141,9 +141,19 @@ def _used(state: State, app: AppKey) -> Iterator[tuple[str, str]]:
             if len(ended) >= ENDED_TASKS_PER_REPLICA_MAX:
                 forgotten[name] = max(ended[-ENDED_TASKS_PER_REPLICA_MAX], forgotten.get(name, 0))
     for release in state.releases[app].values():
+        is_done = release.status is ReleaseStatus.DONE
         for spec in release.spec.services:
-            if release.status is ReleaseStatus.DONE or release.at <= forgotten.get(spec.name, -1):
-                yield from ((spec.name, volume) for volume in spec.task.local_volumes)
+            if is_done or release.at <= forgotten.get(spec.name, -1):
+                volumes = spec.task.local_volumes if is_done else _may_exist(app, spec, reported)
+                yield from ((spec.name, volume) for volume in volumes)
+
+
+def _may_exist(app: AppKey, spec: ServiceSpec, reported: Collection[str]) -> Iterator[str]:
+    """Its local volumes that a node has *reported*, or that may be from before Orb used them."""
+    for mount in spec.task.container.mounts:
+        is_reported = f"{app.environment}.{app.app}.{mount.source}" in reported
+        if mount.is_local and (is_reported or mount.own_name):
+            yield mount.source
 
 
 def _former_homes(

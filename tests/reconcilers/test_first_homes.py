@@ -134,3 +134,12 @@ def test_a_task_that_waits_for_a_silent_home_does_not_leave_it_after_a_further_r
     disks.cluster.run(30, step_ms=2_000)
     disks.release(40, api=Version("y"), db=Version(""))
     assert (disks.cluster.where("api/1"), disks.empty_starts) == (["-"], [])
+
+
+def test_forgotten_tasks_tie_no_replica_to_a_node_for_a_volume_that_never_existed() -> None:
+    disks, elsewhere = of_first_release(), Version("y", avoids="n1")
+    for version in (Version("x"), elsewhere, *map(Version, "abcd")):
+        disks.release(20, db=version)
+    disks.cluster.do(SetRules(rules=RULES))
+    disks.release(40, db=elsewhere)
+    assert disks.cluster.living() == ["db/1@n2 r7 RUNNING"]
