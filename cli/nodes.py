@@ -214,6 +214,12 @@ def _confirm_removal(view: NodeView, *, yes: bool) -> None:
         )
     _warn_of_last_images(view)
     _warn_of_idle_data(view)
+    if view.idle_data:
+        note(
+            f"warning: once {node} is removed, replicas that are scaled down no longer wait for "
+            "it: they can start empty, or with an older copy, on another node. To replace or "
+            "rename its machine, follow `Add and remove nodes` in docs/install.md"
+        )
     confirm(
         f"{node} is {view.state}. Its tasks are replaced on other nodes. Replicas with named "
         "volumes there still wait for it. Those with only anonymous volumes or bound folders can "

@@ -432,9 +432,18 @@ def test_forget_names_the_labels_that_are_lost(orbctl: Orbctl, cluster: FakeClus
     )
 
 
-@pytest.mark.parametrize("words", [("drain",), ("drain", "-d"), ("forget",)])
+NO_LONGER_WAIT = (
+    "warning: once n1 is removed, replicas that are scaled down no longer wait for it: they can "
+    "start empty, or with an older copy, on another node. To replace or rename its machine, follow "
+    "`Add and remove nodes` in docs/install.md\n"
+)
+
+
+@pytest.mark.parametrize(
+    ("words", "more"), [(("drain",), ""), (("drain", "-d"), ""), (("forget",), NO_LONGER_WAIT)]
+)
 def test_data_without_a_running_replica_gets_a_warning(
-    orbctl: Orbctl, cluster: FakeCluster, words: tuple[str, ...]
+    orbctl: Orbctl, cluster: FakeCluster, words: tuple[str, ...], more: str
 ) -> None:
     cluster.nodes = [a_node_view("n1", state="down", tasks=0, labels={}, idle_data=("shop.db",))]
     result = orbctl(*words, "n1", "-y")
@@ -444,7 +453,7 @@ def test_data_without_a_running_replica_gets_a_warning(
         (
             "warning: n1 may have the only copy of the data of shop.db. A drain does not move the "
             "data of replicas that are scaled down or have ended: copy it before you wipe the "
-            "machine\n"
+            f"machine\n{more}"
         ),
     )
 
