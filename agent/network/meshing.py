@@ -70,8 +70,7 @@ class NodeMeshing:
     def __init__(self, parts: MeshingParts) -> None:
         self._parts = parts
         self._table = MeshTable()
-        self._changed = asyncio.Event()
-        self._done = asyncio.Event()
+        self._changed, self._done = asyncio.Event(), asyncio.Event()
         self._tried = asyncio.Event()
         """Set after the first attempt to apply a plan."""
         self._is_starting = True
@@ -330,6 +329,7 @@ class NodeMeshing:
     async def ready(self) -> None:
         """Wait until the first attempt to apply a plan, up to a time limit."""
         if self._table.way and self._parts.blocks.known and not self._tried.is_set():
+            self.change()  # the first block may have come after the last attempt
             await run_until_set(self._tried, self._parts.clock.sleep(GUARD_SECONDS))
 
     async def _decided(self) -> None:

@@ -139,6 +139,19 @@ def test_the_networks_of_a_new_node_wait_for_its_first_block(told_at, block_at, 
     play(story, known=())
 
 
+def test_tasks_that_come_with_the_first_block_do_not_wait_for_the_next_check() -> None:
+    async def story(meshing: NodeMeshing, blocks: Blocks, _: OnPaper) -> None:
+        loop = asyncio.get_running_loop()
+        meshing.take(said())
+        await asyncio.sleep(1)
+        began = loop.time()
+        blocks.take(["198.18.0.0/26"])
+        await meshing.ready()
+        assert (blocks.zones.is_on, round(loop.time() - began, 1)) == (True, 0)
+
+    play(story, known=())
+
+
 def test_a_node_takes_part_and_says_so() -> None:
     async def story(meshing: NodeMeshing, blocks: Blocks, _: OnPaper) -> None:
         assert meshing.news() is None
