@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from agent.network.addresses import Holder
-from agent.network.layout import Place
+from agent.network.layout import HTTP_PORT, HTTPS_PORT, Place
 from agent.network.proxy.process import GOOD_FILE
 from agent.network.route_table import Table
 from orb.clock import Clock
@@ -74,15 +74,18 @@ class Neighbours:
                 had[place] = _Use(now, why, None)
             elif holder and (service := self._service_of(holder)):
                 had[place] = _Use(now, why, service)
-        self._had = had = {at: use for at, use in had.items() if self._may_return(use, now)}
+        self._had = had = {at: use for at, use in had.items() if self._may_return(at, use, now)}
         self._save(had)
         return {**{place: had[place].why for place in wanted if place in had}, **refused}
 
-    def _may_return(self, use: _Use, now: float) -> bool:
-        """A service that is removed, or that leaves the node's network, gives way at once."""
+    def _may_return(self, place: Place, use: _Use, now: float) -> bool:
+        """A service gives way at once if it is removed, leaves the node's network, or needs the
+        proxy at the place for its own ingress."""
         if use.service is not None and (table := self._table()) is not None:
             route = table.routes.get(use.service)
             if route is None or not route.on_node:
+                return False
+            if route.rules and place.port in {HTTP_PORT, HTTPS_PORT}:
                 return False
         return now - use.at < LEAVE_SECONDS
 

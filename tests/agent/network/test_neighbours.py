@@ -13,7 +13,7 @@ from agent.network.route_table import Table
 from agent.reporter import Reporter
 from orb.ids import NodeName, ServiceKey, TaskId
 from orb.lifecycle import TaskState
-from orb.routes import Route, Target
+from orb.routes import Route, Rule, Target
 from orb.work import Report
 from tests.test_leader import ManualClock
 
@@ -105,6 +105,19 @@ def test_a_service_that_leaves_the_nodes_network_gives_way_at_once(
     routes[:] = later
     assert neighbours.with_absent(TAKEN, [WEB], NGINX) == TAKEN
     assert neighbours.with_absent({}, [WEB], {}) == {}
+
+
+@pytest.mark.parametrize(("port", "is_left"), [(80, False), (443, False), (9090, True)])
+def test_a_service_in_the_nodes_network_gives_way_to_its_own_ingress(
+    process: Path, port: int, *, is_left: bool
+) -> None:
+    (process / "cgroup").write_text(f"0::/docker/{CONTAINER}\n")
+    place = replace(WEB, port=port)
+    taken = {place: "it is taken"}
+    routes = [replace(EDGE, rules=(Rule(host="shop.example", target=8080),))]
+    neighbours = an_agent(process, ManualClock(), routes)
+    neighbours.with_absent(taken, [place], {place: NGINX[WEB]})
+    assert neighbours.with_absent({}, [place], {}) == (taken if is_left else {})
 
 
 def test_a_container_of_compose_gives_way_at_once(process: Path) -> None:
