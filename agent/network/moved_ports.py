@@ -2,7 +2,8 @@
 
 The proxy listens at 40848 for port 8080 (`service_firewall`). If the service has port 40848 too,
 the proxy listens at a spare port for it. So it does for all high ports of tasks in the node's
-network, which could not listen otherwise.
+network, which could not listen otherwise, and for the UDP ports whose place the tunnel needs.
+These rules are added after the shift of low ports, and so come before it.
 """
 
 import asyncio
@@ -10,7 +11,7 @@ import socket
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from agent.network.route_ports import Ports, address_of
+from agent.network.route_ports import AT_TUNNEL, Ports, address_of
 from agent.network.route_table import Table
 from agent.network.service_firewall import SHIFT, chain_of, jumps_to
 from agent.runtime.base import RuntimeFailure
@@ -94,7 +95,7 @@ class MovedPorts:
 def _moves(table: Table) -> Iterator[_Move]:
     for route in table.routes.values():
         ports = [one.target for one in route.listens] + [one.target for one in route.rules]
-        if not route.place or all(port < SHIFT for port in ports):
+        if not route.place or all(port < SHIFT and port not in AT_TUNNEL for port in ports):
             continue
         address = address_of(table.network, route.place)
         for protocol in sorted(PROTOCOLS):

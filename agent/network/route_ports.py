@@ -20,6 +20,8 @@ HTTP_PORTS: Final = frozenset({80, 3000, 5000, 8000, 8008, 8080, 8081, 8088, 888
 SSH_PORT: Final = 22
 """No service gets this port at its address: sshd, which listens on all addresses, could not start
 any more, and after a restart nobody could log in."""
+AT_TUNNEL: Final = frozenset({TUNNEL_PORT - SHIFT, TUNNEL_PORT})
+"""UDP ports whose place at the proxy would be the port that the tunnel needs at all addresses."""
 EVERYWHERE: Final = frozenset({"0.0.0.0", "::"})  # noqa: S104 - compared, nothing is bound
 
 
@@ -56,16 +58,16 @@ class Ports:
 
     @cached_property
     def moved(self) -> Mapping[int, int]:
-        """The high ports at which the proxy listens for a low one, or which a task in the node's
-        network or the tunnel needs at all addresses, each with a spare port. The kernel and the
-        engine do not assign the highest ones."""
+        """The ports whose usual place at the proxy belongs to a low port, to a task in the node's
+        network or to the tunnel, each with a spare port. The kernel and the engine do not assign
+        the highest ones."""
         ports = dict.fromkeys(self)
         used = {shifted(port, SHIFT) for port in ports}
         spare = (port for port in reversed(range(SHIFT, 2 * SHIFT)) if port not in used)
         high = (port for port in ports if port >= SHIFT)
-        theirs = {port + SHIFT for port in ports}
-        theirs |= {TUNNEL_PORT} if self._protocol == "udp" else set()
-        needed = (port for port in high if self._route.on_node or port in theirs)
+        theirs = {port for port in high if self._route.on_node or port - SHIFT in ports}
+        theirs |= AT_TUNNEL if self._protocol == "udp" else set()
+        needed = (port for port in ports if port in theirs)
         return dict(zip(needed, spare, strict=False))
 
     def application(self, port: int) -> str:

@@ -35,10 +35,13 @@ async def test_a_vpn_gets_its_port_back_after_a_reboot(tmp_path: Path) -> None:
     assert opened == ["tunnel", "tunnel"]
 
 
+@pytest.mark.parametrize("target", [PORT, PORT - SHIFT])
 @pytest.mark.parametrize(("protocol", "port"), [("udp", 65_535), ("tcp", PORT)])
-def test_the_address_of_a_service_leaves_it_to_the_tunnel(protocol: str, port: int) -> None:
-    listens = (Listen(target=PORT, protocol=protocol, published=PORT + 1),)
+def test_the_address_of_a_service_leaves_it_to_the_tunnel(
+    protocol: str, port: int, target: int
+) -> None:
+    listens = (Listen(target=target, protocol=protocol, published=PORT + 1),)
     route = Route(service=ServiceKey("default", "vpn", "wg"), place=2, listens=listens)
     machine = Machine(addresses=("192.0.2.1",), network="10.210.0.0/16", shift=SHIFT)
-    places = Ports(route, protocol).places(PORT, machine)
+    places = Ports(route, protocol).places(target, machine)
     assert places == [Place("10.210.0.2", port), Place("192.0.2.1", PORT + 1)]

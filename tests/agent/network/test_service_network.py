@@ -16,6 +16,7 @@ import pytest
 from agent.network.addresses import objection
 from agent.network.layout import Place
 from agent.network.proxy.process import HaproxyProcess, state_of
+from agent.network.route_ports import AT_TUNNEL
 from agent.network.service_firewall import SHIFT, chain_of, shifted
 from agent.network.service_network import (
     LEFT_SECONDS,
@@ -326,6 +327,23 @@ def test_a_client_that_keeps_sending_datagrams_follows_a_port_that_moves(
 
     with socket.socket(type=socket.SOCK_DGRAM) as client:
         asyncio.run(main(client))
+
+
+@pytest.mark.skipif(not Firewall().is_ours, reason="the firewall is not ours")
+async def test_a_low_port_whose_place_the_tunnel_needs_is_redirected() -> None:
+    network, low = a_network(), min(AT_TUNNEL)
+    address = network.replace("0/24", "7")
+    services = ServiceNetwork("test", SystemClock(), Containers(), Random(1), (), Firewall())
+    route = a_route(listens=[Listen(target=low, protocol="udp")], place=7)
+    services.know(replace(a_table(route), network=network))
+    await services.have(network)
+    with socket.socket(type=socket.SOCK_DGRAM) as relay:
+        relay.bind((address, 65_535))
+        relay.settimeout(5)
+        relay.sendto(b"hello", (address, low))
+        assert await asyncio.to_thread(relay.recv, 16) == b"hello"
+    services.release()
+    await asyncio.to_thread(drop_route, network)
 
 
 @pytest.mark.skipif(not Firewall().is_ours, reason="the firewall is not ours")
