@@ -317,7 +317,7 @@ class Session:
             keys = [to_message(one, types_pb2.ServiceKey) for one in waiting]
             report = pb.TrafficReport(waiting=keys)
             for one in traffic:
-                rows = report.only_dropped if one.has_only_dropped else report.traffic
+                rows = report.only_dropped if one.is_empty_for_older_servers else report.traffic
                 rows.append(to_message(one, types_pb2.Traffic))
             await _send(call, pb.AgentMessage(traffic=report))
         if self._parts.knows_containers() and (part := self._parts.meshing.news()) is not None:

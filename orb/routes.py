@@ -199,6 +199,11 @@ class Traffic:
         """Whether it only tells of dropped requests, which are no sign that it is in use."""
         return self.dropped > 0 and not (self.requests or self.sessions or self.cancelled)
 
+    @property
+    def is_empty_for_older_servers(self) -> bool:
+        """Whether it only tells of dropped or cancelled requests, which 0.1 does not know."""
+        return bool(self.dropped or self.cancelled) and not (self.requests or self.sessions)
+
 
 NO_REVISION: Final = 0
 """The revision in `Traffic` of requests that reached no task, and which a proxy answered itself."""

@@ -21,8 +21,9 @@ from agent.runtime.former_volumes import FormerVolumes
 from agent.session import FIRST_ANSWER_SECONDS, HINTS_FOLLOWED_MAX, Session, SessionParts
 from agent.streams import REFUSAL, SPARE_FOR_COMMANDS, STREAMS_MAX
 from orb.contents import digest_of
-from orb.ids import TaskId
+from orb.ids import ServiceKey, TaskId
 from orb.metrics import MetricsReport, NodeMetrics, TaskMetrics
+from orb.routes import Traffic
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message, to_record
@@ -238,6 +239,26 @@ def test_the_container_network_learns_that_the_servers_deny_this_machine(
     monkeypatch.setattr(NoMeshing, "end", lambda _, is_denied: heard.append(is_denied))
     with_bench(story)
     assert heard == expected
+
+
+def test_older_servers_get_no_traffic_that_looks_empty_to_them(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def story(bench: Bench) -> None:
+        bench.link.say(whole())
+        await asyncio.sleep(2)
+        sent = next(one.traffic for one in bench.link.call.sent if one.HasField("traffic"))
+        revisions = [[one.revision for one in each] for each in (sent.traffic, sent.only_dropped)]
+        assert revisions == [[1], [2, 3]]
+
+    row = Traffic(service=ServiceKey("default", "shop", "web"), revision=1, requests=1, cancelled=1)
+    rows = (
+        row,
+        replace(row, revision=2, requests=0),
+        Traffic(service=row.service, revision=3, dropped=1),
+    )
+    monkeypatch.setattr(NoNetwork, "traffic", lambda _: rows)
+    with_bench(story)
 
 
 def test_a_server_that_does_not_lead_sends_the_agent_on_to_the_leader_at_once() -> None:
