@@ -6,10 +6,10 @@ Without these, a copied `orbctl undo shop` would undo the app of another cluster
 import os
 import re
 import shlex
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import pairwise, takewhile
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
@@ -18,6 +18,7 @@ from orb.spec import DEFAULT_ENVIRONMENT
 
 if TYPE_CHECKING:
     from cli.client import Client
+    from orb.cluster import EnvironmentView
 
 OPTIONS: Final = "orb.options"
 """The key of the values of `--context` and `-e` in the data of a command."""
@@ -28,7 +29,10 @@ _DIRECTORY: Final = "orb.directory"
 
 _SUGGESTION: Final = re.compile(r"`orbctl ((?:(?:--context|-e) \S+ )*(\S+?)(?: [^`\n]*)?)`")
 _QUOTED: Final = re.compile(r"'[^']*'")
-_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]*")
+_VALUES: Final = {"--context": "[a-zA-Z0-9][a-zA-Z0-9._-]*", "-e": "[a-z0-9][a-z0-9-]*"}
+"""What the options take. `-e DEBUG` is a variable for a container."""
+_WITH_PROGRAM: Final = frozenset({"create", "exec", "run"})
+"""Commands that end with the command line of a container."""
 _WITHOUT_CLUSTER: Final = frozenset(
     {"--version", "completion", "context", "dev", "init", "new", "schema"}
 )
@@ -50,8 +54,9 @@ async def suggest_for_all(client: "Client", *, stale: bool = False) -> None:
     the default one has apps, but the context may choose another."""
     suggest_environment(None)
     if client.context.environment not in {"", DEFAULT_ENVIRONMENT}:
-        views = await client.services(Query(kind="services", stale=stale))
-        if {view.environment for view in views} == {DEFAULT_ENVIRONMENT}:
+        found = await client.get(Query(kind="environments", stale=stale))
+        views = cast("tuple[EnvironmentView, ...]", found)
+        if {view.name for view in views if view.apps} == {DEFAULT_ENVIRONMENT}:
             suggest_environment(DEFAULT_ENVIRONMENT)
 
 
@@ -90,14 +95,26 @@ def in_scope_of(view: object, text: str) -> str:
 
 def as_typed(text: str, arguments: Sequence[str]) -> str:
     """Like `in_scope` for a command line that cannot be parsed."""
-    words = takewhile("--".__ne__, arguments)
-    parts = [part for word in words for part in _split(word)]
     found = {
-        "-e" if option == "--env" else option: value
-        for option, value in pairwise(parts)
-        if _NAME.fullmatch(value)
+        option: value
+        for option, value in _options(arguments)
+        if option in _VALUES and re.fullmatch(_VALUES[option], value)
     }
     return _completed(text, named_context(found.get("--context")), found.get("-e"))
+
+
+def _options(arguments: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Each option with the word after it, but not those of `run web grep -e TEXT`."""
+    parts = [part for word in takewhile("--".__ne__, arguments) for part in _split(word)]
+    command = ""
+    for before, word in pairwise(["", *parts]):
+        if before.startswith("-"):
+            yield "-e" if before == "--env" else before, word
+        elif not word.startswith("-"):
+            if command in _WITH_PROGRAM:
+                return
+            if command in {"", "compose", "service"}:
+                command = word
 
 
 def _split(word: str) -> Sequence[str]:

@@ -10,6 +10,8 @@ import pytest
 from cli.contexts import Context, save
 from cli.screen import Screen
 from cli.suggestions import OPTIONS, in_scope, suggest_environment
+from orb.cluster import EnvironmentView
+from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import (
     FakeCluster,
@@ -168,7 +170,10 @@ def test_a_drain_names_the_only_environment_if_the_context_has_another(
     expected: str,
 ) -> None:
     use_context(monkeypatch, "staging")
-    cluster.services = [a_service_view(environment=environment)]
+    cluster.environments = [
+        EnvironmentView(name=environment, apps=1, services=1),
+        EnvironmentView(name="unused", apps=0, services=0),
+    ]
     why = "`orbctl scale shop.db=0` stops them"
     cluster.nodes = [a_node_view("n1", tasks=1, tied_tasks=1, obstacles=(why,))]
     assert suggested(orbctl("drain", "n1", "-y").stderr)[0] == expected
@@ -188,6 +193,36 @@ def test_the_alternative_to_a_word_of_compose_keeps_the_options(
 ) -> None:
     error, remedy = orbctl(*line.split()).stderr.splitlines()
     assert ("-e" in error, suggested(remedy)) == (False, [expected])
+
+
+@pytest.mark.parametrize(
+    ("line", "options"),
+    [
+        ("-e eu run --rm web sh -ec true", "-e eu "),
+        ("-e eu run web -e us", "-e eu "),
+        ("-e eu run -e DEBUG web env", "-e eu "),
+        ("run web kubectl --context other get pods", ""),
+        ("run --rm --context=prod web grep -e us log", "--context prod "),
+        ("exec -d -u root -e eu web grep -e us log", "-e eu "),
+        ("-e eu compose exec web sh -eu script", "-e eu "),
+        ("service create --name web app sh -ec true", ""),
+        ("-e run kill web db --context prod", "--context prod -e run "),
+        ("kill run web -e eu", "-e eu "),
+    ],
+)
+def test_the_words_for_a_container_choose_no_cluster_or_environment(
+    orbctl: Orbctl, line: str, options: str
+) -> None:
+    remedy = orbctl(*line.split()).stderr.splitlines()[-1]
+    assert set(re.findall(r"`orbctl ((?:-\S+ \S+ )*)", remedy)) == {options}
+
+
+def test_the_status_lists_the_services_once(
+    orbctl: Orbctl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_context(monkeypatch, "staging")
+    assert orbctl("status").exit_code == 0
+    assert cluster.asked("Get").count(pb.GetRequest(kind="KIND_SERVICES")) == 1
 
 
 def test_a_new_manifest_is_named_unless_it_is_the_one_of_the_folder(orbctl: Orbctl) -> None:
