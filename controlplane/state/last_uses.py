@@ -14,7 +14,7 @@ from controlplane.state.former_folders import covered, unnamed, volumes_of_plugi
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.records import Use
 from controlplane.state.tables import Service, State, Task
-from orb.ids import NodeName, ReplicaKey, ServiceKey, TaskId
+from orb.ids import NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, NodeStatus, TaskState
 from orb.spec import Mount, MountKind, TaskSpec
 
@@ -175,21 +175,6 @@ def correct_homes(state: State, before: Iterable[Service]) -> None:
                 seen.update(group)
                 _correct_home(state, group)
             _return_to_data(state, replica.key, service.spec.task)
-
-
-def drop_empty_homes(state: State, key: ServiceKey, old: TaskSpec) -> None:
-    """Free the replicas of a service that is no longer global from their nodes, if it gets only
-    volumes that its *old* version lacked, and they have no data there. Nodes may not report
-    a volume with an own name."""
-    service = state.services[key]
-    if state.rules < LAST_USES_RULES or service.spec.is_global or service.keeps:
-        return
-    mounts = (one for one in service.spec.task.container.mounts if one.is_local)
-    if any(one.own_name or one.source in old.local_volumes for one in mounts):
-        return
-    for replica in state.replicas_in(key):
-        if replica.home is not None and not may_have_data(state, replica.key, replica.home):
-            indexes.put_replica(state, replace(replica, home=None, home_since=TaskId(0)))
 
 
 def _return_to_data(state: State, key: ReplicaKey, spec: TaskSpec) -> None:

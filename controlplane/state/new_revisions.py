@@ -6,7 +6,6 @@ from controlplane.state import (
     finishing,
     homes,
     indexes,
-    last_uses,
     left_folders,
     release_tasks,
     replicas,
@@ -112,7 +111,6 @@ def _change_nodes(state: State, key: ServiceKey, old: ServiceSpec, spec: Service
     """Correct the nodes that replicas remember, if the mode changes or the service leaves 0."""
     if old.is_global is not spec.is_global:
         homes.change_homes(state, key)
-        last_uses.drop_empty_homes(state, key, old.task)
     elif is_off(old) and not is_off(spec):
         left_folders.begin_again(state, key)
 

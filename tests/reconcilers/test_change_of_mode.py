@@ -2,9 +2,11 @@
 
 from dataclasses import replace
 
+import pytest
+
 from orb.lifecycle import Availability, ReleaseStatus
-from orb.spec import Mode, UpdateConfig, UpdateOrder
-from tests.factories import a_service_spec, joining
+from orb.spec import Mode, Mount, MountKind, UpdateConfig, UpdateOrder, VolumeSpec
+from tests.factories import a_service_spec, a_volume, joining
 from tests.reconcilers.settling import Toy
 from tests.reconcilers.test_joiners import a_cluster
 from tests.reconcilers.test_room_of_returning import after_releases, plain
@@ -88,11 +90,27 @@ def replicated_while_n1_is_silent(*former: str) -> list[str]:
     return disks.cluster.living()
 
 
-def test_a_replica_that_is_no_longer_global_does_not_wait_for_a_node_without_its_data():
-    assert replicated_while_n1_is_silent("") == ["web/1@n2 r2 RUNNING"]
-    assert replicated_while_n1_is_silent("y") == ["web/1@n2 r2 RUNNING"]
-
-
-def test_it_waits_for_the_copy_that_it_had_while_it_was_global():
+def test_a_replica_waits_for_the_copy_that_it_had_while_it_was_global():
     assert replicated_while_n1_is_silent("x") == ["web/1@None r1 NEW"]
     assert replicated_while_n1_is_silent("x", "y") == ["web/1@None r3 NEW"]
+
+
+ON_DISK = {"type": "none", "o": "bind", "device": "/srv/db"}
+FOLDER = Mount(kind=MountKind.BIND, source="/srv/db", target="/db", create_host_path=True)
+
+
+def on_disk(key: str) -> Mount:
+    return replace(a_volume(key, "/db"), volume=VolumeSpec(name=key, driver_opts=ON_DISK))
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [((FOLDER,), (FOLDER, a_volume("x", "/x"))), ((on_disk("x"),), (on_disk("y"),))],
+)
+def test_it_waits_for_its_folder_although_its_volumes_are_new(before, after):
+    cluster = a_cluster(replace(a_service_spec("db", mounts=before), mode=Mode.GLOBAL))
+    cluster.silent.append("n1")
+    cluster.run(30, step_ms=2_000)
+    cluster.apply_app(a_service_spec("db", mounts=after))
+    cluster.run(40, step_ms=2_000)
+    assert cluster.where("db/1") == ["-"]
