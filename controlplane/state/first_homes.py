@@ -111,8 +111,6 @@ def _copies(state: State, app: AppKey, reported: Mapping[str, set[NodeName]]) ->
             node = None if replica.home is None else state.nodes.get(replica.home)
             if node is not None and (volume in node.facts.volumes or is_unreported):
                 there[replica.key] = (node.name, False)
-        if not there and spec.replicas and len(reported.get(volume, ())) == 1:  # the only copy
-            there = {ReplicaKey(*key, 1): (one, False) for one in reported[volume]}
         for one, (home, is_only_own) in there.items():
             is_former = one.number > users.get(volume_of(mount), 0)
             yield _Copy(one, home, volume, task, is_former, is_only_own, is_used)

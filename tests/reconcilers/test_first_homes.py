@@ -4,11 +4,13 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.state.commands import RemoveNode
 from controlplane.state.own_commands import SetRules
 from controlplane.state.rules import FIRST_RELEASE
 from controlplane.state.tables import RULES, State
+from orb.ids import NodeName
 from orb.lifecycle import ReleaseStatus
-from orb.spec import Mode, ServiceSpec, VolumeSpec
+from orb.spec import ServiceSpec, VolumeSpec
 from tests.factories import a_service_spec, a_volume
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
@@ -145,25 +147,14 @@ def test_forgotten_tasks_tie_no_replica_to_a_node_for_a_volume_that_never_existe
     assert disks.cluster.living() == ["db/1@n2 r7 RUNNING"]
 
 
-def test_a_volume_of_a_service_that_no_release_has_finished_is_found_on_its_only_node() -> None:
+def test_a_replica_whose_node_was_removed_does_not_take_the_copy_of_another_one() -> None:
     disks = of_first_release()
-    disks.release(4, api=Version("z", is_broken=True))
-    disks.release(40, db=Version(""))
-    disks.cluster.do(SetRules(rules=RULES))
+    disks.release(40, db=Version("x", 2))
+    disks.release(40, db=Version("x"))
     disks.cluster.silent.append("n1")
-    disks.cluster.run(24, step_ms=4_000)
-    disks.release(40, db=Version("z"))
-    disks.cluster.silent.clear()
-    disks.cluster.run(40, step_ms=2_000)
-    assert (disks.cluster.where("db/1"), disks.empty_starts) == (["n1"], [])
-
-
-def test_a_replica_that_was_global_in_between_waits_for_the_only_copy_of_its_volume() -> None:
-    disks = of_first_release()
-    disks.release(24, db=Version("y"))
-    disks.release(24, db=Version("", mode=Mode.GLOBAL))
-    disks.release(0, db=Version("y"))
+    disks.cluster.run(32, step_ms=4_000)
+    disks.cluster.do(RemoveNode(node=NodeName("n1")))
     disks.cluster.do(SetRules(rules=RULES))
-    disks.cluster.silent.append("n1")
+    disks.cluster.apply_app(a_service_spec("db", image="db:2", mounts=(a_volume("x", "/x"),)))
     disks.cluster.run(40, step_ms=4_000)
-    assert (disks.cluster.where("db/1"), disks.empty_starts) == (["-"], [])
+    assert disks.cluster.where("db/1") == ["-"]
