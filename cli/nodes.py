@@ -7,6 +7,7 @@ import click
 
 from cli import older_servers
 from cli.completion import complete_name
+from cli.down_nodes import warn_of_down_nodes
 from cli.formatting import count, now, plain, until
 from cli.queries import Failed, LabelChange, Query
 from cli.scope import Duration, Scope, confirm, finish, timeout_option, with_scope, yes_option
@@ -88,7 +89,7 @@ def drain(
     are not interrupted: they finish first, or stop after --job-timeout. If only replicas are left
     whose volumes lie there, it fails and names them. Global services do not move: they stop there
     until `orbctl uncordon`, and their volumes stay. So does the data of replicas that are scaled
-    down or have ended: a warning names their services.
+    down or have ended, and of deleted apps: a warning names them.
     """
     import asyncio
 
@@ -345,6 +346,7 @@ def _say_done(nodes: tuple[str, ...], views: list[NodeView]) -> None:
     data = ", ".join(dict.fromkeys(name for view in views for name in view.idle_data))
     how = f"without tasks, but with the data of {plain(data)}" if data else "empty"
     click.echo(in_scope(f"done: {', '.join(nodes)} {how}; `orbctl uncordon` allows tasks again"))
+    warn_of_down_nodes(views)
 
 
 def _check_not_ended(views: list[NodeView], begun: set[str]) -> None:

@@ -92,7 +92,7 @@ class NodeView:
     last_images: tuple[str, ...] = ()
     """While it is drained: services scaled to 0 whose image no registry or staying node has."""
     idle_data: tuple[str, ...] = ()
-    """While it is drained: services with data there that no running replica uses."""
+    """While it is drained or silent: services and apps with data there that no replica uses."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,4 +1,4 @@
-"""Finds the data that a drain leaves behind because no replica runs with it.
+"""Finds the data that a drain or `forget` leaves behind because no replica runs with it.
 
 It is no obstacle: scaling to 0 is the way to empty a node for a repair. But nobody must take the
 node for empty and wipe it.
@@ -9,19 +9,45 @@ from collections.abc import Iterator
 from controlplane.api.look import Look
 from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.state import homes
-from controlplane.state.left_data import folders_on
-from controlplane.state.tables import Node, Service
+from controlplane.state.left_data import FOLDERS, folders_on
+from controlplane.state.tables import Node, Service, State
 from orb.data_folders import database_folders
-from orb.ids import ReplicaKey, ServiceKey
-from orb.lifecycle import Availability
+from orb.ids import AppKey, ReplicaKey, ServiceKey
+from orb.lifecycle import Availability, NodeStatus
 
 
 def with_idle_data(look: Look, node: Node) -> list[ServiceKey]:
-    """The services with volumes or folders of a database on a draining node, whose replicas were
-    removed by scaling or have ended for good."""
-    if node.availability is not Availability.DRAINING:
+    """The services with volumes or folders of a database on a draining or silent node, whose
+    replicas were removed by scaling or have ended for good."""
+    if not _may_leave(node):
         return []
     return sorted({*_of_kept_replicas(look, node), *_of_removed_replicas(look, node)})
+
+
+def with_former_data(state: State, node: Node) -> list[AppKey]:
+    """The apps that have left data on such a node when they were deleted, or when a release removed
+    a service or a volume. `apply` and `undo` would use it again."""
+    found: dict[AppKey, None] = {}
+    for record in node.left if _may_leave(node) else ():
+        word, _, folder = record.partition(" ")
+        if word.startswith("name:"):
+            continue  # the volume has a record with its app too
+        environment, app, name = word.removeprefix(FOLDERS).rpartition("/")[0].split(".", 2)
+        key = AppKey(environment, app)
+        if folder:
+            service = state.services.get(ServiceKey(*key, name))
+            is_used = service is not None and (word.startswith(FOLDERS) or folder in service.keeps)
+        else:
+            services = (ServiceKey(*key, one) for one in state.services_of_app.get(key, ()))
+            is_used = any(name in state.services[one].spec.task.named_volumes for one in services)
+        if not is_used:
+            found[key] = None
+    return sorted(found)
+
+
+def _may_leave(node: Node) -> bool:
+    """A silent node can be forgotten without a drain."""
+    return node.availability is Availability.DRAINING or node.status is not NodeStatus.READY
 
 
 def _of_kept_replicas(look: Look, node: Node) -> Iterator[ServiceKey]:

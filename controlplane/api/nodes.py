@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from controlplane.api.idle_data import with_idle_data
+from controlplane.api.idle_data import with_former_data, with_idle_data
 from controlplane.api.look import Filter, Look, amounts, option_for
 from controlplane.api.mesh import mesh_of
 from controlplane.api.moving_databases import moves
@@ -76,7 +76,7 @@ def node_view(look: Look, node: Node) -> NodeView:
         mesh=mesh_of(look, node),
         tied_tasks=sum(homes.ties_to_node(look.state, each) for each in _to_move(look, node)),
         last_images=tuple(_turned_off_with_image(look, node)),
-        idle_data=tuple(map(_full_name, with_idle_data(look, node))),
+        idle_data=tuple(_idle_data(look, node)),
     )
 
 
@@ -168,6 +168,13 @@ def _turned_off_with_image(look: Look, node: Node) -> Iterator[str]:
     for key in with_last_image(look, node) if node.availability is Availability.DRAINING else ():
         if look.state.services[key].spec.autoscale is None:
             yield _full_name(key)
+
+
+def _idle_data(look: Look, node: Node) -> Iterator[str]:
+    yield from map(_full_name, with_idle_data(look, node))
+    for key in with_former_data(look.state, node):
+        where = "" if key.environment == DEFAULT_ENVIRONMENT else f" in {key.environment}"
+        yield f"{key.app}{where} ({'earlier releases' if key in look.state.apps else 'deleted'})"
 
 
 def _full_name(key: ServiceKey) -> str:

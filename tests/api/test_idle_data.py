@@ -6,14 +6,17 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.nodes import nodes
-from orb.lifecycle import Availability
+from orb.lifecycle import Availability, NodeStatus
 from orb.spec import Mount
 from tests.api.looks import a_look
 from tests.api.test_data_at_zero import NAMED, after, db
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_database_folders import FILES
 from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_left_folders import down
 from tests.reconcilers.test_one_time import ONCE
+
+DOWN = NodeStatus.DOWN
 
 
 def named_by_drains(toy: Real) -> dict[str, tuple[str, ...]]:
@@ -41,3 +44,31 @@ def test_that_of_a_database_which_is_not_restarted() -> None:
 
 def test_not_a_service_without_data() -> None:
     assert named_by_drains(after(db(), db(replicas=0))) == {}
+
+
+@pytest.mark.parametrize("mount", [NAMED, FILES])
+def test_that_of_a_deleted_app_until_it_returns(mount: Mount) -> None:
+    toy = after(db(mount))
+    down(toy)
+    assert named_by_drains(toy) == {"n1": ("shop (deleted)",)}
+    toy.set_availability("n1", Availability.ACTIVE)
+    toy.apply_app(db(mount))
+    toy.run(60, step_ms=2_000)
+    assert named_by_drains(toy) == {}
+
+
+def test_that_of_a_removed_service() -> None:
+    toy = after(db(NAMED), replace(db(), name="web"))
+    assert named_by_drains(toy) == {"n1": ("shop (earlier releases)",)}
+
+
+def test_not_that_which_a_renamed_service_uses() -> None:
+    assert named_by_drains(after(db(NAMED), replace(db(NAMED), name="store"))) == {}
+
+
+def test_a_silent_node_names_it_without_a_drain() -> None:
+    state = after(db(NAMED), db(NAMED, replicas=0)).state
+    before = [one.idle_data for one in nodes(a_look(state), Filter())]
+    state.nodes.update({name: replace(one, status=DOWN) for name, one in state.nodes.items()})
+    now = [one.idle_data for one in nodes(a_look(state), Filter())]
+    assert (before, now) == ([()], [("shop.db",)])

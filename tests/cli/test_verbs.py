@@ -445,7 +445,8 @@ NO_LONGER_WAIT = (
 def test_data_without_a_running_replica_gets_a_warning(
     orbctl: Orbctl, cluster: FakeCluster, words: tuple[str, ...], more: str
 ) -> None:
-    cluster.nodes = [a_node_view("n1", state="down", tasks=0, labels={}, idle_data=("shop.db",))]
+    node = a_node_view("n1", state="suspect", tasks=0, labels={}, idle_data=("shop.db",))
+    cluster.nodes = [node]
     result = orbctl(*words, "n1", "-y")
     assert (result.exit_code, "empty;" in result.stdout, result.stderr) == (
         0,
@@ -462,7 +463,8 @@ def test_data_without_a_running_replica_gets_a_warning(
 def test_the_last_copy_of_an_image_gets_a_warning(
     orbctl: Orbctl, cluster: FakeCluster, verb: str
 ) -> None:
-    cluster.nodes = [a_node_view("n1", state="down", tasks=0, labels={}, last_images=("shop.db",))]
+    node = a_node_view("n1", state="suspect", tasks=0, labels={}, last_images=("shop.db",))
+    cluster.nodes = [node]
     result = orbctl(verb, "n1", "-y")
     assert (result.exit_code, result.stderr) == (
         0,

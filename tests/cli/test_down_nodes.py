@@ -1,0 +1,22 @@
+"""Commands that stop tasks do not let a node that is down pass for a stopped one."""
+
+import pytest
+
+from tests.cli.conftest import Orbctl
+from tests.cli.fake_control import FakeCluster, a_node_view, a_release_view, a_service_view
+
+WARNING = (
+    "warning: nothing was stopped on n1: containers on a node that is down may still run and "
+    "write their data, until its agent returns\n"
+)
+
+
+@pytest.mark.parametrize(("state", "warning"), [("down", WARNING), ("ready", "")])
+@pytest.mark.parametrize("command", ["down shop -y", "drain n1 -y", "scale shop.web=0"])
+def test_a_stop_names_the_nodes_that_it_has_not_reached(
+    orbctl: Orbctl, cluster: FakeCluster, command: str, state: str, warning: str
+) -> None:
+    cluster.nodes, cluster.services = [a_node_view("n1", state=state, tasks=0)], [a_service_view()]
+    cluster.releases = [a_release_view(2, status="done", current=True)]
+    result = orbctl(*command.split(), "--timeout", "5s")
+    assert (result.exit_code, result.stderr) == (0, warning)
