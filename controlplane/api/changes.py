@@ -23,6 +23,7 @@ from controlplane.api.one_time_work import (
 )
 from controlplane.api.outside_volumes import meets_outside_data, notes_after_release
 from controlplane.api.reading import only_at_the_leader
+from controlplane.api.replaced_data import notes_on_replaced_data
 from controlplane.api.requests import (
     app_named,
     app_of,
@@ -151,6 +152,7 @@ class Changes:
         notes += notes_on_data_elsewhere(state, app, command.spec)
         notes += notes_on_shared_folders(state, app, command.spec)
         notes += notes_on_repeated_work(state, app, command.spec)
+        notes += notes_on_replaced_data(state, app, command.spec)
         before = fork(state) if meets_outside_data(state, app, command.spec) else None
         if request.origin and state.rules >= ORIGINS_RULES:
             command = replace(command, origin=request.origin)

@@ -20,11 +20,13 @@ from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.majorities import risks_of_change, warnings_of
 from controlplane.api.one_time_work import notes_on_repeated_work
 from controlplane.api.outside_volumes import notes_on_outside_volumes
+from controlplane.api.replaced_data import notes_on_other_apps, notes_on_replaced_data
 from controlplane.api.requests import app_named, apply_command, undo_command
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import refusal
 from controlplane.rehearse.outcome import plan_of
 from controlplane.rehearse.play import fork, play
+from controlplane.state import releases
 from controlplane.state.commands import ApplyApp, Refused, UndoRelease
 from controlplane.state.tables import State
 from orb.cluster import PlanView
@@ -58,6 +60,7 @@ class Plans:
                 command = with_kept_settings(look.state, command, request.apply)
                 await check_declared(look.state, command, request.apply)
                 notes = notes_on_same_project(look.state, app, request.apply)
+                notes = notes or notes_on_other_apps(look.state, app, command.spec)
                 notes += notes_on_data_elsewhere(look.state, app, command.spec)
                 notes += notes_on_shared_folders(look.state, app, command.spec)
                 notes += notes_on_repeated_work(look.state, app, command.spec)
@@ -91,5 +94,7 @@ def _rehearse(state: State, command: ApplyApp | UndoRelease, app: AppKey, now: M
         raise refusal(course.answer)
     view = plan_of(course)
     warnings = warnings_of(risks_of_change(state, app), course.after)
+    if view.changed and (made := releases.current(course.after, app)) is not None:
+        warnings = (*warnings, *notes_on_replaced_data(state, app, made.spec))
     notes = notes_on_outside_volumes(course, command.spec) if isinstance(command, ApplyApp) else ()
     return replace(view, changes=(*view.changes, *warnings), notes=(*view.notes, *notes))

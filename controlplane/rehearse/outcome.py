@@ -8,7 +8,7 @@ from controlplane.rehearse.play import Course
 from controlplane.state import claims
 from controlplane.state.commands import Refused
 from controlplane.state.diffs import same
-from controlplane.state.former_folders import unnamed
+from controlplane.state.former_folders import covered, unnamed
 from controlplane.state.last_tasks import runs_once
 from controlplane.state.tables import Service, State, Task
 from orb.cluster import Amounts, PlannedReplica, PlanView
@@ -267,12 +267,15 @@ def _jobs_again(course: Course, fates: list[PlannedReplica]) -> Iterator[str]:
 
 
 def _nameless_data(course: Course, fates: list[PlannedReplica]) -> Iterator[str]:
-    """Data in volumes that only the image declares, which may be unknown to the user."""
+    """Data in volumes that only the image declares, which may be unknown to the user. Not if the
+    service loses it: "keeps" would sound like a promise."""
     for name in dict.fromkeys(fate.service for fate in fates if fate.verb != "create"):
-        service = course.before.services.get(ServiceKey(*course.app, name))
-        if service is not None and unnamed(service):
-            folders = _listed([*unnamed(service)])
-            yield f"{name} keeps data on its node in volumes without a name: {folders}"
+        key = ServiceKey(*course.app, name)
+        service, then = course.before.services.get(key), course.after.services.get(key)
+        others = () if then is None else covered(then.spec.task, course.after.rules)
+        if service is not None and (kept := [f for f in unnamed(service) if f not in others]):
+            verb = "leaves" if then is None else "keeps"
+            yield f"{name} {verb} data on its node in volumes without a name: {_listed(kept)}"
 
 
 def _no_canaries(course: Course, fates: list[PlannedReplica]) -> Iterator[str]:

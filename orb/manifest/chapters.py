@@ -194,7 +194,7 @@ VOLUMES: Final = (
     "one for each replica. If their node is lost, the replica waits until the node returns. After",
     "`orbctl forget` it starts with empty volumes on another node. A `tmpfs`, bind or named volume",
     "at the same path replaces an anonymous volume. The data belongs to the name of the service: a",
-    "renamed service starts with empty volumes.",
+    "renamed service starts with empty volumes. `plan` and `apply` warn of both.",
     "",
     "A migration with the image of a database has its `VOLUME` too, and so waits for its node.",
     "A `tmpfs` at that path lets it run anywhere. Once a release to an image without the `VOLUME`",

@@ -1,0 +1,76 @@
+"""Warns if a change gives a service other storage than that with its data.
+
+Nothing is deleted, but the service starts without its data and looks healthy.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from controlplane.api.nodes import listed
+from controlplane.state.former_folders import covered, unnamed
+from controlplane.state.tables import Service, State
+from orb.ids import AppKey, ServiceKey
+from orb.spec import AppSpec, Mount, MountKind, TaskSpec
+
+_STAYS: Final = "Orb does not copy it, and it stays where it is"
+
+
+def notes_on_replaced_data(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
+    """A warning for each such folder of the services that exist now."""
+    tasks = {one.name: one.task for one in spec.services}
+    names = state.services_of_app.get(app, ())
+    added = [name for name in tasks if name not in names]
+    found: list[str] = []
+    for name in sorted(names):
+        service = state.services[ServiceKey(*app, name)]
+        if name in tasks:
+            found += _replaced(state, service, tasks[name])
+        elif added and unnamed(service):
+            found.append(
+                f"warning: if {name} is renamed, the new service does not get its data in volumes "
+                f"without a name: {listed([*unnamed(service)])}. {_STAYS}"
+            )
+    return tuple(found)
+
+
+def _replaced(state: State, service: Service, task: TaskSpec) -> Iterator[str]:
+    mounts = {one.target: one for one in task.container.mounts}
+    others = covered(task, state.rules)
+    former = {folder: "a volume without a name" for folder in unnamed(service) if folder in others}
+    for old in service.spec.task.container.mounts:
+        is_written = old.kind is MountKind.VOLUME and not old.read_only
+        is_mounted = any(_is_same_volume(old, one) for one in mounts.values())
+        if is_written and not is_mounted and old.target in {*mounts, *others}:
+            former[old.target] = f"the volume {old.own_name or old.source}"
+    for folder, what in former.items():
+        # The engine's name of a volume that Orb has made leads to the same data.
+        if not (folder in mounts and mounts[folder].own_name.startswith("orb-")):
+            name = service.key.service
+            yield f"warning: {name} no longer gets its data at {folder} from {what}. {_STAYS}"
+
+
+def _is_same_volume(old: Mount, new: Mount) -> bool:
+    """Releases have their own warning for another `name` under the same key."""
+    has_name = bool(old.own_name) and old.own_name == new.own_name
+    return new.kind is MountKind.VOLUME and (old.source == new.source or has_name)
+
+
+def notes_on_other_apps(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
+    """Notes for a new app whose volumes have the keys of other apps' data, as after a rename."""
+    if app in state.apps:
+        return ()
+    owners: dict[str, dict[str, None]] = {
+        one.name: {} for one in spec.volumes if not (one.external or one.outside_name)
+    }
+    for node in state.nodes.values() if owners else ():
+        for full in node.facts.volumes:
+            environment, _, rest = full.partition(".")
+            owner, _, volume = rest.partition(".")
+            if environment == app.environment and volume in owners:
+                owners[volume][owner] = None
+    return tuple(
+        f"if {app.app} is a renamed app, its volume {volume} does not get the data of "
+        f"{listed(sorted(apps))}: each app has its own volumes"
+        for volume, apps in owners.items()
+        if apps and app.app not in apps
+    )

@@ -1,0 +1,99 @@
+"""`plan` and `apply` say if a service would start without the data that it has now."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.api.changes import Changes
+from controlplane.api.plan import Plans
+from controlplane.state.commands import RegisterNode
+from orb.clock import SystemClock
+from orb.ids import NodeName, TaskId
+from orb.lifecycle import TaskState
+from orb.spec import Mount, MountKind, ServiceSpec, VolumeSpec
+from orb.v1 import control_pb2 as pb
+from orb.v1 import types_pb2
+from orb.wire import to_message
+from orb.work import Report
+from tests.api.test_data_at_zero import db
+from tests.api.test_majorities import Server
+from tests.factories import an_app_spec
+from tests.reconcilers.test_joiners import Real
+
+UNNAMED = Mount(kind=MountKind.ANONYMOUS, target="/data")
+STAYS = "Orb does not copy it, and it stays where it is"
+
+
+def volume(key: str, name: str = "", target: str = "/data") -> Mount:
+    declared = VolumeSpec(name=key, outside_name=name)
+    return Mount(kind=MountKind.VOLUME, source=key, target=target, volume=declared)
+
+
+def request(service: ServiceSpec, app: str = "shop") -> pb.ApplyRequest:
+    volumes = tuple(one.volume for one in service.task.container.mounts if one.volume)
+    spec = replace(an_app_spec(service), name=app, volumes=volumes)
+    return pb.ApplyRequest(spec=to_message(spec, types_pb2.AppSpec))
+
+
+async def running(mount: Mount) -> Server:
+    toy = Real(nodes=1)
+    keeps = ("/data",) if mount is UNNAMED else ()
+    ready = Report(task=TaskId(0), state=TaskState.RUNNING, ready=True, keeps=keeps)
+    toy.behaviour = lambda task: None if task.ready else replace(ready, task=task.id)
+    server = Server(toy)
+    await Changes(server, server, SystemClock()).apply(request(db(mount)), "ann", "")
+    toy.run(60, step_ms=2_000)
+    return server
+
+
+async def said(server: Server, service: ServiceSpec) -> list[str]:
+    """The warnings and notes of the plan; `apply` must give the same warnings."""
+    plan = (await Plans(server).plan(pb.PlanRequest(apply=request(service)))).plan
+    reply = await Changes(server, server, SystemClock()).apply(request(service), "ann", "")
+    assert list(reply.changes) == list(plan.changes)
+    return [*(line for line in plan.changes if line.startswith("warning")), *plan.notes]
+
+
+@pytest.mark.parametrize("new", [volume("other"), Mount(kind=MountKind.TMPFS, target="/data")])
+@pytest.mark.parametrize(
+    ("old", "what"), [(UNNAMED, "a volume without a name"), (volume("data"), "the volume data")]
+)
+async def test_another_mount_at_the_same_path(old: Mount, what: str, new: Mount) -> None:
+    assert await said(await running(old), db(new)) == [
+        f"warning: db no longer gets its data at /data from {what}. {STAYS}"
+    ]
+
+
+async def test_a_renamed_service_with_an_unnamed_volume() -> None:
+    assert await said(await running(UNNAMED), replace(db(UNNAMED), name="store")) == [
+        (
+            "warning: if db is renamed, the new service does not get its data in volumes without "
+            f"a name: /data. {STAYS}"
+        ),
+        "db leaves data on its node in volumes without a name: /data",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        (volume("data", "pg"), volume("other", "pg")),
+        (volume("data"), volume("data", target="/moved")),
+        (UNNAMED, volume("data", "orb-3f9a1c-n1-default-shop-db.1.data-1a2b3c4d")),
+    ],
+)
+async def test_not_the_same_data_in_other_words(old: Mount, new: Mount) -> None:
+    assert await said(await running(old), db(new)) == []
+
+
+async def test_a_new_app_with_the_volume_key_of_another_one() -> None:
+    server = await running(volume("data"))
+    facts = server.toy.state.nodes[NodeName("n1")].facts
+    server.toy.do(RegisterNode(facts=replace(facts, volumes=("default.shop.data",))))
+    reply = await Plans(server).plan(pb.PlanRequest(apply=request(db(volume("data")), "store")))
+    assert list(reply.plan.notes) == [
+        (
+            "if store is a renamed app, its volume data does not get the data of shop: each app "
+            "has its own volumes"
+        )
+    ]
