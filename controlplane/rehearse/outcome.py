@@ -13,7 +13,7 @@ from controlplane.state.last_tasks import runs_once
 from controlplane.state.tables import Service, State, Task
 from orb.cluster import Amounts, PlannedReplica, PlanView
 from orb.ids import AppKey, ReplicaKey, ServiceKey
-from orb.lifecycle import ReleaseStatus, TaskState
+from orb.lifecycle import Desired, ReleaseStatus, TaskState
 from orb.resources import Resources
 
 NAMES_MAX: Final = 5
@@ -263,7 +263,17 @@ def _jobs_again(course: Course, fates: list[PlannedReplica]) -> Iterator[str]:
         key = ServiceKey(*course.app, name)
         both = (state.services.get(key) for state in (course.before, course.after))
         if all(service is not None and service.spec.is_job for service in both):
-            yield f"{name} is a job and would run again"
+            how = "be stopped before it has finished, and " if _is_interrupted(course, key) else ""
+            yield f"{name} is a job and would {how}run again"
+
+
+def _is_interrupted(course: Course, key: ServiceKey) -> bool:
+    """Whether a task of the service that runs now would be told to stop."""
+    tasks = (t for one in course.before.replicas_in(key) for t in course.before.tasks_in(one.key))
+    then = (
+        course.after.tasks.get(t.id) for t in tasks if t.wanted and t.state is TaskState.RUNNING
+    )
+    return any(task is not None and task.desired is Desired.STOP for task in then)
 
 
 def _nameless_data(course: Course, fates: list[PlannedReplica]) -> Iterator[str]:
