@@ -20,7 +20,7 @@ from orb.clock import Clock
 from orb.errors import InvalidInput, Unavailable
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.logs import Logger
-from orb.otlp import Attributes, Collector, Exhausted, Written, connect
+from orb.otlp import Attributes, Collector, Exhausted, TooSlow, Written, connect
 
 LOOK_EVERY_S: Final = 1.0
 """The interval between checks for new lines when there were none."""
@@ -157,6 +157,8 @@ class Forwarding:
         self._find_at: dict[TaskId, tuple[float, float]] = {}
         """When the file of a task is looked up again, and the wait after that."""
         self._told: set[str] = set()
+        self._is_waiting = False
+        """Whether the log last said that the output waits."""
 
     async def run(self, tasks: Tasks) -> None:
         """Forward until cancelled."""
@@ -236,24 +238,22 @@ class Forwarding:
         return found
 
     async def _send(self, lines: _Message) -> None:
-        """Send a message; in halves if it may be too large for the collector."""
+        """Send a message; in halves if it may be too large for the collector or its time limit."""
         for half in await self._offer(lines):
             await self._send(half)
 
     async def _offer(self, lines: _Message) -> tuple[_Message, ...]:
         """Retry until the collector has accepted the message or has rejected it for good. Returns
         the parts to send instead, if any."""
-        is_told = False
         while True:
             try:
                 await self._collector.logs(lines)
             except Unavailable as error:
                 if isinstance(error, Exhausted) and (halves := _halves(lines)):
                     return halves
-                if not is_told:
-                    log.warning("the output of tasks waits for the collector", why=error)
-                is_told = True
-                await self._clock.sleep(RETRY_S)
+                await self._wait(error)
+                if isinstance(error, TooSlow) and (halves := _halves(lines)):
+                    return halves
             except InvalidInput as error:
                 # A collector that only accepts traces rejects every message.
                 self._tell_once(
@@ -261,9 +261,16 @@ class Forwarding:
                 )
                 return ()
             else:
-                if is_told:
+                if self._is_waiting:
                     log.info("the collector accepts the output of tasks again")
+                self._is_waiting = False
                 return ()
+
+    async def _wait(self, why: Unavailable) -> None:
+        if not self._is_waiting:
+            log.warning("the output of tasks waits for the collector", why=why)
+        self._is_waiting = True
+        await self._clock.sleep(RETRY_S)
 
     def _tell_once(self, message: str, why: str) -> None:
         if why not in self._told and len(self._told) < TOLD_MAX:

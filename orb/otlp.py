@@ -41,6 +41,10 @@ class Exhausted(Unavailable):
     """The collector is overloaded, or the message is too large for it: one code stands for both."""
 
 
+class TooSlow(Unavailable):
+    """The collector has not answered in time. It may have kept some of the message."""
+
+
 class PartlyRejected(InvalidInput):
     """The collector has taken a message, but dropped some of its content."""
 
@@ -145,8 +149,8 @@ class _Connected:
             return (await send(request, timeout=SEND_S)).partial_success
         except grpc.aio.AioRpcError as error:
             code = error.code().name
-            passing = Exhausted if code == "RESOURCE_EXHAUSTED" else Unavailable
-            kind = InvalidInput if code in FINAL else passing
+            passing = {"RESOURCE_EXHAUSTED": Exhausted, "DEADLINE_EXCEEDED": TooSlow}
+            kind = InvalidInput if code in FINAL else passing.get(code, Unavailable)
             why = f"the OpenTelemetry collector answers {code}: {error.details()}"
             raise kind(why) from None
         finally:

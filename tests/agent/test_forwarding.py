@@ -5,7 +5,9 @@ import json
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
+from typing import Any
 
+import grpc
 import pytest
 
 from agent.log_forwarding import (
@@ -25,7 +27,7 @@ from orb.errors import InvalidInput, Unavailable
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.otlp import Attributes, Exhausted, Written
 from tests.factories import a_replica_key
-from tests.receiver import pairs, receiving
+from tests.receiver import Receiver, pairs, receiving
 from tests.serving import until
 
 WEB, DB = TaskId(1), TaskId(2)
@@ -339,6 +341,30 @@ async def test_a_backlog_reaches_a_collector_that_takes_only_small_messages(tmp_
             forward_to(*sending, lambda: TASKS),
             until(lambda: arrived() == {"web": lines, "db": lines}),
         )
+
+
+async def test_a_backlog_reaches_a_collector_that_is_too_slow_for_all_of_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    (tmp_path / "forwarded.json").write_text("{}")
+    (tmp_path / "1.log").write_text(stored(*"abcd"))
+    take, arrived = Receiver.take_logs, list[str]()
+
+    async def slowly(receiver: Receiver, request: Any, context: Any) -> Any:
+        first, *others = request.resource_logs[0].scope_logs[0].log_records
+        if others:
+            await context.abort(grpc.StatusCode.DEADLINE_EXCEEDED, "too late")
+        arrived.append(first.body.string_value)
+        return await take(receiver, request, context)
+
+    monkeypatch.setattr(Receiver, "take_logs", slowly)
+    async with receiving() as receiver:
+        sending = (receiver.address, Files(tmp_path), NodeName("n1"), tmp_path, Quick())
+        await run_until_first_ends(
+            forward_to(*sending, lambda: TASKS), until(lambda: arrived == [*"abcd"])
+        )
+    warnings = [one.message for one in caplog.records if one.levelname == "WARNING"]
+    assert warnings == ["the output of tasks waits for the collector"] * 2
 
 
 def test_a_collector_that_is_overloaded_gets_each_line_once(tmp_path: Path) -> None:
