@@ -3,6 +3,7 @@
 import asyncio
 import codecs
 import contextlib
+import errno
 import fcntl
 import os
 import select
@@ -15,6 +16,8 @@ import threading
 import tty
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import IO, Final
+
+from orb.errors import OrbError
 
 CHUNK_BYTES: Final = 32 * 1024
 """The input in one message, in bytes."""
@@ -77,8 +80,9 @@ def on_resize(tell: Callable[[], None]) -> Iterator[None]:
 
 
 async def input_chunks() -> AsyncIterator[bytes]:
-    """The data on stdin until its end. Works for terminals, pipes and files."""
-    chunks: asyncio.Queue[bytes] = asyncio.Queue()
+    """The data on stdin until its end. Works for terminals, pipes and files. Raises OrbError if
+    a read fails: the command must not take a part of a dump for the whole."""
+    chunks: asyncio.Queue[bytes | OSError] = asyncio.Queue()
     room = threading.Semaphore(CHUNKS_WAITING_MAX)
     loop = asyncio.get_running_loop()
     descriptor = sys.stdin.fileno()
@@ -86,15 +90,28 @@ async def input_chunks() -> AsyncIterator[bytes]:
     def read() -> None:
         with contextlib.suppress(RuntimeError):  # the loop is closed: the data is not needed
             while room.acquire():
-                data = _read(descriptor)
+                data = _data_or_error(descriptor)
                 loop.call_soon_threadsafe(chunks.put_nowait, data)
-                if not data:
+                if not data or isinstance(data, OSError):
                     return
 
     threading.Thread(target=read, name="stdin", daemon=True).start()
     while data := await chunks.get():
+        if isinstance(data, OSError):
+            raise OrbError(
+                f"cannot read stdin: {data.strerror}",
+                remedy="the command may have got a part of it: check that before you repeat it",
+            )
         room.release()
         yield data
+
+
+def _data_or_error(descriptor: int) -> bytes | OSError:
+    """The next data; empty at the end. `nohup` gives a stdin that is not open for reading."""
+    try:
+        return os.read(descriptor, CHUNK_BYTES)
+    except OSError as error:
+        return b"" if error.errno == errno.EBADF else error
 
 
 def _read(descriptor: int) -> bytes:

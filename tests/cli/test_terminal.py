@@ -1,7 +1,9 @@
 """Standard streams: a terminal, a full disk, and those that Node.js has made non-blocking."""
 
+import asyncio
 import json
 import os
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -10,6 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 from cli import terminal
+from orb.errors import OrbError
 
 ORBCTL = (sys.executable, "-m", "cli.main")
 
@@ -61,6 +64,27 @@ def test_input_that_a_command_does_not_read_is_dropped_without_a_word() -> None:
             [sys.executable, "-c", program], stdin=endless, capture_output=True, check=False
         )
     assert (ended.returncode, ended.stderr) == (0, b"")
+
+
+async def _all_input() -> list[bytes]:
+    return [chunk async for chunk in terminal.input_chunks()]
+
+
+def test_input_that_breaks_off_has_not_ended(monkeypatch: pytest.MonkeyPatch) -> None:
+    ours, theirs = socket.socketpair()
+    with ours:
+        ours.send(b"unread, so that closing resets the connection")
+        with theirs:
+            theirs.send(b"half a dump")
+        monkeypatch.setattr(sys, "stdin", ours)
+        with pytest.raises(OrbError, match="cannot read stdin: Connection reset by peer"):
+            asyncio.run(_all_input())
+
+
+def test_the_input_under_nohup_is_empty(monkeypatch: pytest.MonkeyPatch) -> None:
+    with Path(os.devnull).open("wb") as unreadable:
+        monkeypatch.setattr(sys, "stdin", unreadable)
+        assert asyncio.run(_all_input()) == []
 
 
 @pytest.mark.parametrize(
