@@ -12,6 +12,7 @@ from typing import Final
 import docker.errors
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers import shells
 from agent.runtime.containers.engine import Engine, closing, frames
 from orb.concurrency import run_until_first_ends
 from orb.container import Hook
@@ -134,9 +135,14 @@ class Command:
                         return
                     pid = int(str(inspected.get("Pid") or 0))
                     if pid:
-                        _end(pid, str(inspected["ContainerID"]))
+                        if _belongs(pid, str(inspected["ContainerID"])):
+                            self._end(pid)
                         return
                     await asyncio.sleep(START_POLL_SECONDS)
+
+    def _end(self, pid: int) -> None:
+        with contextlib.suppress(OSError):
+            os.kill(pid, signal.SIGKILL)
 
     async def _inspect(self) -> dict[str, object]:
         api = await self._engine.connect()
@@ -185,6 +191,14 @@ class Relayed(Command):
         finally:
             await super().close()
 
+    def _end(self, pid: int) -> None:
+        if not shells.would_harm_postgres(pid):
+            super()._end(pid)
+        elif self._tty:
+            shells.hang_up(pid)
+        else:
+            shells.halt(pid)
+
 
 class _ReadAhead:
     """The output of a command that was read and not taken yet."""
@@ -232,12 +246,12 @@ class _ReadAhead:
         self._changed.set()
 
 
-def _end(pid: int, container: str) -> None:
-    """Kill the process if it is on this machine and belongs to that container."""
-    groups = Path(f"/proc/{pid}/cgroup")
-    with contextlib.suppress(OSError):
-        if pid > 1 and container in groups.read_text():
-            os.kill(pid, signal.SIGKILL)
+def _belongs(pid: int, container: str) -> bool:
+    """Whether the process is on this machine and belongs to that container."""
+    try:
+        return pid > 1 and container in Path(f"/proc/{pid}/cgroup").read_text()
+    except OSError:
+        return False
 
 
 async def tcp_answers(addresses: Sequence[str], port: int, timeout_ms: Millis) -> tuple[bool, str]:
