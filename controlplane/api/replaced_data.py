@@ -3,16 +3,18 @@
 Nothing is deleted, but the service starts without its data and looks healthy.
 """
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from controlplane.api.nodes import listed
-from controlplane.state.former_folders import covered, unnamed
+from controlplane.state.former_folders import contents_of, covered, unnamed
 from controlplane.state.tables import Service, State
 from orb.ids import AppKey, ServiceKey
 from orb.spec import AppSpec, Mount, MountKind, TaskSpec
 
 _STAYS: Final = "Orb does not copy it, and it stays where it is"
+_MADE_BY_ORB: Final = re.compile(r"orb-[0-9a-f]{6}-")
 
 
 def notes_on_replaced_data(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
@@ -35,7 +37,9 @@ def notes_on_replaced_data(state: State, app: AppKey, spec: AppSpec) -> tuple[st
 
 def _replaced(state: State, service: Service, task: TaskSpec) -> Iterator[str]:
     mounts = {one.target: one for one in task.container.mounts}
-    others = covered(task, state.rules)
+    others = {path for path, one in mounts.items() if one.kind is not MountKind.ANONYMOUS}
+    if contents_of(service.spec.task, state.rules) != contents_of(task, state.rules):
+        others |= covered(task, state.rules)  # older rules give up unnamed mounts with the image
     former = {folder: "a volume without a name" for folder in unnamed(service) if folder in others}
     for old in service.spec.task.container.mounts:
         is_written = old.kind is MountKind.VOLUME and not old.read_only
@@ -44,7 +48,7 @@ def _replaced(state: State, service: Service, task: TaskSpec) -> Iterator[str]:
             former[old.target] = f"the volume {old.own_name or old.source}"
     for folder, what in former.items():
         # The engine's name of a volume that Orb has made leads to the same data.
-        if not (folder in mounts and mounts[folder].own_name.startswith("orb-")):
+        if not (folder in mounts and _MADE_BY_ORB.match(mounts[folder].own_name)):
             name = service.key.service
             yield f"warning: {name} no longer gets its data at {folder} from {what}. {_STAYS}"
 
@@ -52,7 +56,14 @@ def _replaced(state: State, service: Service, task: TaskSpec) -> Iterator[str]:
 def _is_same_volume(old: Mount, new: Mount) -> bool:
     """Releases have their own warning for another `name` under the same key."""
     has_name = bool(old.own_name) and old.own_name == new.own_name
-    return new.kind is MountKind.VOLUME and (old.source == new.source or has_name)
+    has_device = bool(_device(old)) and _device(old) == _device(new)
+    return new.kind is MountKind.VOLUME and (old.source == new.source or has_name or has_device)
+
+
+def _device(mount: Mount) -> Mapping[str, str]:
+    """The options of a volume whose data is on a file server, on a disk or in a given folder."""
+    options = mount.volume.driver_opts if mount.volume else {}
+    return options if "device" in options and options.get("type") != "tmpfs" else {}
 
 
 def notes_on_other_apps(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:

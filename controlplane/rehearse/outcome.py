@@ -8,7 +8,7 @@ from controlplane.rehearse.play import Course
 from controlplane.state import claims
 from controlplane.state.commands import Refused
 from controlplane.state.diffs import same
-from controlplane.state.former_folders import covered, unnamed
+from controlplane.state.former_folders import covered, unnamed, volumes_of_plugins
 from controlplane.state.last_tasks import runs_once
 from controlplane.state.tables import Service, State, Task
 from orb.cluster import Amounts, PlannedReplica, PlanView
@@ -282,7 +282,10 @@ def _nameless_data(course: Course, fates: list[PlannedReplica]) -> Iterator[str]
     for name in dict.fromkeys(fate.service for fate in fates if fate.verb != "create"):
         key = ServiceKey(*course.app, name)
         service, then = course.before.services.get(key), course.after.services.get(key)
-        others = () if then is None else covered(then.spec.task, course.after.rules)
+        others: set[str] = set()
+        if then is not None:
+            task = then.spec.task
+            others = covered(task, course.after.rules).union(volumes_of_plugins(task))
         if service is not None and (kept := [f for f in unnamed(service) if f not in others]):
             verb = "leaves" if then is None else "keeps"
             yield f"{name} {verb} data on its node in volumes without a name: {_listed(kept)}"

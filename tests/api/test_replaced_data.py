@@ -21,12 +21,13 @@ from tests.factories import an_app_spec
 from tests.reconcilers.test_joiners import Real
 
 UNNAMED = Mount(kind=MountKind.ANONYMOUS, target="/data")
+NFS = {"type": "nfs", "o": "addr=files", "device": ":/shop"}
 STAYS = "Orb does not copy it, and it stays where it is"
 
 
 def volume(key: str, name: str = "", target: str = "/data") -> Mount:
-    declared = VolumeSpec(name=key, outside_name=name)
-    return Mount(kind=MountKind.VOLUME, source=key, target=target, volume=declared)
+    spec = VolumeSpec(name=key, outside_name=name)
+    return Mount(kind=MountKind.VOLUME, source=key, target=target, volume=spec)
 
 
 def request(service: ServiceSpec, app: str = "shop") -> pb.ApplyRequest:
@@ -35,8 +36,13 @@ def request(service: ServiceSpec, app: str = "shop") -> pb.ApplyRequest:
     return pb.ApplyRequest(spec=to_message(spec, types_pb2.AppSpec))
 
 
-async def running(mount: Mount) -> Server:
+def declared(key: str, driver: str = "", **options: str) -> Mount:
+    return replace(volume(key), volume=VolumeSpec(name=key, driver=driver, driver_opts=options))
+
+
+async def running(mount: Mount, rules: int | None = None) -> Server:
     toy = Real(nodes=1)
+    toy.state.rules = rules or toy.state.rules
     keeps = ("/data",) if mount is UNNAMED else ()
     ready = Report(task=TaskId(0), state=TaskState.RUNNING, ready=True, keeps=keeps)
     toy.behaviour = lambda task: None if task.ready else replace(ready, task=task.id)
@@ -54,7 +60,15 @@ async def said(server: Server, service: ServiceSpec) -> list[str]:
     return [*(line for line in plan.changes if line.startswith("warning")), *plan.notes]
 
 
-@pytest.mark.parametrize("new", [volume("other"), Mount(kind=MountKind.TMPFS, target="/data")])
+@pytest.mark.parametrize(
+    "new",
+    [
+        volume("other"),
+        volume("other", "orb-data"),
+        declared("other", "rexray"),
+        Mount(kind=MountKind.TMPFS, target="/data"),
+    ],
+)
 @pytest.mark.parametrize(
     ("old", "what"), [(UNNAMED, "a volume without a name"), (volume("data"), "the volume data")]
 )
@@ -79,11 +93,28 @@ async def test_a_renamed_service_with_an_unnamed_volume() -> None:
     [
         (volume("data", "pg"), volume("other", "pg")),
         (volume("data"), volume("data", target="/moved")),
+        (declared("data", **NFS), declared("other", **NFS)),
         (UNNAMED, volume("data", "orb-3f9a1c-n1-default-shop-db.1.data-1a2b3c4d")),
     ],
 )
 async def test_not_the_same_data_in_other_words(old: Mount, new: Mount) -> None:
     assert await said(await running(old), db(new)) == []
+
+
+async def test_another_folder_of_a_file_server() -> None:
+    server = await running(declared("data", **NFS))
+    assert await said(server, db(declared("other", **NFS | {"device": ":/new"}))) == [
+        f"warning: db no longer gets its data at /data from the volume data. {STAYS}"
+    ]
+
+
+async def test_beside_older_servers_only_another_image_gives_up_an_unnamed_mount() -> None:
+    server, same = await running(UNNAMED, rules=2), db(UNNAMED)
+    task = replace(same.task, container=replace(same.task.container, image="db:2"))
+    assert (await said(server, same), await said(server, replace(same, task=task))) == (
+        [],
+        [f"warning: db no longer gets its data at /data from a volume without a name. {STAYS}"],
+    )
 
 
 async def test_a_new_app_with_the_volume_key_of_another_one() -> None:
