@@ -2,17 +2,15 @@
 
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
+from cli.formatting import listed
 from cli.screen import note
 from orb.cluster import NodeView
 from orb.errors import OrbError
 
 if TYPE_CHECKING:
     from cli.client import Client
-
-NAMES_MAX: Final = 5
-"""Nodes that the warning names; the rest are counted."""
 
 
 async def warn_of_any_down_node(client: "Client") -> None:
@@ -24,8 +22,7 @@ async def warn_of_any_down_node(client: "Client") -> None:
 def warn_of_down_nodes(views: Iterable[NodeView]) -> None:
     """Warn if one of these nodes is down."""
     if down := [view.name for view in views if view.state == "down"]:
-        more = f" and {len(down) - NAMES_MAX} more" if len(down) > NAMES_MAX else ""
         note(
-            f"warning: nothing was stopped on {', '.join(down[:NAMES_MAX])}{more}: containers on a "
-            "node that is down may still run and write their data, until its agent returns"
+            f"warning: nothing was stopped on {listed(down)}: containers on a node that is down "
+            "may still run and write their data, until its agent returns"
         )

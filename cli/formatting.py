@@ -177,6 +177,12 @@ def count(number: int, noun: str) -> str:
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
 
 
+def listed(names: list[str], most: int = 5) -> str:
+    """The first few names and the number of the others."""
+    more = f" and {len(names) - most} more" if len(names) > most else ""
+    return ", ".join(names[:most]) + more
+
+
 def system_error(error: OSError) -> str:
     """Describes an error of the operating system, with the file."""
     if isinstance(error, FileNotFoundError) and not error.filename:

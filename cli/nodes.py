@@ -8,7 +8,7 @@ import click
 from cli import older_servers
 from cli.completion import complete_name
 from cli.down_nodes import warn_of_down_nodes
-from cli.formatting import count, now, plain, until
+from cli.formatting import count, listed, now, plain, until
 from cli.queries import Failed, LabelChange, Query
 from cli.scope import Duration, Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen, bar, note
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 JOBS_MAX = 5
 """Jobs that one line names; the rest are counted."""
+DATA_MAX = 10
+"""Services and apps with idle data that one line names; the rest are counted."""
 
 nodes_argument = click.argument(
     "nodes",
@@ -241,10 +243,13 @@ def _warn_of_last_images(view: NodeView) -> None:
 
 def _warn_of_idle_data(view: NodeView) -> None:
     if view.idle_data:
+        names = plain(listed([*view.idle_data], DATA_MAX))
+        if len(view.idle_data) > DATA_MAX:
+            names += f" (`orbctl get nodes {view.name} -o json` lists all)"
         note(
-            f"warning: {view.name} may have the only copy of the data of "
-            f"{plain(', '.join(view.idle_data))}. A drain does not move the data of replicas that "
-            "are scaled down or have ended: copy it before you wipe the machine"
+            f"warning: {view.name} may have the only copy of the data of {names}. A drain does not "
+            "move the data of replicas that are scaled down or have ended: copy it before you wipe "
+            "the machine"
         )
 
 
@@ -343,7 +348,7 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
 
 
 def _say_done(nodes: tuple[str, ...], views: list[NodeView]) -> None:
-    data = ", ".join(dict.fromkeys(name for view in views for name in view.idle_data))
+    data = listed([*dict.fromkeys(name for view in views for name in view.idle_data)], DATA_MAX)
     how = f"without tasks, but with the data of {plain(data)}" if data else "empty"
     click.echo(in_scope(f"done: {', '.join(nodes)} {how}; `orbctl uncordon` allows tasks again"))
     warn_of_down_nodes(views)

@@ -20,3 +20,18 @@ def test_a_stop_names_the_nodes_that_it_has_not_reached(
     cluster.releases = [a_release_view(2, status="done", current=True)]
     result = orbctl(*command.split(), "--timeout", "5s")
     assert (result.exit_code, result.stderr) == (0, warning)
+
+
+def test_a_drain_counts_most_of_many_deleted_apps(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    apps = tuple(f"pr{number} (deleted)" for number in range(300))
+    cluster.nodes = [a_node_view("n1", tasks=0, idle_data=apps)]
+    result, names = orbctl("drain", "n1", "-y"), f"{', '.join(apps[:10])} and 290 more"
+    assert result.stdout.splitlines()[-1] == (
+        f"done: n1 without tasks, but with the data of {names}; `orbctl uncordon` allows tasks "
+        "again"
+    )
+    assert result.stderr.partition(". A drain")[0] == (
+        f"warning: n1 may have the only copy of the data of {names} (`orbctl get nodes n1 -o json` "
+        "lists all)"
+    )
+    assert "pr299 (deleted)" in orbctl("get", "nodes", "n1", "-o", "json").stdout
