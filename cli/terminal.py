@@ -86,11 +86,13 @@ async def input_chunks() -> AsyncIterator[bytes]:
     room = threading.Semaphore(CHUNKS_WAITING_MAX)
     loop = asyncio.get_running_loop()
     descriptor = sys.stdin.fileno()
+    # A terminal fails if it is closed, or for a job that was left in the background.
+    take = _read if os.isatty(descriptor) else _data_or_error
 
     def read() -> None:
         with contextlib.suppress(RuntimeError):  # the loop is closed: the data is not needed
             while room.acquire():
-                data = _data_or_error(descriptor)
+                data = take(descriptor)
                 loop.call_soon_threadsafe(chunks.put_nowait, data)
                 if not data or isinstance(data, OSError):
                     return

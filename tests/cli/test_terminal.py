@@ -81,6 +81,14 @@ def test_input_that_breaks_off_has_not_ended(monkeypatch: pytest.MonkeyPatch) ->
             asyncio.run(_all_input())
 
 
+def test_the_input_ends_if_a_terminal_cannot_be_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    ours, theirs = os.openpty()
+    os.close(theirs)
+    with os.fdopen(ours, "rb") as unreadable:
+        monkeypatch.setattr(sys, "stdin", unreadable)
+        assert asyncio.run(_all_input()) == []
+
+
 def test_the_input_under_nohup_is_empty(monkeypatch: pytest.MonkeyPatch) -> None:
     with Path(os.devnull).open("wb") as unreadable:
         monkeypatch.setattr(sys, "stdin", unreadable)
