@@ -3,7 +3,7 @@
 import asyncio
 import os
 from pathlib import Path
-from signal import SIGCONT, SIGHUP, SIGKILL, SIGSTOP
+from signal import SIGHUP, SIGKILL, SIGSTOP
 from typing import Any, cast
 
 import pytest
@@ -12,6 +12,7 @@ from agent.runtime.containers import shells, streams
 
 PIPELINE = {10: ("dash", "11 12"), 11: ("gzip", ""), 12: ("psql", "")}
 NESTED = {10: ("bash", "11"), 11: ("pg_restore", "12"), 12: ("pg_restore", "")}
+SU = {10: ("bash", "11"), 11: ("su", "12", "job"), 12: ("psql", "")}
 SUSPENDED = [(10, SIGSTOP), (11, SIGSTOP), (12, SIGSTOP)]
 
 
@@ -37,14 +38,36 @@ class Engine:
 @pytest.mark.parametrize(
     ("first", "tty", "processes", "signals"),
     [
-        ("postgres", False, PIPELINE, [*SUSPENDED, (12, SIGKILL), (11, SIGKILL)]),
-        ("postgres", False, NESTED, [*SUSPENDED, (12, SIGKILL), (11, SIGCONT)]),
-        ("postgres", True, PIPELINE, [(10, SIGSTOP), (-11, SIGHUP)]),
+        ("postgres", False, PIPELINE, [*SUSPENDED, (11, SIGKILL), (12, SIGKILL)]),
+        ("postgres", False, NESTED, [(10, SIGKILL)]),
+        ("postgres", False, {**PIPELINE, 10: ("dash", "11 12", "locks")}, [(10, SIGKILL)]),
+        ("postgres", False, {**PIPELINE, 11: ("pg_dump", "", "nohup")}, [(10, SIGKILL)]),
+        ("postgres", True, {**PIPELINE, 12: ("psql", "", "suspended")}, [(10, SIGKILL)]),
+        (
+            "postgres",
+            True,
+            {**PIPELINE, 11: ("gzip", "", "job", "nohup")},
+            [(10, SIGSTOP), (12, SIGHUP)],
+        ),
+        ("postgres", True, SU, [(10, SIGSTOP), (12, SIGHUP)]),
+        ("postgres", True, {**SU, 11: ("psql", "12", "job")}, [(10, SIGKILL)]),
         ("postgres", True, {10: ("bash", "")}, [(10, SIGKILL)]),
         ("postgres", False, {**PIPELINE, 10: ("python3", "11")}, [(10, SIGKILL)]),
         ("docker-init", False, PIPELINE, [(10, SIGKILL)]),
     ],
-    ids=["pipeline", "nested", "terminal", "prompt", "no shell", "init"],
+    ids=[
+        "pipeline",
+        "nested",
+        "flock",
+        "nohup",
+        "ctrl-z",
+        "terminal",
+        "su",
+        "escape",
+        "prompt",
+        "no shell",
+        "init",
+    ],
 )
 def test_a_shell_keeps_its_children_if_postgres_would_inherit_them(
     tmp_path: Path,
@@ -52,14 +75,17 @@ def test_a_shell_keeps_its_children_if_postgres_would_inherit_them(
     *,
     first: str,
     tty: bool,
-    processes: dict[int, tuple[str, str]],
+    processes: dict[int, tuple[str, ...]],
     signals: list[tuple[int, int]],
 ) -> None:
-    for pid, (program, children) in processes.items():
+    for pid, (program, children, *traits) in processes.items():
+        state, group = "T" if "suspended" in traits else "S", pid if "job" in traits else 10
+        ignored = traits.count("nohup")
         for name, text in {
             "root/proc/1/comm": f"{first}\n",
             f"task/{pid}/children": children,
-            "stat": f"{pid} (a) b) S 1 {pid} 10 34816 11 0",
+            "stat": f"{pid} (a) b) {state} 1 {group} 10 34816 10 {'0 ' * 24}{ignored}",
+            "fdinfo/9": "lock:\t1: FLOCK" if "locks" in traits else "pos:\t0",
         }.items():
             path = tmp_path / str(pid) / name
             path.parent.mkdir(parents=True, exist_ok=True)

@@ -12,48 +12,77 @@ from typing import Final
 
 PROC: Final = Path("/proc")
 SHELLS: Final = frozenset({"ash", "bash", "busybox", "dash", "sh"})
+DETACHED: Final = 1 << signal.SIGHUP - 1 | 1 << signal.SIGINT - 1
+"""The signals that `nohup` and `&` make a command ignore, as a mask."""
 
 
-def would_harm_postgres(pid: int) -> bool:
-    """Whether the process is a shell whose children PostgreSQL would inherit."""
+def should_suspend(pid: int, *, tty: bool) -> bool:
+    """Whether the process is a shell whose children PostgreSQL would inherit, and that can stay
+    for good: nothing would keep a lock, and no job that is meant to run on would be ended."""
     try:
-        first = (PROC / f"{pid}/root/proc/1/comm").read_bytes()
+        if (PROC / f"{pid}/root/proc/1/comm").read_bytes() != b"postgres\n" or not _is_shell(pid):
+            return False
+        if any(b"lock:" in file.read_bytes() for file in (PROC / f"{pid}/fdinfo").iterdir()):
+            return False
     except OSError:
         return False
-    return first == b"postgres\n" and _is_shell(pid) and bool(_children(pid))
+    children = _children(pid)
+    return bool(children) and all(_is_plain(child, tty=tty) for child in children)
 
 
 def halt(shell: int) -> None:
     """Kill the commands of a shell. The shell stays suspended until its container ends: if it ran
     on, it would begin its next command."""
+    _send(shell, signal.SIGSTOP)
+    children = _children(shell)
     # All are suspended first, or `psql -1` would commit at the end of its input from `gunzip`.
-    family, parents = [shell], set()
-    for pid in family:
-        _send(pid, signal.SIGSTOP)
-        if children := _children(pid):
-            parents.add(pid)
-            family.extend(children)
-    for pid in reversed(family):
-        if pid not in parents:
-            _send(pid, signal.SIGKILL)
-    for pid in parents:
-        if not _is_shell(pid):  # such as `pg_restore --jobs`, which must release its locks
-            _send(pid, signal.SIGCONT)
+    for number in (signal.SIGSTOP, signal.SIGKILL):
+        for pid in children:
+            _send(pid, number)
 
 
 def hang_up(shell: int) -> None:
     """Like `halt`, for a shell with a terminal: as at its end, the commands in the foreground get
     SIGHUP, and others run on."""
     _send(shell, signal.SIGSTOP)
-    with contextlib.suppress(OSError):
-        foreground = int((PROC / f"{shell}/stat").read_bytes().rpartition(b")")[2].split()[5])
-        if foreground > 1:
-            _send(-foreground, signal.SIGHUP)
+    # Not to the whole group: that of `sh -c` includes the shell, which may not have stopped yet.
+    family = _children(shell)
+    for pid in family:
+        family.extend(_children(pid))
+        with contextlib.suppress(OSError):
+            if _is_in_foreground(_stat(pid)):
+                _send(pid, signal.SIGHUP)
 
 
-def _is_shell(pid: int) -> bool:
+def _is_plain(pid: int, *, tty: bool) -> bool:
+    """Whether a command needs nothing else than `halt` or `hang_up`. It does if it is suspended
+    (Ctrl-Z), detached, or has children; a terminal may have jobs and further shells."""
     try:
-        return (PROC / f"{pid}/exe").readlink().name in SHELLS
+        stat = _stat(pid)
+    except OSError:
+        return True  # it has ended
+    state, ignored = stat[0], int(stat[30])
+    is_spared = tty and not _is_in_foreground(stat)
+    if state == b"T" or (ignored & DETACHED and not is_spared):
+        return False
+    if is_spared and _is_shell(pid, SHELLS | {"su"}):
+        return all(_is_plain(child, tty=tty) for child in _children(pid))
+    return not _children(pid)
+
+
+def _is_in_foreground(stat: list[bytes]) -> bool:
+    _, _, group, _, _, foreground, *_ = stat
+    return group == foreground
+
+
+def _stat(pid: int) -> list[bytes]:
+    """The fields that follow the name of the process."""
+    return (PROC / f"{pid}/stat").read_bytes().rpartition(b")")[2].split()
+
+
+def _is_shell(pid: int, names: frozenset[str] = SHELLS) -> bool:
+    try:
+        return (PROC / f"{pid}/exe").readlink().name in names
     except OSError:
         return False
 

@@ -192,7 +192,7 @@ class Relayed(Command):
             await super().close()
 
     def _end(self, pid: int) -> None:
-        if not shells.would_harm_postgres(pid):
+        if not shells.should_suspend(pid, tty=self._tty):
             super()._end(pid)
         elif self._tty:
             shells.hang_up(pid)
