@@ -49,6 +49,7 @@ class Engine:
             {**PIPELINE, 11: ("gzip", "", "job", "nohup")},
             [(10, SIGSTOP), (12, SIGHUP)],
         ),
+        ("postgres", False, {**PIPELINE, 10: ("dash", "11 12", "limited")}, [(10, SIGKILL)]),
         ("postgres", True, SU, [(10, SIGSTOP), (12, SIGHUP)]),
         ("postgres", True, {**SU, 11: ("psql", "12", "job")}, [(10, SIGKILL)]),
         ("postgres", True, {10: ("bash", "")}, [(10, SIGKILL)]),
@@ -62,6 +63,7 @@ class Engine:
         "nohup",
         "ctrl-z",
         "terminal",
+        "pids_limit",
         "su",
         "escape",
         "prompt",
@@ -85,6 +87,8 @@ def test_a_shell_keeps_its_children_if_postgres_would_inherit_them(
             "root/proc/1/comm": f"{first}\n",
             f"task/{pid}/children": children,
             "stat": f"{pid} (a) b) {state} 1 {group} 10 34816 10 {'0 ' * 24}{ignored}",
+            "root/sys/fs/cgroup/pids.max": "100\n" if "limited" in traits else "max\n",
+            "root/sys/fs/cgroup/pids.current": "9\n",
             "fdinfo/9": "lock:\t1: FLOCK" if "locks" in traits else "pos:\t0",
         }.items():
             path = tmp_path / str(pid) / name

@@ -14,6 +14,8 @@ PROC: Final = Path("/proc")
 SHELLS: Final = frozenset({"ash", "bash", "busybox", "dash", "sh"})
 DETACHED: Final = 1 << signal.SIGHUP - 1 | 1 << signal.SIGINT - 1
 """The signals that `nohup` and `&` make a command ignore, as a mask."""
+SPARE_PIDS_MIN: Final = 1000
+"""A suspended shell and its dead commands count towards `pids_limit`."""
 
 
 def should_suspend(pid: int, *, tty: bool) -> bool:
@@ -26,7 +28,7 @@ def should_suspend(pid: int, *, tty: bool) -> bool:
             return False
     except OSError:
         return False
-    children = _children(pid)
+    children = _children(pid) if _has_spare_pids(pid) else []
     return bool(children) and all(_is_plain(child, tty=tty) for child in children)
 
 
@@ -52,6 +54,15 @@ def hang_up(shell: int) -> None:
         with contextlib.suppress(OSError):
             if _is_in_foreground(_stat(pid)):
                 _send(pid, signal.SIGHUP)
+
+
+def _has_spare_pids(pid: int) -> bool:
+    for folder in ("cgroup", "cgroup/pids"):  # version 2, version 1
+        group = PROC / f"{pid}/root/sys/fs/{folder}"
+        with contextlib.suppress(OSError, ValueError):  # without a limit, it is `max`
+            limit, used = (int((group / f"pids.{name}").read_text()) for name in ("max", "current"))
+            return limit - used >= SPARE_PIDS_MIN
+    return True
 
 
 def _is_plain(pid: int, *, tty: bool) -> bool:
