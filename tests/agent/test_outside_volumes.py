@@ -1,7 +1,10 @@
 """A node reports the volumes in which others have left data."""
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
+
+import pytest
 
 from agent.facts import OUTSIDE_VOLUMES_MAX, MachineFacts, Offer
 from agent.runtime.containers.body import LABEL_OWNER
@@ -9,8 +12,10 @@ from agent.runtime.containers.outside_volumes import with_data
 from agent.runtime.fake import FakeRuntime
 from controlplane.dispatcher.checks import checked_facts
 from orb.clock import SystemClock
+from orb.errors import InvalidInput
 from orb.ids import NodeName
 from tests.agent.test_machine import Storing
+from tests.factories import some_facts
 
 COMPOSE = {"com.docker.compose.volume": "data"}
 
@@ -47,3 +52,9 @@ def test_the_first_ones_are_reported_as_far_as_servers_accept_them(tmp_path: Pat
 
     assert reported(FakeRuntime(SystemClock())) == tuple(sorted(names[:OUTSIDE_VOLUMES_MAX]))
     assert len(reported(Storing(SystemClock()))) < OUTSIDE_VOLUMES_MAX
+
+
+def test_servers_refuse_more_than_an_agent_sends() -> None:
+    facts = replace(some_facts("n1"), outside_volumes=tuple(map(str, range(10_000))))
+    with pytest.raises(InvalidInput, match="the facts of n1 take more than"):
+        checked_facts(facts, facts.name)

@@ -7,6 +7,7 @@ import pytest
 from controlplane.api import left_files
 from controlplane.api.look import Filter
 from controlplane.api.status import status
+from controlplane.state import indexes
 from orb.ids import Millis
 from orb.lifecycle import Availability
 from orb.spec import UpdateConfig
@@ -122,3 +123,23 @@ def test_a_stand_in_that_has_stopped_does_not_hide_an_earlier_move() -> None:
     toy.silent.clear()
     toy.run(60, step_ms=1_000)
     assert told(toy) == [line]
+
+
+def test_a_release_ends_it_also_if_the_replica_stays() -> None:
+    toy, _ = prepared()
+    release(toy, BLOG)
+    leave_n1(toy, "silent")
+    release(toy, on("n2", BLOG))
+    assert (toy.where("db/1"), told(toy)) == (["n2"], [])
+
+
+def test_a_cache_beside_the_data_is_not_named() -> None:
+    toy, _ = prepared()
+    cache = replace(FILES, source="/srv/cache", target="/var/cache/blog")
+    container = replace(BLOG.task.container, mounts=(*BLOG.task.container.mounts, cache))
+    release(toy, replace(BLOG, task=replace(BLOG.task, container=container)))
+    (replica,) = toy.state.replicas.values()
+    separate = (*replica.local_paths, cache.source)  # as when another node has lacked it
+    indexes.put_replica(toy.state, replace(replica, local_paths=separate))
+    leave_n1(toy, "silent")
+    assert told(toy) == [LEFT]

@@ -201,3 +201,9 @@ def test_a_late_rehearsal_ends() -> None:
     toy, command = Real(), ApplyApp(environment="default", spec=an_app_spec(using("db")))
     course = play(toy.state, command, AppKey("default", "shop"), toy.now, lambda: True)
     assert (course.is_cut, course.after.tasks) == (True, {})
+
+
+def test_orb_does_not_choose_between_several_copies() -> None:
+    """One may be outdated. `apply` warns instead."""
+    toy = left_on(Real(), "n2", "n3")
+    assert (len(apply(toy, NAMED)), toy.living()) == (1, ["db/1@n1 r1 RUNNING"])

@@ -342,3 +342,22 @@ def test_the_book_of_a_disk_that_is_mounted_under_the_agent_counts(
         await runtime.close()
 
     asyncio.run(main())
+
+
+def test_a_volume_of_others_is_reported_once_it_has_files(
+    engine: docker.DockerClient, cluster: str
+) -> None:
+    volume = engine.volumes.create(f"{cluster}_data")
+
+    async def is_reported() -> bool:
+        runtime = DockerRuntime(HOST, Owner(cluster, "n1"), "127.0.0.1")
+        await runtime.facts()
+        await runtime.close()
+        return volume.name in runtime.outside_volumes
+
+    try:
+        while_empty = asyncio.run(is_reported())
+        (Path(volume.attrs["Mountpoint"]) / "x").touch()
+        assert (while_empty, asyncio.run(is_reported())) == (False, True)
+    finally:
+        volume.remove()
