@@ -24,7 +24,7 @@ def should_suspend(pid: int, *, tty: bool) -> bool:
     try:
         if (PROC / f"{pid}/root/proc/1/comm").read_bytes() != b"postgres\n" or not _is_shell(pid):
             return False
-        if any(b"lock:" in file.read_bytes() for file in (PROC / f"{pid}/fdinfo").iterdir()):
+        if _has_lock(pid):
             return False
     except OSError:
         return False
@@ -56,6 +56,11 @@ def hang_up(shell: int) -> None:
                 _send(pid, signal.SIGHUP)
 
 
+def _has_lock(pid: int) -> bool:
+    """Raises OSError."""
+    return any(b"lock:" in file.read_bytes() for file in (PROC / f"{pid}/fdinfo").iterdir())
+
+
 def _has_spare_pids(pid: int) -> bool:
     for folder in ("cgroup", "cgroup/pids"):  # version 2, version 1
         group = PROC / f"{pid}/root/sys/fs/{folder}"
@@ -77,6 +82,9 @@ def _is_plain(pid: int, *, tty: bool) -> bool:
     if state == b"T" or (ignored & DETACHED and not is_spared):
         return False
     if is_spared and _is_shell(pid, SHELLS | {"su"}):
+        with contextlib.suppress(OSError):
+            if _has_lock(pid):  # an inner shell stays too: its terminal never hangs up
+                return False
         return all(_is_plain(child, tty=tty) for child in _children(pid))
     return not _children(pid)
 
