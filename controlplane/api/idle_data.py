@@ -21,7 +21,8 @@ def with_idle_data(look: Look, node: Node) -> list[ServiceKey]:
     replicas were removed by scaling or have ended for good."""
     if not _may_leave(node):
         return []
-    return sorted({*_of_kept_replicas(look, node), *_of_removed_replicas(look, node)})
+    removed = (*_of_removed_replicas(look, node), *_of_missing_replicas(look.state, node))
+    return sorted({*_of_kept_replicas(look, node), *removed})
 
 
 def with_former_data(state: State, node: Node) -> list[AppKey]:
@@ -73,3 +74,21 @@ def _of_removed_replicas(look: Look, node: Node) -> Iterator[ServiceKey]:
         is_database = service is not None and path in database_folders(service.spec.task)
         if service is not None and is_database and _is_idle(look, service, key):
             yield key.owner
+
+
+def _of_missing_replicas(state: State, node: Node) -> Iterator[ServiceKey]:
+    """The users of volumes that were left, if they have returned with fewer replicas."""
+    for record in (one for one in node.left if not one.startswith(("name:", FOLDERS))):
+        word, _, folder = record.partition(" ")
+        data, _, number = word.rpartition("/")
+        environment, app, name = data.split(".", 2)
+        key = AppKey(environment, app)
+        services = (ServiceKey(*key, one) for one in state.services_of_app.get(key, ()))
+        users = [
+            one
+            for one in (state.services[each] for each in services)
+            if (one.key.service == name and folder in one.keeps)
+            or (not folder and name in one.spec.task.named_volumes)
+        ]
+        if not any(one.spec.is_global or int(number) <= one.spec.replicas for one in users):
+            yield from (one.key for one in users)

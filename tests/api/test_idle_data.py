@@ -57,6 +57,17 @@ def test_that_of_a_deleted_app_until_it_returns(mount: Mount) -> None:
     assert named_by_drains(toy) == {}
 
 
+@pytest.mark.parametrize("mount", [NAMED, FILES])
+@pytest.mark.parametrize("now", [0, 1, 3])
+def test_that_of_an_app_which_returns_with_fewer_replicas(mount: Mount, now: int) -> None:
+    toy = after(db(mount, replicas=3), nodes=3)
+    had = [toy.where(f"db/{number}")[0] for number in range(now + 1, 4)]
+    down(toy)
+    toy.apply_app(db(mount, replicas=now))
+    toy.run(60, step_ms=2_000)
+    assert named_by_drains(toy) == dict.fromkeys(had, ("shop.db",))
+
+
 def test_that_of_a_removed_service() -> None:
     toy = after(db(NAMED), replace(db(), name="web"))
     assert named_by_drains(toy) == {"n1": ("shop (earlier releases)",)}
