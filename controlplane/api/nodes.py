@@ -255,7 +255,7 @@ def _way_out(look: Look, node: Node, bound: Sequence[ReplicaKey]) -> str:
     if spread:
         told += (
             f". Scaling {listed([_full_name(key) for key in spread])} to 0 would also stop"
-            " replicas on other nodes. For a repair, leave those here: they start again with the"
+            " replicas on other nodes. For a repair, do not scale: replicas restart with the"
             f" node. Afterwards run `orbctl uncordon {node.name}`"
         )
     if counts:

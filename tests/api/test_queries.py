@@ -461,7 +461,7 @@ def test_a_drain_does_not_advise_to_stop_replicas_on_other_nodes(
     assert next(nodes(a_look(state), ALL)).obstacles == (
         (
             "the volumes of db/1, mail/1 lie there. Scaling shop.db to 0 would also stop replicas"
-            " on other nodes. For a repair, leave those here: they start again with the node."
+            " on other nodes. For a repair, do not scale: replicas restart with the node."
             " Afterwards run `orbctl uncordon n1`. `orbctl scale shop.mail=0` stops the other"
             " services for the time of the repair; afterwards `orbctl uncordon n1` and `orbctl"
             " scale shop.mail=1` start them with their data"
