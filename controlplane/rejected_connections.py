@@ -94,11 +94,12 @@ def connected(port: int, tables: tuple[Path, ...] = TABLES) -> Iterator[str]:
                 text = file.read(TABLE_BYTES_MAX).decode("ascii", "replace")
         except OSError:
             continue
-        for line in text.splitlines()[1:]:
-            fields = line.split()
-            is_whole = len(fields) > 3 and fields[3] == _ESTABLISHED
-            if is_whole and fields[1].endswith(f":{port:04X}"):
-                yield _address(fields[2].partition(":")[0])
+        # The kernel can list a connection twice if others change while the table is read.
+        rows = (line.split() for line in text.splitlines()[1:])
+        ends = dict.fromkeys((one[1], one[2]) for one in rows if one[3:4] == [_ESTABLISHED])
+        for local, remote in ends:
+            if local.endswith(f":{port:04X}"):
+                yield _address(remote.partition(":")[0])
 
 
 def _address(digits: str) -> str:

@@ -50,3 +50,10 @@ def test_the_system_says_who_is_connected(family: socket.AddressFamily, host: st
 
 def test_a_machine_without_these_tables_says_nothing(tmp_path: Path) -> None:
     assert list(connected(7400, (tmp_path / "none",))) == []
+
+
+def test_a_connection_that_is_listed_twice_counts_once(tmp_path: Path) -> None:
+    rows = ("0: 7F00007F:1CE8 0A00000A:9000 01", "1: 7F00007F:1CE8 0A00000A:9000 01")
+    other, cut = "2: 7F00007F:1CE8 0A00000A:9001 01", "3: 7F00007F:1CE8 0A00"
+    (tmp_path / "tcp").write_text("\n".join(("header", *rows, other, cut)))
+    assert list(connected(7400, (tmp_path / "tcp",))) == ["10.0.0.10", "10.0.0.10"]
