@@ -49,6 +49,8 @@ class _Reader:
     """The lines read so far, by stream and text."""
     is_earlier: bool = False
     """Whether its replica has a newer task."""
+    has_log: bool = True
+    """False with the log driver `none`."""
     last: Millis = Millis(0)
     """The time of the last line that was read."""
     ended: bool = False
@@ -84,7 +86,7 @@ class LogReader:
             )
         try:
             async with asyncio.TaskGroup() as group:
-                self._start(group, first, from_start=False)
+                self._start(group, look.state, first, from_start=False)
                 if self._request.follow:
                     group.create_task(self._find_more(group), name="log-tasks")
                 else:
@@ -134,10 +136,11 @@ class LogReader:
         return tasks
 
     def _start(
-        self, group: asyncio.TaskGroup, tasks: dict[Task, bool], *, from_start: bool
+        self, group: asyncio.TaskGroup, state: State, tasks: dict[Task, bool], *, from_start: bool
     ) -> None:
         for task, is_earlier in tasks.items():
-            reader = _Reader(task, self._merge.source(), is_earlier=is_earlier)
+            has_log = state.spec_of(task).container.logging.driver != "none"
+            reader = _Reader(task, self._merge.source(), is_earlier=is_earlier, has_log=has_log)
             self._readers[task.id] = reader
             group.create_task(self._read(reader, from_start=from_start), name=f"log of {task.id}")
 
@@ -148,7 +151,7 @@ class LogReader:
             await self._parts.clock.sleep(LOOK_FOR_TASKS_S)
             look = await self._reading.look(stale=False)
             try:
-                self._start(group, self._new_tasks(look.state), from_start=True)
+                self._start(group, look.state, self._new_tasks(look.state), from_start=True)
             except NotFound:
                 self._merge.finish()
                 return
@@ -182,10 +185,15 @@ class LogReader:
             all_refuse = all(isinstance(one.error, _Refused) for one in self._readers.values())
             if runs_on and all_refuse and not reader.last:
                 raise
-            if is_first and (runs_on or (self._request.follow and isinstance(error, _Busy))):
+            is_busy = self._request.follow and isinstance(error, _Busy)
+            if is_first and (runs_on or is_busy or self._is_excused(reader)):
                 await reader.source.put(self._word(reader.task, error.message))
             return not runs_on
         return not (self._request.follow and await self._runs(reader.task))
+
+    def _is_excused(self, reader: _Reader) -> bool:
+        """Whether the manifest asks for no output of this task, but for that of others."""
+        return not reader.has_log and any(other.has_log for other in self._readers.values())
 
     async def _say_end(self, reader: _Reader) -> None:
         """Mark the end of this task's output if its replica has a newer task."""
@@ -253,7 +261,7 @@ class LogReader:
     def _raise_if_incomplete(self) -> None:
         """Raises if output is missing. Once any line was written, earlier tasks only count if their
         node was busy: the output of others is often gone."""
-        readers = [reader for reader in self._readers.values() if reader.error is not None]
+        readers = [one for one in self._readers.values() if one.error and not self._is_excused(one)]
         errors = [
             reader.error
             for reader in readers

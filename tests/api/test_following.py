@@ -11,6 +11,7 @@ from controlplane.api.logs import SOURCES_MAX, LogReader
 from controlplane.dispatcher.relays import Pipe, lost
 from controlplane.state.tables import State, Task
 from orb.cluster import LogLine
+from orb.container import Logging
 from orb.errors import OrbError
 from orb.ids import Millis, NodeName, ServiceKey, TaskId
 from orb.lifecycle import TaskState
@@ -246,6 +247,23 @@ def test_a_task_whose_output_cannot_be_read_does_not_end_the_following_of_others
         ("stdout", "4"),
     ]
     assert read(Written(*tasks, refused={3, 4}), follow=True)[1].endswith("too many streams")
+
+
+def test_a_service_with_the_log_driver_none_is_no_error_beside_others() -> None:
+    def agents(*tasks: Task) -> Written:
+        made = Written(*tasks, refused={3})
+        key = tasks[0].replica.owner, tasks[0].revision
+        spec = made.state.specs[key]
+        container = replace(spec.container, logging=Logging(driver="none"))
+        made.state.specs[key] = replace(spec, container=container)
+        return made
+
+    quiet, refusal = a_task(3, node="n1"), "the output of web/1: too many streams"
+
+    lines, error = read(agents(quiet, a_task(4, "web/2", node="n1", revision=2)))
+
+    assert (sorted(lines), error) == (["4", "4", refusal], "")
+    assert read(agents(quiet)) == ([], refusal)
 
 
 def test_nobody_misses_the_output_of_earlier_tasks_that_is_gone() -> None:
