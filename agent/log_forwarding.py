@@ -20,12 +20,14 @@ from orb.clock import Clock
 from orb.errors import InvalidInput, Unavailable
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.logs import Logger
-from orb.otlp import Attributes, Collector, Exhausted, TooSlow, Written, connect
+from orb.otlp import Attributes, Collector, Exhausted, Failed, TooSlow, Written, connect
 
 LOOK_EVERY_S: Final = 1.0
 """The interval between checks for new lines when there were none."""
 RETRY_S: Final = 5.0
 """The wait after a failed request."""
+REFUSALS_MAX: Final = 60
+"""A message is skipped after this many answers that may be about its content: five minutes."""
 MESSAGE_BYTES: Final = 1024 * 1024
 """A message is sent once it has this much text: collectors accept 4 MB."""
 LINES_MAX: Final = 10_000
@@ -35,6 +37,8 @@ FIND_AGAIN_S: Final = (2.0, 60.0)
 TOLD_MAX: Final = 100
 """Distinct errors that are logged; further ones are not."""
 FILE: Final = "forwarded.json"
+SKIPPED: Final = "the collector keeps refusing some output of tasks: it is skipped"
+ROTATED: Final = "some output of a task may be lost: its log files were rotated before it was sent"
 
 Tasks = Callable[[], Mapping[TaskId, ReplicaKey]]
 """Returns the tasks of this machine, including ended ones."""
@@ -64,6 +68,8 @@ class Tail:
         self._path = Path(file.path)
         self._kind = File(task=file.task, path=file.path, is_json=file.is_json)
         self._open: IO[bytes] | None = None
+        self.has_gap = False
+        """Whether files may have been deleted before they were read."""
         self._inode, self._offset = START if place is None else place
         if place is None and self._path.exists():
             now = self._path.stat()
@@ -77,12 +83,15 @@ class Tail:
     def read(self) -> list[Written]:
         """The next lines; empty if there are none now."""
         if self._open is None:
-            self._turn(open_at(self._path, self._inode))
+            saved = self._inode
+            self._turn(open_at(self._path, saved))
+            self.has_gap |= saved not in {START.file, self._inode}
         lines = self._some()
         if not lines and (newer := open_after(self._path, self._open)) is not None:
             if lines := self._some():  # written just before the file was renamed
                 newer.close()
                 return lines
+            self.has_gap |= self._is_overtaken(newer)
             self._turn(newer)
             lines = self._some()
         return lines
@@ -92,6 +101,11 @@ class Tail:
         if self._open is not None:
             self._open.close()
             self._open = None
+
+    def _is_overtaken(self, newer: IO[bytes]) -> bool:
+        """Whether the open file is deleted, and the next one has been rotated too."""
+        is_deleted = self._open is not None and os.fstat(self._open.fileno()).st_nlink == 0
+        return is_deleted and newer.name != str(self._path)
 
     def _turn(self, file: IO[bytes] | None) -> None:
         """Switch to that file: at the saved position if it belongs to it, else at the beginning."""
@@ -135,6 +149,7 @@ class _Source:
 
     tail: Tail
     who: Attributes
+    is_gap_told: bool = False
 
 
 class Forwarding:
@@ -228,6 +243,10 @@ class Forwarding:
             except OSError as error:
                 self._tell_once("the output of some tasks cannot be read", str(error))
                 lines = []
+            if source.tail.has_gap and not source.is_gap_told:
+                source.is_gap_told = True
+                app, replica = source.who["service.namespace"], source.who["service.instance.id"]
+                log.warning(ROTATED, app=app, replica=replica, task=task)
             if lines:
                 found.append((source.who, lines))
                 size += sum(len(line.text.encode(errors="replace")) for line in lines)
@@ -245,12 +264,18 @@ class Forwarding:
     async def _offer(self, lines: _Message) -> tuple[_Message, ...]:
         """Retry until the collector has accepted the message or has rejected it for good. Returns
         the parts to send instead, if any."""
+        refusals = 0
         while True:
             try:
                 await self._collector.logs(lines)
             except Unavailable as error:
                 if isinstance(error, Exhausted) and (halves := _halves(lines)):
                     return halves
+                refusals += isinstance(error, Exhausted | Failed)
+                if refusals >= REFUSALS_MAX:
+                    count = sum(len(written) for _, written in lines)
+                    log.warning(SKIPPED, lines=count, why=error)
+                    return ()
                 await self._wait(error)
                 if isinstance(error, TooSlow) and (halves := _halves(lines)):
                     return halves
@@ -261,9 +286,7 @@ class Forwarding:
                 )
                 return ()
             else:
-                if self._is_waiting:
-                    log.info("the collector accepts the output of tasks again")
-                self._is_waiting = False
+                self._end_wait()
                 return ()
 
     async def _wait(self, why: Unavailable) -> None:
@@ -271,6 +294,11 @@ class Forwarding:
             log.warning("the output of tasks waits for the collector", why=why)
         self._is_waiting = True
         await self._clock.sleep(RETRY_S)
+
+    def _end_wait(self) -> None:
+        if self._is_waiting:
+            log.info("the collector accepts the output of tasks again")
+        self._is_waiting = False
 
     def _tell_once(self, message: str, why: str) -> None:
         if why not in self._told and len(self._told) < TOLD_MAX:

@@ -45,6 +45,10 @@ class TooSlow(Unavailable):
     """The collector has not answered in time. It may have kept some of the message."""
 
 
+class Failed(Unavailable):
+    """An internal error. It may pass, or it may be the collector's answer to this message."""
+
+
 class PartlyRejected(InvalidInput):
     """The collector has taken a message, but dropped some of its content."""
 
@@ -149,7 +153,11 @@ class _Connected:
             return (await send(request, timeout=SEND_S)).partial_success
         except grpc.aio.AioRpcError as error:
             code = error.code().name
-            passing = {"RESOURCE_EXHAUSTED": Exhausted, "DEADLINE_EXCEEDED": TooSlow}
+            passing = {
+                "RESOURCE_EXHAUSTED": Exhausted,
+                "DEADLINE_EXCEEDED": TooSlow,
+                "INTERNAL": Failed,
+            }
             kind = InvalidInput if code in FINAL else passing.get(code, Unavailable)
             why = f"the OpenTelemetry collector answers {code}: {error.details()}"
             raise kind(why) from None

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -13,6 +14,9 @@ import pytest
 from agent.log_forwarding import (
     MESSAGE_BYTES,
     READ_BYTES,
+    REFUSALS_MAX,
+    ROTATED,
+    SKIPPED,
     START,
     Forwarding,
     Place,
@@ -25,7 +29,7 @@ from orb.clock import SystemClock
 from orb.concurrency import run_until_first_ends
 from orb.errors import InvalidInput, Unavailable
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
-from orb.otlp import Attributes, Exhausted, Written
+from orb.otlp import Attributes, Exhausted, Failed, Written
 from tests.factories import a_replica_key
 from tests.receiver import Receiver, pairs, receiving
 from tests.serving import until
@@ -302,6 +306,9 @@ def test_the_first_time_only_what_is_to_come_is_sent_and_then_everything(tmp_pat
     [
         ([Unavailable("it is away")] * 3, ["a", "b"]),
         ([InvalidInput("it does not take that")], ["b"]),
+        ([Unavailable("it is away")] * (REFUSALS_MAX + 1), ["a", "b"]),
+        ([Failed("it has a fault")] * (REFUSALS_MAX - 1), ["a", "b"]),
+        ([Exhausted("the line is too large")] * REFUSALS_MAX, ["b"]),
     ],
 )
 def test_what_the_collector_does_not_take_waits_unless_it_never_will(
@@ -365,6 +372,65 @@ async def test_a_backlog_reaches_a_collector_that_is_too_slow_for_all_of_it(
         )
     warnings = [one.message for one in caplog.records if one.levelname == "WARNING"]
     assert warnings == ["the output of tasks waits for the collector"] * 2
+
+
+async def test_a_message_that_always_fails_does_not_hold_back_the_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    (tmp_path / "forwarded.json").write_text("{}")
+    path, take, arrived = tmp_path / "1.log", Receiver.take_logs, list[str]()
+    path.write_text(stored("bad"))
+
+    async def choosy(receiver: Receiver, request: Any, context: Any) -> Any:
+        text = request.resource_logs[0].scope_logs[0].log_records[0].body.string_value
+        if text == "bad":
+            path.write_text(stored("bad", "good"))
+            await context.abort(grpc.StatusCode.INTERNAL, "permanent error")
+        arrived.append(text)
+        return await take(receiver, request, context)
+
+    monkeypatch.setattr(Receiver, "take_logs", choosy)
+    async with receiving() as receiver:
+        sending = (receiver.address, Files(tmp_path), NodeName("n1"), tmp_path, Quick())
+        await run_until_first_ends(
+            forward_to(*sending, lambda: TASKS), until(lambda: arrived == ["good"])
+        )
+    warnings = [one.message for one in caplog.records if one.levelname == "WARNING"]
+    assert warnings == ["the output of tasks waits for the collector", SKIPPED]
+
+
+@pytest.mark.parametrize(("turns", "has_gap"), [(1, False), (3, False), (5, True)])
+def test_files_that_were_deleted_before_they_were_read_are_noticed(
+    tmp_path: Path, a_tail: Make, turns: int, *, has_gap: bool
+) -> None:
+    path = tmp_path / "output.log"
+    path.write_text(stored("a"))
+    tail = a_tail(path)
+    tail.read()
+    os.utime(path, ns=(0, 0))
+    for _ in range(turns):
+        turn(path)
+        path.write_text(stored("b"))
+    restarted = a_tail(path, tail.place)
+
+    assert [texts(tail.read()), texts(restarted.read())] == [["b"], ["b"]]
+    assert [tail.has_gap, restarted.has_gap] == [has_gap, has_gap]
+
+
+def test_lost_output_is_said_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    (tmp_path / "forwarded.json").write_text(json.dumps({"1": [1, 5]}))
+    path, collector = tmp_path / "1.log", Kept()
+    path.write_text(stored("a"))
+    (tmp_path / "2.log").write_text(stored("c"))
+
+    async def story(_: object) -> None:
+        await until(lambda: "web" in collector.lines)
+        with path.open("a") as file:
+            file.write(stored("b"))
+        await until(lambda: collector.lines == {"web": ["a", "b"], "db": ["c"]})
+
+    forwarded(tmp_path, collector, story)
+    assert caplog.messages == [ROTATED]
 
 
 def test_a_collector_that_is_overloaded_gets_each_line_once(tmp_path: Path) -> None:
