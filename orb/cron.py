@@ -129,8 +129,8 @@ def _zone(name: str) -> dt.tzinfo:
         return ZoneInfo(name)
     except (ZoneInfoNotFoundError, ValueError, OSError):
         raise InvalidInput(
-            f"{name[:80]!r} is not a time zone known to this machine",
-            remedy="write a name such as Europe/Oslo; the package `tzdata` contains all time zones",
+            f"{name[:80]!r} is not a known time zone",
+            remedy="write a name such as Europe/Oslo",
         ) from None
 
 

@@ -1,5 +1,6 @@
 import datetime as dt
 import re
+import zoneinfo
 
 import pytest
 
@@ -45,9 +46,20 @@ def test_times_are_those_of_the_zone_in_summer_and_winter() -> None:
         ("0 8 * * 5-1", "", "'5-1' is not a valid day of the week"),
         ("*/0 * * * *", "", "'*/0' is not a valid minute"),
         pytest.param(f"*/{'1' * 5_000} * * * *", "", "is not a valid minute", id="long step"),
-        ("0 8 * * *", "Europe/Atlantis", "is not a time zone known to this machine"),
+        ("0 8 * * *", "Europe/Atlantis", "is not a known time zone"),
     ],
 )
 def test_what_is_no_time_is_refused(cron: str, zone: str, why: str) -> None:
     with pytest.raises(InvalidInput, match=re.escape(why)):
         parse(cron, zone)
+
+
+def test_time_zones_are_known_on_a_machine_that_has_none() -> None:
+    zoneinfo.reset_tzpath([])
+    zoneinfo.ZoneInfo.clear_cache()
+    try:
+        found = last("0 8 * * *", "2026-01-10T20:00", "US/Eastern")
+    finally:
+        zoneinfo.reset_tzpath()
+
+    assert found == last("0 13 * * *", "2026-01-10T20:00")
