@@ -13,11 +13,14 @@ import docker
 import docker.errors
 import pytest
 
-from orb.images import Login
+from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.images import Images
+from orb.images import Login, pinned_name
+from orb.spec import ContainerSpec, TaskSpec
 from orb.tls import cluster_mark
 from tests.cluster.harness import a_cluster, free_port, patiently
 from tests.docker.conftest import IMAGE
-from tests.docker.engines import an_engine
+from tests.docker.engines import HOST, an_engine
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
@@ -150,6 +153,27 @@ async def test_an_image_of_a_private_registry_runs_once_its_environment_has_a_lo
         finally:
             cluster.close()
             clean(engine, mark, registry)
+
+
+async def test_a_prune_spares_the_last_three_images_of_each_service(
+    tmp_path: Path, engine: docker.DockerClient, registry: Registry
+) -> None:
+    """The login may have expired when a job or `undo` needs them. Older ones still free the disk,
+    also if each has its own tag, and Orb's cleanup removes the others."""
+    images = Images(Engine(HOST))
+    pins = [registry.publish(tmp_path) for _ in range(5)]
+    names = [f"{registry.image}.{number}" for number in range(5)]
+    for pin, name, service in zip(pins, names, ["job"] + ["web"] * 4, strict=True):
+        await images.pull(pinned_name(name, pin), "", Login("me", "hush"))
+        spec = TaskSpec(container=ContainerSpec(image=name, image_digest=pin))
+        await images.have(spec, "prod", service)
+
+    engine.images.prune()
+
+    assert [await images.is_there(pin, "") for pin in pins] == [True, False, True, True, True]
+    for pin, name in zip(pins, names, strict=True):
+        await images.remove(pin, pinned_name(name, pin))
+    assert engine.images.list(f"{registry.host}/team/app") == []
 
 
 def running(engine: docker.DockerClient, mark: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""Tags images that are in no registry, so that the engine keeps those that releases need."""
+"""Tags the images of tasks, so that the engine keeps those that releases need."""
 
 import asyncio
 from contextlib import suppress
@@ -6,7 +6,7 @@ from typing import Final
 
 from agent.runtime.base import ImageStore, RuntimeFailure
 from agent.runtime.containers.engine import Engine
-from orb.images import repository_of
+from orb.images import is_identity, repository_of
 from orb.spec import DEFAULT_ENVIRONMENT
 
 NEXT: Final = "-orb-next"
@@ -14,6 +14,7 @@ NEWEST: Final = "-orb-newest"
 BEFORE: Final = "-orb-before"
 EARLIER: Final = "-orb-earlier"
 SUFFIXES: Final = (NEXT, NEWEST, BEFORE, EARLIER)
+PULLED: Final = "orb-pulled-"
 TAG_CHARACTERS_KEPT: Final = 100
 """Of the 128 characters that a tag may have."""
 
@@ -26,10 +27,16 @@ class ImageTags:
         self._images = images
         self._lock = asyncio.Lock()
 
-    async def protect(self, image: str, pin: str, environment: str) -> None:
+    async def protect(self, image: str, pin: str, environment: str, service: str) -> None:
         """Tag the image of a task, and two previous images of the same name. `docker image prune`
         would delete them without a tag, and `undo` needs them. Each environment has its own tags,
-        or the releases of staging would take those of production."""
+        or the releases of staging would take those of production.
+
+        A pull by digest leaves no tag, and the registry may later refuse the login or have deleted
+        the image. These images are counted by *service*: with a new name for each version, a prune
+        would delete none."""
+        if not is_identity(pin):
+            image = f"{repository_of(image)}:{PULLED}{service}"
         name = base_name(image, environment)
         async with self._lock:
             with suppress(RuntimeFailure):
@@ -53,6 +60,12 @@ class ImageTags:
         running = {each["ImageID"] for each in await self._engine.read(api.containers)}
         if earlier not in running - tagged:
             await self._images.tag(before, name + EARLIER)
+
+
+def protects(tag: str, pin: str) -> bool:
+    """Whether Orb gives such a tag for this kind of pin: an ID, or the digest of a registry."""
+    is_pulled = PULLED in tag.rpartition(":")[2]
+    return tag.endswith(SUFFIXES) and is_pulled != is_identity(pin)
 
 
 def base_name(image: str, environment: str = DEFAULT_ENVIRONMENT) -> str:

@@ -18,7 +18,7 @@ from agent.runtime.containers.engine import ARCHIVE_SECONDS_MAX, Engine, closing
 from agent.runtime.containers.host_config import exposed_ports
 from agent.runtime.containers.image_folder import image_folder
 from agent.runtime.containers.image_health import healthcheck_of
-from agent.runtime.containers.image_tags import NEXT, SUFFIXES, ImageTags, base_name
+from agent.runtime.containers.image_tags import NEXT, ImageTags, base_name, protects
 from agent.runtime.containers.registry_errors import is_about_image, is_passing
 from orb.images import (
     RECEIVED,
@@ -77,14 +77,15 @@ class Images:
         """The settings of images, which never change; dropped when no container uses the image."""
         self._tags = ImageTags(engine, self)
 
-    async def have(self, spec: TaskSpec, environment: str = DEFAULT_ENVIRONMENT) -> None:
+    async def have(
+        self, spec: TaskSpec, environment: str = DEFAULT_ENVIRONMENT, service: str = ""
+    ) -> None:
         """Ensure that the image exists here, for the requested platform. Raises RuntimeFailure."""
         container, platform = spec.container, spec.placement.platform
         image, pin = with_tag(container.image), container.image_digest
         if pin:
             await self._have_pinned(image, pin, platform, container.pull_policy)
-            if is_identity(pin):
-                await self._tags.protect(image, pin, environment)
+            await self._tags.protect(image, pin, environment, service)
             return
         there = await self.is_there(image, platform)
         if container.pull_policy == "never" and not there:
@@ -350,8 +351,7 @@ def error_in(step: Mapping[str, Any]) -> str:
 def _is_ours(tag: str, pin: str) -> bool:
     """Whether Orb has given the tag for that pin. One image may be an old digest of a registry and
     also the ID that `undo` needs."""
-    protects = is_identity(pin) and tag.endswith(SUFFIXES)
-    return protects or tag.rpartition(":")[2].startswith(RECEIVED)
+    return protects(tag, pin) or tag.rpartition(":")[2].startswith(RECEIVED)
 
 
 def _layers(found: Mapping[str, Any]) -> Sequence[str]:

@@ -122,7 +122,8 @@ class DockerRuntime:
 
     async def prepare(self, assignment: Assignment) -> None:
         """Pull the image if necessary. Raises RuntimeFailure."""
-        await self._images.have(assignment.spec, assignment.replica.environment)
+        key = assignment.replica
+        await self._images.have(assignment.spec, key.environment, f"{key.app}_{key.service}")
 
     async def start(self, assignment: Assignment) -> Running:
         """Create and start the container, or take over the existing one."""
