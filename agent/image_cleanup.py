@@ -129,7 +129,7 @@ class ImageCleanup:
         old = await self._old()
         if not old:
             return
-        for pin in await self._unneeded([image.pin for image in old]):
+        for pin in await self._unshared(await self._unneeded([image.pin for image in old])):
             image = self._ledger.images.get(pin)
             if image is None or image not in old:  # a task has needed it in the meantime
                 continue
@@ -150,6 +150,15 @@ class ImageCleanup:
         before = self._clock.now() - age_ms
         old = [image for image in self._ledger.images.values() if image.needed_at <= before]
         return sorted(old, key=lambda image: image.needed_at)[:ASKED_MAX]
+
+    async def _unshared(self, unneeded: Sequence[str]) -> Sequence[str]:
+        """Those of the pins whose image no other pin keeps. One image has several if it is in two
+        repositories, or if only its variant for another platform was built anew."""
+        if not unneeded:
+            return ()
+        others = self._ledger.images.keys() - unneeded
+        kept = {await self._store.identity(pin) for pin in sorted(others)} - {""}
+        return [pin for pin in unneeded if await self._store.identity(pin) not in kept]
 
     async def _unneeded(self, pins: Sequence[str]) -> Sequence[str]:
         self._answer = asyncio.get_running_loop().create_future()

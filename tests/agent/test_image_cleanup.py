@@ -148,3 +148,20 @@ def test_a_damaged_list_is_forgotten_and_its_images_stay(tmp_path: Path) -> None
     assert ledger.images == {}
     ledger.brought("sha256:1", "app:v1", Millis(5))
     assert ImageLedger(tmp_path).images == {"sha256:1": Brought("sha256:1", "app:v1", Millis(5))}
+
+
+def test_an_image_stays_while_a_release_needs_it_under_another_digest(tmp_path: Path) -> None:
+    pins = [f"{name}/app@sha256:{'a' * 64}" for name in ("staging", "prod")]
+
+    async def tell(bench: Bench) -> None:
+        for pin in pins:
+            bench.store.names[pin] = bench.theirs
+            bench.ledger.brought(pin, pin, LoopClock().now())
+        await asyncio.sleep(7 * DAY_MS / 1000)
+        await bench.cleanup.clean()
+        assert bench.left == [THEIRS]
+        bench.needed.clear()
+        await bench.cleanup.clean()
+        assert (bench.left, bench.ledger.images) == ([], {})
+
+    story(Bench(tmp_path, needed={pins[1]}), tell)
