@@ -97,3 +97,20 @@ def test_an_engine_that_ends_during_a_pull_says_nothing_of_the_image(server: Upg
         await engine.close()
 
     asyncio.run(main())
+
+
+async def test_a_web_proxy_gets_no_request_for_the_engine(
+    server: Upgraded, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with Upgraded(("127.0.0.1", 0), Answer) as proxy:  # it refuses requests with a full address
+        Thread(target=proxy.serve_forever, daemon=True).start()
+        monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{proxy.server_port}")
+        for name in ("no_proxy", "NO_PROXY"):
+            monkeypatch.delenv(name, raising=False)
+        engine = Engine(f"tcp://127.0.0.1:{server.server_port}")
+        try:
+            api = await engine.connect()
+            assert await engine.read(api.info) == {"ApiVersion": "1.41"}
+        finally:
+            await engine.close()
+            proxy.shutdown()

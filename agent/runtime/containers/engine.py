@@ -11,7 +11,7 @@ import re
 import traceback
 from collections.abc import AsyncIterator, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, ParamSpec, TypeVar
+from typing import Any, Final, ParamSpec, TypeVar
 from urllib.parse import urlencode, urlsplit
 
 import docker
@@ -100,6 +100,15 @@ def refusal(explanation: str, status: int = 0, *, temporary: bool = False) -> Ru
     if is_taken := taken or _SOME_PORT_TAKEN in explanation:
         failure.taken_port = int(taken[1] or taken[2]) if taken else 0
     return without_room(failure) if is_taken or _DISK_FULL in explanation else failure
+
+
+class _DirectClient(docker.APIClient):
+    """Ignores `http_proxy`: a proxy for the web does not reach the engine, and must not see the
+    environment of tasks. Looking for one also takes a fifth of the time of each call."""
+
+    def request(self, *args: Any, **kwargs: Any) -> Any:
+        self.trust_env = False  # here, because the constructor already asks for the version
+        return super().request(*args, **kwargs)
 
 
 class Engine:
@@ -218,12 +227,7 @@ class Engine:
             raise RuntimeFailure(self._silent(error), temporary=True) from error
 
     def _client(self, timeout: int) -> docker.APIClient:
-        client = docker.APIClient(
-            base_url=self.host, version="auto", timeout=timeout, max_pool_size=32
-        )
-        if self.host.startswith("unix:"):
-            client.trust_env = False  # looking for a proxy takes a fifth of the time of each call
-        return client
+        return _DirectClient(base_url=self.host, version="auto", timeout=timeout, max_pool_size=32)
 
     async def _in(
         self,
