@@ -157,8 +157,17 @@ class ImageCleanup:
         if not unneeded:
             return ()
         others = self._ledger.images.keys() - unneeded
-        kept = {await self._store.identity(pin) for pin in sorted(others)} - {""}
-        return [pin for pin in unneeded if await self._store.identity(pin) not in kept]
+        kept = {await self._identity(pin) for pin in sorted(others)} - {""}
+        return [pin for pin in unneeded if await self._identity(pin) not in kept]
+
+    async def _identity(self, pin: str) -> str:
+        """The engine's ID of the image; empty if it is gone or damaged."""
+        try:
+            return await self._store.identity(pin)
+        except RuntimeFailure as failure:
+            if failure.temporary:
+                raise
+            return ""
 
     async def _unneeded(self, pins: Sequence[str]) -> Sequence[str]:
         self._answer = asyncio.get_running_loop().create_future()

@@ -3,11 +3,13 @@
 import asyncio
 import os
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from agent.image_cleanup import DAY_MS, FILE, FRESH_MS, Brought, ImageCleanup, ImageLedger
+from agent.runtime.base import RuntimeFailure
 from orb.ids import Millis
 from orb.v1 import agent_pb2 as pb
 from tests.agent.fake_images import FakeImages
@@ -165,3 +167,26 @@ def test_an_image_stays_while_a_release_needs_it_under_another_digest(tmp_path: 
         assert (bench.left, bench.ledger.images) == ([], {})
 
     story(Bench(tmp_path, needed={pins[1]}), tell)
+
+
+@pytest.mark.parametrize("is_silent", [False, True])
+def test_a_damaged_image_does_not_keep_the_others_but_a_silent_engine_does(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_silent: bool
+) -> None:
+    bench = Bench(tmp_path, needed=set())
+    bench.needed.add(bench.new)
+    intact = bench.store.identity
+
+    async def identity(image: str) -> str:
+        if image == bench.new:
+            raise RuntimeFailure("unexpected EOF", temporary=is_silent)
+        return await intact(image)
+
+    async def tell(bench: Bench) -> None:
+        await asyncio.sleep(7 * DAY_MS / 1000)
+        with suppress(RuntimeFailure):
+            await bench.cleanup.clean()
+        assert bench.left == ([OLD, NEW, THEIRS] if is_silent else [NEW, THEIRS])
+
+    monkeypatch.setattr(bench.store, "identity", identity)
+    story(bench, tell)
