@@ -47,6 +47,8 @@ def test_times_are_those_of_the_zone_in_summer_and_winter() -> None:
         ("*/0 * * * *", "", "'*/0' is not a valid minute"),
         pytest.param(f"*/{'1' * 5_000} * * * *", "", "is not a valid minute", id="long step"),
         ("0 8 * * *", "Europe/Atlantis", "is not a known time zone"),
+        ("0 8 * * *", "__init__/Oslo", "is not a known time zone"),
+        pytest.param("0 8 * * *", "a/" * 500 + "b", "is not a known time zone", id="deep zone"),
     ],
 )
 def test_what_is_no_time_is_refused(cron: str, zone: str, why: str) -> None:
