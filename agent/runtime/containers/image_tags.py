@@ -26,6 +26,8 @@ class ImageTags:
         self._engine = engine
         self._images = images
         self._lock = asyncio.Lock()
+        self._pending: set[tuple[str, str]] = set()
+        """Names and pins that are being tagged: the other replicas need not wait in line."""
 
     async def protect(self, image: str, pin: str, environment: str, service: str) -> None:
         """Tag the image of a task, and two previous images of the same name. `docker image prune`
@@ -38,16 +40,25 @@ class ImageTags:
         if not is_identity(pin):
             image = f"{repository_of(image)}:{PULLED}{service}"
         name = base_name(image, environment)
-        async with self._lock:
-            with suppress(RuntimeFailure):
-                newest = await self._images.identity(name + NEWEST)
-                identity = await self._images.identity(pin)
-                if newest and newest == identity:
-                    return
-                if newest:
-                    await self._keep_earlier(name, {newest, identity})
-                    await self._images.tag(newest, name + BEFORE)
-                await self._images.tag(pin, name + NEWEST)
+        if (name, pin) in self._pending:
+            return
+        self._pending.add((name, pin))
+        try:
+            async with self._lock:
+                with suppress(RuntimeFailure):
+                    await self._make_newest(name, pin)
+        finally:
+            self._pending.remove((name, pin))
+
+    async def _make_newest(self, name: str, pin: str) -> None:
+        newest = await self._images.identity(name + NEWEST)
+        identity = await self._images.identity(pin)
+        if newest and newest == identity:
+            return
+        if newest:
+            await self._keep_earlier(name, {newest, identity})
+            await self._images.tag(newest, name + BEFORE)
+        await self._images.tag(pin, name + NEWEST)
 
     async def _keep_earlier(self, name: str, tagged: set[str]) -> None:
         """Tag the image that loses BEFORE: it is the last good one if the next release has failed.
