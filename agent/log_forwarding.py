@@ -174,6 +174,9 @@ class Forwarding:
         self._told: set[str] = set()
         self._is_waiting = False
         """Whether the log last said that the output waits."""
+        self._has_skipped = False
+        """Whether the last message was skipped. If the next one fails too, the fault is probably
+        the collector's, and skipping more would lose the output of its whole outage."""
 
     async def run(self, tasks: Tasks) -> None:
         """Forward until cancelled."""
@@ -272,7 +275,8 @@ class Forwarding:
                 if isinstance(error, Exhausted) and (halves := _halves(lines)):
                     return halves
                 refusals += isinstance(error, Exhausted | Failed)
-                if refusals >= REFUSALS_MAX:
+                if refusals >= REFUSALS_MAX and not self._has_skipped:
+                    self._has_skipped = True
                     count = sum(len(written) for _, written in lines)
                     log.warning(SKIPPED, lines=count, why=error)
                     return ()
@@ -298,7 +302,7 @@ class Forwarding:
     def _end_wait(self) -> None:
         if self._is_waiting:
             log.info("the collector accepts the output of tasks again")
-        self._is_waiting = False
+        self._is_waiting = self._has_skipped = False
 
     def _tell_once(self, message: str, why: str) -> None:
         if why not in self._told and len(self._told) < TOLD_MAX:

@@ -374,6 +374,21 @@ async def test_a_backlog_reaches_a_collector_that_is_too_slow_for_all_of_it(
     assert warnings == ["the output of tasks waits for the collector"] * 2
 
 
+def test_a_collector_that_fails_for_hours_costs_one_message(tmp_path: Path) -> None:
+    (tmp_path / "forwarded.json").write_text("{}")
+    path, collector = tmp_path / "1.log", Kept(*[Failed("it has a fault")] * 3 * REFUSALS_MAX)
+    path.write_text(stored("a"))
+
+    async def story(_: object) -> None:
+        await until(lambda: len(collector.errors) < 3 * REFUSALS_MAX)
+        with path.open("a") as file:
+            file.write(stored("b"))
+        await until(lambda: not collector.errors and bool(collector.lines))
+
+    forwarded(tmp_path, collector, story)
+    assert collector.lines == {"web": ["b"]}
+
+
 async def test_a_message_that_always_fails_does_not_hold_back_the_others(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
