@@ -121,6 +121,19 @@ class PeerTransport:
         self.claims.forget(name for name in self._known if not self.has_left(name))
         self.greetings.forget_all_but({**self._guests, **self._known})
         self._make_links()
+        self._meet_successors()
+
+    def _meet_successors(self) -> None:
+        """Let a machine greet again if it is no longer an impostor, as after `server replace`.
+
+        That also ends the separate connection to it, which would compete with that to the member.
+        """
+        for connection, name in list(self._inbound.items()):
+            said = connection.hello
+            if said is None or said.identity not in self._impostor_links or name not in self._known:
+                continue
+            if self._members[name].identity in {"", said.identity}:
+                connection.close()
 
     def _make_links(self) -> None:
         wanted = {name: self._places(name) for name in {**self._guests, **self._known}}

@@ -163,6 +163,30 @@ async def test_the_machine_that_a_member_replaced_gets_its_own_answers(contexts:
     assert set(map(repr, member.heard)) == {repr((S1, entry))}
 
 
+@pytest.mark.parametrize("folder", ["", NEW], ids=["as a learner", "by a snapshot"])
+async def test_a_machine_that_greeted_beside_its_predecessor_takes_its_place_once_it_is_added(
+    contexts: Contexts, folder: str
+) -> None:
+    """Two connections to it would close each other for ever, and its version would be unknown."""
+    port1, new, old = free_ports(3)
+    before = {
+        "s1": MemberRecord(at(port1), votes=True, identity=S1),
+        "s2": MemberRecord(at(old), votes=True, identity=OLD),
+    }
+    after = {**before, "s2": MemberRecord(at(new), votes=False, identity=folder)}
+    leader = Place("s1", S1, at(port1), contexts["s1"], before)
+    successor = Place("s2", NEW, at(new), contexts["s2"], after)
+    greetings = leader.transport.greetings
+    async with running(leader, Place("s2", OLD, at(old), contexts["s2"], before)):
+        await until(lambda: greetings.identity("s2") == OLD)
+        async with running(successor):
+            await until(lambda: successor.transport.greetings.identity("s1") == S1)
+            leader.transport.set_peers(after)
+            await until(lambda: greetings.identity("s2") == NEW)
+            links_to_s2 = [one.get_name() for one in asyncio.all_tasks() if "s2" in one.get_name()]
+            assert links_to_s2 == ["link to s2"]
+
+
 @pytest.mark.parametrize(("folder", "moved"), [(NEW, ["s2"]), (OLD, [])], ids=["it", "another"])
 async def test_a_member_moves_only_to_a_machine_with_its_folder(
     contexts: Contexts, folder: str, moved: list[str]
