@@ -79,6 +79,7 @@ def _docker(config: AgentConfig, address: str, made: Made) -> Runtime:
 
     owner = Owner(cluster_of(config.certs), config.name)
     places = places_of(config, DockerRuntime.name)
+    servers = [server.host for server in config.servers]
     around = Surroundings(
         Firewall() if Firewall().is_ours else None,
         is_reached=made.services is not None,
@@ -87,7 +88,7 @@ def _docker(config: AgentConfig, address: str, made: Made) -> Runtime:
         # A network from blocks may consist of several parts, which only service addresses connect.
         blocks=made.blocks if made.services is not None else Blocks(),
         routes=made.route,
-        needed=NeededAddresses(address, [server.host for server in config.servers]),
+        needed=NeededAddresses(address, servers, reserved=made.reserved),
     )
     if config.container_ranges == CONTAINER_RANGES and made.services is not None:
         made.blocks.ask()

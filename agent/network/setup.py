@@ -89,6 +89,13 @@ class Made:
         """The resolver that containers use."""
         return self.services.resolver if self.services else None
 
+    def reserved(self) -> dict[str, str]:
+        """The networks that Orb routes on this machine, each with the name of its option."""
+        found = dict.fromkeys(self.blocks.zones.ranges, "container-network")
+        if resolver := self.resolver():
+            found[resolver.network] = "service-network"
+        return found
+
     def route(self, service: ServiceKey) -> Route | None:
         """The route of a service, if this node knows it."""
         table = self.services.table if self.services else None

@@ -21,6 +21,8 @@ from agent.runtime.zones import BRIDGE_NAME
 from orb.container import IpamPool, NetworkSpec
 
 _NO_ADDRESS: Final = "com.docker.network.bridge.inhibit_ipv4"
+_ADVERTISED: Final = 0x40000
+"""`RTF_ADDRCONF`. Routes of programs such as NetworkManager do not have it."""
 
 _Address = IPv4Address | IPv6Address
 _Needed = Mapping[_Address, str]
@@ -31,6 +33,8 @@ class _Route(NamedTuple):
     interface: str
     network: IPv4Network | IPv6Network
     router: _Address
+    is_advertised: bool = False
+    """Whether the kernel has learned it from a router advertisement."""
 
 
 _Find = Callable[[NetworkSpec, Sequence[IpamPool], _Needed, Sequence[_Route]], str]
@@ -38,28 +42,71 @@ _Find = Callable[[NetworkSpec, Sequence[IpamPool], _Needed, Sequence[_Route]], s
 
 
 class NeededAddresses:
-    """The addresses of the node, of its servers and of its default routers."""
+    """The addresses of the node, its servers and default routers, containers and services."""
 
     def __init__(
-        self, node: str = "", servers: Sequence[str] = (), tables: Path = Path("/proc/net")
+        self,
+        node: str = "",
+        servers: Sequence[str] = (),
+        proc: Path = Path("/proc"),
+        reserved: Callable[[], Mapping[str, str]] = dict,
     ) -> None:
-        """*node* and *servers* are addresses or names. Without *node*, nothing is refused."""
+        """*node* and *servers* are addresses or names. Without *node*, nothing is refused.
+        *reserved* returns the networks that Orb routes here, each with the name of its option."""
         self._hosts = {**dict.fromkeys(servers, "a server"), node: "this node"} if node else {}
-        self._tables = tables
+        self._tables, self._settings = proc / "net", proc / "sys/net/ipv6/conf"
+        self._reserved = reserved
         self._lookups = Lookups[Sequence[_Address]]()
 
     async def check(self, spec: NetworkSpec, pools: Sequence[IpamPool]) -> None:
         """Raises RuntimeFailure if a new network with these *pools* would take one of them."""
-        pools, options = [pool for pool in pools if pool.subnet], spec.driver_opts
-        if spec.driver in {"", "bridge"} and (pools or BRIDGE_NAME in options):
+        if self._hosts and (why := await self._harm(spec, [one for one in pools if one.subnet])):
+            raise RuntimeFailure(f"the network {spec.name} {why}")
+
+    async def _harm(self, spec: NetworkSpec, pools: Sequence[IpamPool]) -> str:
+        is_bridge, options = spec.driver in {"", "bridge"}, spec.driver_opts
+        if is_bridge and (why := self._taken_of_orb(spec, pools) or self._lost_route(spec)):
+            return why
+        if is_bridge and (pools or BRIDGE_NAME in options):
             find: _Find = _taken_by_bridge
         elif spec.driver == "macvlan" and options.get("macvlan_mode") == "passthru":
             find = _taken_with_parent
         else:
-            return
+            return ""
         routes = [*_routes_in(self._tables), *_ipv6_routes_in(self._tables)]
-        if self._hosts and (why := find(spec, pools, await self._needed(routes), routes)):
-            raise RuntimeFailure(f"the network {spec.name} {why}")
+        return find(spec, pools, await self._needed(routes), routes)
+
+    def _taken_of_orb(self, spec: NetworkSpec, pools: Sequence[IpamPool]) -> str:
+        """A subnet with its gateway elsewhere is larger, so Orb's routes stay in force."""
+        for pool in pools if _has_ipv4(spec) else ():
+            for network, option in self._reserved().items():
+                if _gateway(pool) in ip_network(network):
+                    return (
+                        f"needs {pool.subnet}, which overlaps {network} of the cluster's "
+                        f"`{option}`: other apps would be cut off; use another subnet"
+                    )
+        return ""
+
+    def _lost_route(self, spec: NetworkSpec) -> str:
+        """The engine turns on IPv6 forwarding, at which the kernel drops advertised default routes.
+        The agent does not change `accept_ra` itself: at a boot, the engine starts before it."""
+        if not spec.enable_ipv6 or self._setting("all", "forwarding") != "0":
+            return ""
+        for route in _ipv6_routes_in(self._tables):
+            is_at_risk = route.is_advertised and not route.network.prefixlen
+            if is_at_risk and self._setting(route.interface, "accept_ra") != "2":
+                setting = f"net.ipv6.conf.{route.interface.replace('.', '/')}.accept_ra=2"
+                return (
+                    "would turn on IPv6 forwarding: the node would lose its IPv6 default route; "
+                    f"remove `enable_ipv6`, or run `sysctl {setting}` on the node and add that "
+                    "setting to /etc/sysctl.d"
+                )
+        return ""
+
+    def _setting(self, interface: str, name: str) -> str:
+        with contextlib.suppress(OSError):
+            return (self._settings / interface / name).read_text().strip()
+        return ""
 
     async def _needed(self, routes: Sequence[_Route]) -> _Needed:
         found: dict[_Address, str] = {}
@@ -83,7 +130,7 @@ def _taken_by_bridge(
     spec: NetworkSpec, pools: Sequence[IpamPool], needed: _Needed, routes: Sequence[_Route]
 ) -> str:
     bridge = spec.driver_opts.get(BRIDGE_NAME, "")
-    has_ipv4 = spec.driver_opts.get(_NO_ADDRESS, "").lower() not in {"1", "t", "true"}
+    has_ipv4 = _has_ipv4(spec)
     ipv4 = [pool for pool in pools if ":" not in pool.subnet]
     if _leads_to(bridge, needed, routes):
         if not has_ipv4 or any(_is_address_of(bridge, pool, routes) for pool in ipv4):
@@ -101,6 +148,11 @@ def _taken_by_bridge(
                     "node would be cut off; use another subnet"
                 )
     return ""
+
+
+def _has_ipv4(spec: NetworkSpec) -> bool:
+    """Whether the bridge gets an IPv4 address."""
+    return spec.driver_opts.get(_NO_ADDRESS, "").lower() not in {"1", "t", "true"}
 
 
 def _taken_with_parent(
@@ -135,9 +187,10 @@ def _takes(pool: IpamPool, address: _Address, routes: Sequence[_Route]) -> bool:
 
 
 def _gateway(pool: IpamPool) -> _Address:
-    start = ip_network(pool.subnet, strict=False).network_address
+    subnet = ip_network(pool.subnet, strict=False)
     first = ip_network(pool.ip_range or pool.subnet, strict=False).network_address
-    return ip_address(pool.gateway) if pool.gateway else first + (first == start)
+    is_skipped = first == subnet.network_address and subnet.num_addresses > 1
+    return ip_address(pool.gateway) if pool.gateway else first + is_skipped
 
 
 def _addresses_of(host: str) -> Sequence[_Address]:
@@ -159,9 +212,10 @@ def _routes_in(tables: Path) -> Iterator[_Route]:
 def _ipv6_routes_in(tables: Path) -> Iterator[_Route]:
     with contextlib.suppress(OSError, ValueError):
         for line in (tables / "ipv6_route").read_text(errors="replace").splitlines():
-            start, prefix, _, _, router, *_, interface = line.split()
+            start, prefix, _, _, router, *_, flags, interface = line.split()
             network = IPv6Network((int(start, 16), int(prefix, 16)), strict=False)
-            yield _Route(interface, network, IPv6Address(int(router, 16)))
+            is_advertised = bool(int(flags, 16) & _ADVERTISED)
+            yield _Route(interface, network, IPv6Address(int(router, 16)), is_advertised)
 
 
 def _address(digits: str) -> IPv4Address:

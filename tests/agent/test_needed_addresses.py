@@ -27,6 +27,7 @@ ROUTES = (
 IPV6_ROUTES = (("br0", "2001:db8::", 64, "::"), ("br0", "::", 0, "2001:db8::1"))
 OWN = ("10.5.0.200", "2001:db8::200")
 SERVERS = ("10.5.0.11", "172.20.2.11")
+OF_ORB = {"10.216.0.0/20": "container-network", "10.210.0.0/16": "service-network"}
 LAN = with_subnets("10.5.0.0/24")
 NO_ADDRESS = "com.docker.network.bridge.inhibit_ipv4"
 ASKS_THE_ENGINE = "no"
@@ -58,16 +59,21 @@ def answer_to(
         start, mask = IPv4Network(text).network_address, IPv4Network(text).netmask
         way = f"{digits(start)} {digits(IPv4Address(router))}"
         lines.append(f"{interface} {way} 0001 0 0 100 {digits(mask)} 0 0 0")
-    (folder / "route").write_text("\n".join(lines))
-    (folder / "ipv6_route").write_text(
+    (folder / "net").mkdir(exist_ok=True)
+    (folder / "net/route").write_text("\n".join(lines))
+    (folder / "net/ipv6_route").write_text(
         "".join(
             f"{int(IPv6Address(first)):032x} {prefix:02x} {0:032x} 00 "
             f"{int(IPv6Address(router)):032x} 00000100 00000001 00000000 00000001     {interface}\n"
             for interface, first, prefix, router in IPV6_ROUTES
         )
     )
+    return refusal_of(spec, NeededAddresses("10.5.0.200", servers, folder, OF_ORB.copy), reserved)
+
+
+def refusal_of(spec: NetworkSpec, needed: NeededAddresses, reserved: Sequence[str] = ()) -> str:
     networks = Networks(Refusing(), Owner("cluster", "n1"))
-    networks.needed = NeededAddresses("10.5.0.200", servers, folder)
+    networks.needed = needed
     with pytest.raises(RuntimeFailure) as caught:
         asyncio.run(networks._get_or_create("back", spec, reserved=reserved))
     assert not caught.value.temporary
@@ -98,6 +104,8 @@ def test_a_subnet_that_takes_a_needed_address_is_refused(
     [
         with_subnets("10.6.0.0/24", "fd00:8::/64", ""),
         with_subnets("10.0.0.0/8"),
+        with_subnets("10.216.16.0/24"),
+        replace(with_subnets("10.216.0.0/24"), driver_opts={NO_ADDRESS: "true"}),
         replace(LAN, ipam=Ipam(pools=(IpamPool(subnet="10.5.0.0/16", gateway="10.5.9.1"),))),
         replace(LAN, ipam=Ipam(pools=(IpamPool(subnet="10.5.0.0/16", ip_range="10.5.9.0/24"),))),
         replace(LAN, driver="macvlan"),
@@ -169,6 +177,63 @@ def test_an_ipv6_subnet_is_refused_only_if_the_way_to_a_server_needs_it(
     spec = with_subnets(subnet)
     answers = [answer_to(replace(spec, enable_ipv6=on), tmp_path, [server]) for on in (True, False)]
     assert answers == [refusal if taken else ASKS_THE_ENGINE, ASKS_THE_ENGINE]
+
+
+@pytest.mark.parametrize(
+    ("subnet", "network"),
+    [
+        ("10.216.0.32/27", "10.216.0.0/20"),
+        ("10.216.0.0/16", "10.216.0.0/20"),
+        ("10.210.0.0/24", "10.210.0.0/16"),
+    ],
+)
+def test_a_subnet_that_takes_addresses_of_other_apps_is_refused(
+    subnet: str, network: str, tmp_path: Path
+) -> None:
+    assert answer_to(with_subnets("fd00:8::/64", subnet), tmp_path) == (
+        f"the network back needs {subnet}, which overlaps {network} of the cluster's "
+        f"`{OF_ORB[network]}`: other apps would be cut off; use another subnet"
+    )
+
+
+@pytest.mark.parametrize("reserved", [(), ("255.255.255.255",)])
+def test_the_engine_judges_a_subnet_of_the_last_address(
+    reserved: Sequence[str], tmp_path: Path
+) -> None:
+    spec = with_subnets("255.255.255.255/32")
+    assert answer_to(spec, tmp_path, reserved=reserved) == ASKS_THE_ENGINE
+
+
+@pytest.mark.parametrize(
+    ("flags", "forwarding", "accept_ra", "is_lost"),
+    [
+        ("00450003", 0, 1, True),
+        ("00450003", 0, 2, False),
+        ("00450003", 1, 1, False),
+        ("00400003", 0, 1, False),
+    ],
+)
+def test_ipv6_forwarding_does_not_cost_the_node_its_default_route(
+    flags: str, forwarding: int, accept_ra: int, tmp_path: Path, *, is_lost: bool
+) -> None:
+    route = f"{0:032x} 00 {0:032x} 00 fe80{1:028x} 00000400 00000001 00000000 {flags}  eth0.10"
+    files = {
+        "net/ipv6_route": route,
+        "sys/net/ipv6/conf/all/forwarding": forwarding,
+        "sys/net/ipv6/conf/eth0.10/accept_ra": accept_ra,
+    }
+    for name, content in files.items():
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(f"{content}\n")
+    refusal = (
+        "the network back would turn on IPv6 forwarding: the node would lose its IPv6 default "
+        "route; remove `enable_ipv6`, or run `sysctl net.ipv6.conf.eth0/10.accept_ra=2` on the "
+        "node and add that setting to /etc/sysctl.d"
+    )
+    dual = replace(LAN, enable_ipv6=True)
+    specs = (dual, LAN, replace(dual, driver="macvlan"))
+    answers = [refusal_of(spec, NeededAddresses("192.0.2.1", (), tmp_path)) for spec in specs]
+    assert answers == [refusal if is_lost else ASKS_THE_ENGINE, ASKS_THE_ENGINE, ASKS_THE_ENGINE]
 
 
 def test_names_are_looked_up_together_and_one_that_fails_is_skipped(

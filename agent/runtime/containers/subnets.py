@@ -211,5 +211,5 @@ def _largest_free(
 
 def _first(subnet: Network, taken: Iterable[Address]) -> str:
     """The engine's default gateway if no range is set; empty if the address is taken."""
-    first = subnet.network_address + 1
+    first = subnet.network_address + (subnet.num_addresses > 1)
     return "" if first in taken else str(first)
