@@ -18,6 +18,7 @@ from cli.contexts import FROM_VARIABLES, Context
 from cli.diagnose import PROBE_S, diagnose
 from cli.processes import age_s
 from cli.queries import Unreachable, Unsupported
+from cli.time_limit import TimeLimit
 from orb import errors
 from orb.certificate_files import read_pem
 from orb.clock import Clock, SystemClock
@@ -45,6 +46,10 @@ PAUSE_S: Final = 0.15
 UNANSWERED: Final = "\nThe servers had not answered yet: the change may or may not have been made."
 LOST_ANSWER: Final = "; an answer was lost, so the change may or may not have been made"
 LOST_BEFORE: Final = "\nbefore that an answer was lost, so the change may or may not have been made"
+NAME_ALL: Final = (
+    "try again in a moment; the context must name every server by an address that this machine "
+    "reaches"
+)
 READS: Final = frozenset({"Authority", "Describe", "FindImages", "Get", "History", "Plan", "Top"})
 """The methods that change nothing."""
 SERVICE: Final = "/orb.v1.Control/"
@@ -86,7 +91,10 @@ class Channels:
         self._leader = ""
         self._servers = list(context.servers)
         """First the one that answered last. Those that could not answer are the last: they may be
-        cut off, or not members yet."""
+        cut off, not members yet, or name the leader by an address that does not lead there from
+        here, as behind NAT."""
+        self._unreached = ""
+        """The last address of a leader that has accepted no connection."""
         self._is_first = True
         self.has_answered = False
         """Whether a server has answered a request."""
@@ -115,7 +123,7 @@ class Channels:
             ) from None
 
     async def _request(
-        self, method: str, request: Message, answer: type[M], seconds: float, patience: "_TimeLimit"
+        self, method: str, request: Message, answer: type[M], seconds: float, patience: TimeLimit
     ) -> M:
         while True:
             address = await self._reachable_server(patience)
@@ -181,14 +189,14 @@ class Channels:
             await channel.close(None)
 
     async def _retry_or_raise(
-        self, address: str, error: grpc.aio.AioRpcError, patience: "_TimeLimit"
+        self, address: str, error: grpc.aio.AioRpcError, patience: TimeLimit
     ) -> None:
         """Wait before the next attempt, or raise the error for the user."""
         told = translated(error)
         if not isinstance(told, Unavailable | Unknown) or isinstance(told, errors.StorageFull):
             raise told from error
+        self._servers.sort(key=address.__eq__)
         if not self.follow(error):
-            self._servers.sort(key=address.__eq__)
             await self._forget(address, error)
         kind = _kind(error)
         patience.has_lost_answer |= kind is None or isinstance(told, Unknown)
@@ -198,12 +206,16 @@ class Channels:
         if patience.is_over:
             if kind is errors.NotLeader and self._leader in patience.answers:
                 raise patience.answers[self._leader] from error  # a follower only sent us back
+            if kind is errors.NotLeader and self._leader and self._leader == self._unreached:
+                raise Unavailable(
+                    f"the leader at {self._leader} does not answer from here", remedy=NAME_ALL
+                ) from error
             if kind is errors.NotLeader:
                 told.message += await self._why_no_leader(address)
             raise (kind is Unavailable and patience.no_majority) or told from error
         await self._clock.sleep(PAUSE_S)
 
-    async def _after_closing(self, patience: "_TimeLimit", *, begun: bool = False) -> None:
+    async def _after_closing(self, patience: TimeLimit, *, begun: bool = False) -> None:
         """Wait before the next attempt if another request closed the shared connection, which gRPC
         reports as a cancellation. Raises CancelledError for a real one, and Unavailable."""
         task = asyncio.current_task()
@@ -235,21 +247,23 @@ class Channels:
             if channel is not None:
                 await channel.close(None)
 
-    def _patience(self) -> "_TimeLimit":
+    def _patience(self) -> TimeLimit:
         """The time limit of a request. The first one includes the start of orbctl."""
         late = age_s(os.getpid()) if self._is_first else 0.0
         self._is_first = False
-        return _TimeLimit(self._clock, max(PATIENCE_S - late, PATIENCE_AT_LEAST_S))
+        return TimeLimit(self._clock, max(PATIENCE_S - late, PATIENCE_AT_LEAST_S))
 
-    async def _reachable_server(self, patience: "_TimeLimit") -> str:
+    async def _reachable_server(self, patience: TimeLimit) -> str:
         """The address of a reachable server: the leader if known, else the first."""
-        connecting = _TimeLimit(
+        connecting = TimeLimit(
             self._clock, max(min(CONNECT_S, patience.left - PROBE_S), CONNECT_AT_LEAST_S)
         )
         while True:
             named, self._leader = self._leader, ""
             if named:
-                found = await self._first_ready((named,), connecting.left / 2)
+                seconds = PAUSE_S if named == self._unreached else connecting.left / 2
+                found = await self._first_ready((named,), seconds)
+                self._unreached = "" if found else named
             else:
                 found = await self._first_ready(self._servers, connecting.left)
             if found:
@@ -265,7 +279,8 @@ class Channels:
 
     async def _first_ready(self, addresses: Sequence[str], seconds: float) -> str:
         for address in addresses:
-            if self._channel(address).get_state() is grpc.ChannelConnectivity.READY:
+            state = self._channel(address).get_state(try_to_connect=True)
+            if state is grpc.ChannelConnectivity.READY:
                 return address
         waiting = {
             asyncio.ensure_future(self._channel(address).channel_ready()): address
@@ -288,34 +303,6 @@ class Channels:
             options = (*_OPTIONS, *((limit, answer_ms) for limit in limits))
             self._open[key] = grpc.aio.secure_channel(address, self._credentials, options=options)
         return self._open[key]
-
-
-class _TimeLimit:
-    """The remaining time of a request."""
-
-    def __init__(self, clock: Clock, seconds: float) -> None:
-        self._clock = clock
-        self._end = clock.monotonic() + seconds
-        self.answers: dict[str, OrbError] = {}
-        """The last reason that each server gave for a failed attempt, by address."""
-        self.has_lost_answer = False
-        """Whether an attempt was sent, and its outcome is unknown."""
-        self.has_heard_of_leader = False
-
-    @property
-    def no_majority(self) -> OrbError | None:
-        """The answer that a majority is missing: it says more than that of an empty server."""
-        found = (one for one in self.answers.values() if isinstance(one, NoQuorum))
-        return None if self.has_heard_of_leader else next(found, None)
-
-    @property
-    def left(self) -> float:
-        """The remaining time in seconds."""
-        return max(0.0, self._end - self._clock.monotonic())
-
-    @property
-    def is_over(self) -> bool:
-        return not self.left
 
 
 def translated(error: grpc.aio.AioRpcError) -> OrbError:

@@ -59,6 +59,43 @@ def test_the_reason_of_the_leader_is_shown_although_a_follower_answered_last(
         follower.stop()
 
 
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_a_leader_that_followers_name_by_an_address_which_does_not_lead_there(
+    server: Loopback,
+    certificates: dict[str, Credentials],
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    is_listed: bool,
+) -> None:
+    """As behind NAT, or from a machine without IPv6."""
+    monkeypatch.setattr("cli.channels.CONNECT_S", 0.0)
+    monkeypatch.setattr("cli.channels.CONNECT_AT_LEAST_S", 0.0)
+    gone = Loopback(FakeCluster(), certificates["server"])
+    gone.stop()
+    away = Refusal(error="NotLeader", leader=gone.address)
+    follower = Loopback(FakeCluster(refusals=deque([away, away])), certificates["server"])
+    servers = (follower.address, server.address) if is_listed else (follower.address,)
+    context = Context(name="c", servers=servers, certificates=certificates["user"].ca.parent)
+
+    async def ask() -> str:
+        channels = Channels(context, OverAfterOnePause())
+        try:
+            for address in servers:  # or the faster connection decides who is asked
+                await channels._channel(address).channel_ready()
+            await channels.call("Get", pb.GetRequest(kind="KIND_NODES"), pb.GetReply)
+        except Unavailable as error:
+            return error.message
+        finally:
+            await channels.close()
+        return ""
+
+    try:
+        said = asyncio.run(ask())
+    finally:
+        follower.stop()
+    assert said == ("" if is_listed else f"the leader at {gone.address} does not answer from here")
+
+
 @pytest.fixture
 def _late_connection(monkeypatch: pytest.MonkeyPatch) -> None:
     """A connection that is opened when no time is left may take long too."""
@@ -123,7 +160,7 @@ def test_a_change_whose_connection_another_request_closes_may_have_been_made(
     class Closed:
         """gRPC cancels the calls of a closed connection."""
 
-        def get_state(self) -> grpc.ChannelConnectivity:
+        def get_state(self, **_: bool) -> grpc.ChannelConnectivity:
             return grpc.ChannelConnectivity.READY
 
         def unary_unary(self, *_: object) -> Any:
@@ -149,7 +186,7 @@ async def test_an_upload_does_not_use_the_connection_whose_pings_must_be_quick(
     certificates: dict[str, Credentials],
 ) -> None:
     class Ready:
-        def get_state(self) -> grpc.ChannelConnectivity:
+        def get_state(self, **_: bool) -> grpc.ChannelConnectivity:
             return grpc.ChannelConnectivity.READY
 
         async def close(self, _: None) -> None:

@@ -368,7 +368,7 @@ def test_a_named_leader_that_stands_still_is_told_within_4_seconds(
         result = orbctl("status")
         assert time.monotonic() - began < 4
     assert result.exit_code == 1
-    assert "the servers have no leader" in result.stderr
+    assert f"the leader at {leader} does not answer from here" in result.stderr
 
 
 @contextlib.contextmanager

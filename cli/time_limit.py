@@ -1,0 +1,33 @@
+"""The time that a request has left, and what its attempts have shown."""
+
+from orb.clock import Clock
+from orb.errors import NoQuorum, OrbError
+
+
+class TimeLimit:
+    """The remaining time of a request."""
+
+    def __init__(self, clock: Clock, seconds: float) -> None:
+        self._clock = clock
+        self._end = clock.monotonic() + seconds
+        self.answers: dict[str, OrbError] = {}
+        """The last reason that each server gave for a failed attempt, by address."""
+        self.has_lost_answer = False
+        """Whether an attempt was sent, and its outcome is unknown."""
+        self.has_heard_of_leader = False
+
+    @property
+    def no_majority(self) -> OrbError | None:
+        """The answer that a majority is missing: it says more than that of an empty server."""
+        found = (one for one in self.answers.values() if isinstance(one, NoQuorum))
+        return None if self.has_heard_of_leader else next(found, None)
+
+    @property
+    def left(self) -> float:
+        """The remaining time in seconds."""
+        return max(0.0, self._end - self._clock.monotonic())
+
+    @property
+    def is_over(self) -> bool:
+        """Whether no time is left."""
+        return not self.left
