@@ -249,6 +249,20 @@ def own_address(servers: Sequence[Address]) -> str:
     return outward(found, [server.host for server in servers])
 
 
+def has_route(address: str) -> bool:
+    """Whether this machine has a route to the IP address; also if it cannot tell."""
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    try:
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            # Sends nothing: the kernel only chooses the route. A name is not looked up.
+            probe.connect((str(ipaddress.ip_address(address)), 9))
+    except ValueError:
+        return True
+    except OSError as error:
+        return error.errno not in {errno.ENETUNREACH, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT}
+    return True
+
+
 def ip_of(address: str) -> str:
     """The IP address to bind ports to. Raises NotFound."""
     try:

@@ -84,6 +84,8 @@ class NetworkParts:
     """Called when there is a message for the servers."""
     direct: Callable[[], frozenset[str]] = frozenset
     """Returns the address blocks of directly reachable containers."""
+    has_route: Callable[[str], bool] = lambda _: True
+    """Returns whether the machine has a route to an address."""
     kernel: Kernel = field(default_factory=IdleKernel)
     servers: ServerPorts = field(default_factory=ServerPorts)
 
@@ -381,6 +383,7 @@ class NodeNetwork:
     ) -> Iterator[Trouble]:
         yield from problems.without_address(table, self._parts.services.trouble)
         yield from problems.on_other_machines(table, self._parts.services)
+        yield from problems.without_route(table, machine, self._parts.has_route)
         yield from never_woken(table, machine)
         yield from bad_certificates(table, self._parts.certificates.bad)
         yield from problems.troubles(table, self._circles.found())

@@ -6,6 +6,8 @@ each such request. Any client can cause these log lines, so their number is limi
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
+from functools import cache
+from heapq import nsmallest
 from time import monotonic
 from typing import Final
 
@@ -42,6 +44,8 @@ GONE_SECONDS: Final = 600.0
 """How long a problem is reported after it last affected a visitor."""
 HOSTS_MAX: Final = 100
 """Host names that are remembered; the oldest are dropped first."""
+SAMPLES_MAX: Final = 8
+"""The addresses of each IP version whose routes are checked first."""
 
 
 def without_address(table: Table, why: str) -> Iterator[Trouble]:
@@ -61,6 +65,27 @@ def on_other_machines(table: Table, services: Services) -> Iterator[Trouble]:
     if not all(map(is_loopback, addresses.difference(own_addresses()))):
         why = "containers here do not find services on other machines: run the agent as root"
         yield Trouble(service=NO_SERVICE, message=why)
+
+
+def without_route(
+    table: Table, machine: Machine, is_routed: Callable[[str], bool]
+) -> Iterator[Trouble]:
+    """A node to which this one has no route, as from a machine with only IPv4 to an IPv6 address.
+    A few addresses of each version show that, however large the cluster is."""
+    targets = [target for route in table.routes.values() for target in route.targets]
+    found = {port.address for one in targets for port in one.ports if port.address != port.direct}
+    ipv6, is_routed = {address for address in found if ":" in address}, cache(is_routed)
+    if all(map(is_routed, (*nsmallest(SAMPLES_MAX, ipv6), *nsmallest(SAMPLES_MAX, found - ipv6)))):
+        return
+    ways = {(one.node, machine.way_to(port).address) for one in targets for port in one.ports}
+    for node, address in sorted(way for way in ways if way[1] in found):
+        if not is_routed(address):
+            why = (
+                f"it has no route to {address}, and so to replicas on {node}: add one, or give all "
+                "agents an `address` of the same IP version"
+            )
+            yield Trouble(service=NO_SERVICE, message=why)
+            return
 
 
 def never_woken(table: Table, machine: Machine) -> Iterator[Trouble]:

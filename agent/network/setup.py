@@ -17,7 +17,14 @@ from agent.contents import Contents
 from agent.mesh.commands import SystemCommands
 from agent.mesh.mesh import Mesh
 from agent.mesh.ownership import leave as leave_mesh
-from agent.network.addresses import free_at, ip_of, is_loopback, own_address, own_addresses
+from agent.network.addresses import (
+    free_at,
+    has_route,
+    ip_of,
+    is_loopback,
+    own_address,
+    own_addresses,
+)
 from agent.network.base import Network, NoNetwork
 from agent.network.certificates import DiskCertificates
 from agent.network.datagrams import Datagrams
@@ -144,6 +151,7 @@ def make(
             log_socket=log_socket,
             wake=reporter.wake.set,
             direct=lambda: meshing.direct,
+            has_route=has_route,
             servers=ServerPorts(config.servers),
             kernel=kernel,
         )
