@@ -7,7 +7,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from agent.link import LEADER_KEY, Exchange, LinkBroken, LinkDenied, dial_with, in_words
+from agent.link import LEADER_KEY, Exchange, LinkBroken, LinkDenied, _broken, dial_with, in_words
 from controlplane.edge import caller
 from orb import tls
 from orb.clock import SystemClock
@@ -369,6 +369,18 @@ def test_a_file_may_begin_with_a_byte_order_mark(tmp_path: Path, name: str) -> N
 def test_a_missing_certificate_is_named(tmp_path: Path) -> None:
     with pytest.raises(NotFound, match=r"ca\.pem"):
         dial_with(tmp_path)("127.0.0.1:9")
+
+
+@pytest.mark.parametrize(
+    ("cause", "is_cheap"),
+    [("Connection refused", True), ("Network is unreachable", True), ("Timeout occurred", False)],
+)
+def test_a_connection_that_fails_at_once_may_be_tried_again_soon(
+    cause: str, *, is_cheap: bool
+) -> None:
+    details, none = f"failed to connect to all addresses; last error: {cause}", grpc.aio.Metadata()
+    error = grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, none, none, details)
+    assert _broken(error).refused is is_cheap
 
 
 def test_a_wrong_clock_is_told_in_words() -> None:
