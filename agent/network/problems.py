@@ -82,7 +82,7 @@ def without_route(
         if not is_routed(address):
             why = (
                 f"it has no route to {address}, and so to replicas on {node}: add one, or give all "
-                "agents an `address` of the same IP version"
+                "agents an `address` of the same IP version and restart these replicas"
             )
             yield Trouble(service=NO_SERVICE, message=why)
             return

@@ -20,7 +20,7 @@ def told(machine: Machine, far: Target) -> list[str]:
 def test_a_node_without_a_route_to_replicas_says_so() -> None:
     message = (
         f"it has no route to 2001:db8::2, and so to replicas on {FAR.node}: add one, or give all "
-        "agents an `address` of the same IP version"
+        "agents an `address` of the same IP version and restart these replicas"
     )
     assert told(MACHINE, FAR) == [message]
 
