@@ -138,3 +138,11 @@ def test_the_end_of_a_dump_is_not_lost_silently_on_a_full_disk(
     monkeypatch.setattr(terminal, "sys", SimpleNamespace(stdout=unbuffered))
     with pytest.raises(OSError, match="no space"):
         terminal.write("stdout", b"dump")
+
+
+def test_a_terminal_that_was_closed_is_not_restored(monkeypatch: pytest.MonkeyPatch) -> None:
+    outer, inner = os.openpty()
+    with os.fdopen(inner) as stdin:
+        monkeypatch.setattr(sys, "stdin", stdin)
+        with terminal.raw():
+            os.close(outer)
