@@ -5,7 +5,7 @@ from typing import Final
 from agent.link import Exchange
 from agent.runtime import kafka
 from agent.runtime.base import Runtime, RuntimeFailure, Terminal
-from orb.concurrency import run_until_received
+from orb.concurrency import run_to_its_end, run_until_received
 from orb.container import Hook
 from orb.ids import TaskId
 from orb.v1 import agent_pb2 as pb
@@ -30,7 +30,8 @@ async def serve_exec(runtime: Runtime, exchange: ExecExchange, wanted: pb.StartE
     try:
         await _serve(terminal, exchange, wanted)
     finally:
-        await terminal.close()
+        # The server's request to stop may come now, and must not leave the command running.
+        await run_to_its_end(terminal.close())
 
 
 async def _start(runtime: Runtime, wanted: pb.StartExec) -> Terminal:
