@@ -12,6 +12,7 @@ from agent.runtime.containers import shells, streams
 
 PIPELINE = {10: ("dash", "11 12"), 11: ("gzip", ""), 12: ("psql", "")}
 NESTED = {10: ("bash", "11"), 11: ("pg_restore", "12"), 12: ("pg_restore", "")}
+INNER = {10: ("dash", "11"), 11: ("bash", "12"), 12: ("psql", "")}
 SU = {10: ("bash", "11"), 11: ("su", "12", "job"), 12: ("psql", "")}
 SUSPENDED = [(10, SIGSTOP), (11, SIGSTOP), (12, SIGSTOP)]
 
@@ -40,6 +41,9 @@ class Engine:
     [
         ("postgres", False, PIPELINE, [*SUSPENDED, (11, SIGKILL), (12, SIGKILL)]),
         ("postgres", False, NESTED, [(10, SIGKILL)]),
+        ("postgres", False, INNER, [*SUSPENDED, (12, SIGKILL)]),
+        ("postgres", False, {**INNER, 11: ("bash", "12", "locks")}, [(10, SIGKILL)]),
+        ("postgres", False, {**INNER, 12: ("psql", "", "nohup")}, [(10, SIGKILL)]),
         ("postgres", False, {**PIPELINE, 10: ("dash", "11 12", "locks")}, [(10, SIGKILL)]),
         ("postgres", False, {**PIPELINE, 11: ("pg_dump", "", "nohup")}, [(10, SIGKILL)]),
         ("postgres", True, {**PIPELINE, 12: ("psql", "", "suspended")}, [(10, SIGKILL)]),
@@ -60,6 +64,9 @@ class Engine:
     ids=[
         "pipeline",
         "nested",
+        "nested shell",
+        "nested flock",
+        "nested nohup",
         "flock",
         "nohup",
         "ctrl-z",

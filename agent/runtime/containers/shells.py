@@ -22,7 +22,7 @@ def should_suspend(pid: int, *, tty: bool) -> bool:
     """Whether the process is a shell whose children PostgreSQL would inherit, and that can stay
     for good: nothing would keep a lock, and no job that is meant to run on would be ended."""
     try:
-        if (PROC / f"{pid}/root/proc/1/comm").read_bytes() != b"postgres\n" or not _is_shell(pid):
+        if not _is_beside_postgres(pid) or not _is_shell(pid):
             return False
         if _has_lock(pid):
             return False
@@ -33,14 +33,11 @@ def should_suspend(pid: int, *, tty: bool) -> bool:
 
 
 def halt(shell: int) -> None:
-    """Kill the commands of a shell. The shell stays suspended until its container ends: if it ran
-    on, it would begin its next command."""
-    _send(shell, signal.SIGSTOP)
-    children = _children(shell)
-    # All are suspended first, or `psql -1` would commit at the end of its input from `gunzip`.
-    for number in (signal.SIGSTOP, signal.SIGKILL):
-        for pid in children:
-            _send(pid, number)
+    """Kill the commands of a shell. It stays suspended until its container ends, and so do inner
+    shells: if one ran on, it would begin its next command."""
+    for pid in _suspend_family(shell)[1:]:
+        if not _children(pid):
+            _send(pid, signal.SIGKILL)
 
 
 def hang_up(shell: int) -> None:
@@ -54,6 +51,43 @@ def hang_up(shell: int) -> None:
         with contextlib.suppress(OSError):
             if _is_in_foreground(_stat(pid)):
                 _send(pid, signal.SIGHUP)
+
+
+def can_kill_family(pid: int) -> bool:
+    """Whether no job that is meant to run on would be ended, and PostgreSQL would inherit none."""
+    try:
+        if _is_beside_postgres(pid):
+            return not _is_shell(pid) and not _children(pid)
+        family = _children(pid)
+        for member in family:
+            family.extend(_children(member))
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                if int(_stat(member)[30]) & DETACHED:
+                    return False
+    except OSError:
+        return False
+    return True
+
+
+def kill_family(pid: int) -> None:
+    """Kill a process and its descendants."""
+    for member in reversed(_suspend_family(pid)):
+        _send(member, signal.SIGKILL)
+
+
+def _suspend_family(pid: int) -> list[int]:
+    """Suspend a process and its descendants, and list them. That comes before any is killed, or
+    `psql -1` would commit at the end of its input from `gunzip`."""
+    family = [pid]
+    for member in family:
+        _send(member, signal.SIGSTOP)
+        family.extend(_children(member))
+    return family
+
+
+def _is_beside_postgres(pid: int) -> bool:
+    """Whether PostgreSQL is the first process of its container. Raises OSError."""
+    return (PROC / f"{pid}/root/proc/1/comm").read_bytes() == b"postgres\n"
 
 
 def _has_lock(pid: int) -> bool:
@@ -72,7 +106,7 @@ def _has_spare_pids(pid: int) -> bool:
 
 def _is_plain(pid: int, *, tty: bool) -> bool:
     """Whether a command needs nothing else than `halt` or `hang_up`. It does if it is suspended
-    (Ctrl-Z), detached, or has children; a terminal may have jobs and further shells."""
+    (Ctrl-Z), detached, or has children and is no further shell; a terminal may have jobs."""
     try:
         stat = _stat(pid)
     except OSError:
@@ -81,9 +115,9 @@ def _is_plain(pid: int, *, tty: bool) -> bool:
     is_spared = tty and not _is_in_foreground(stat)
     if state == b"T" or (ignored & DETACHED and not is_spared):
         return False
-    if is_spared and _is_shell(pid, SHELLS | {"su"}):
+    if (is_spared or not tty) and _is_shell(pid, SHELLS | {"su"}):
         with contextlib.suppress(OSError):
-            if _has_lock(pid):  # an inner shell stays too: its terminal never hangs up
+            if _has_lock(pid):  # an inner shell stays too
                 return False
         return all(_is_plain(child, tty=tty) for child in _children(pid))
     return not _children(pid)

@@ -12,7 +12,7 @@ from typing import Final
 import docker.errors
 
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.containers import shells
+from agent.runtime.containers import cut_input, shells
 from agent.runtime.containers.engine import Engine, closing, frames
 from orb.concurrency import run_until_first_ends
 from orb.container import Hook
@@ -161,6 +161,27 @@ class Relayed(Command):
     on within 2 s after the end of a command, so the rest is read at once then."""
 
     _reading: "asyncio.Future[None] | None" = None
+    _guarding: "asyncio.Future[None] | None" = None
+    """Begins with the first input, unless that comes from a terminal."""
+    _switch: cut_input.DeadMansSwitch | None = None
+
+    async def write(self, data: bytes) -> None:
+        """Send input; empty bytes close the input."""
+        if data and not self._tty and self._guarding is None:
+            with contextlib.suppress(RuntimeFailure):
+                await self.has_begun()
+            self._guarding = asyncio.ensure_future(self._guard_input())
+        await super().write(data)
+
+    async def _guard_input(self) -> None:
+        """Have the command die with the agent for as long as its input would be cut off."""
+        pid = int(str(self._known.get("Pid") or 0))
+        with contextlib.suppress(OSError):
+            self._switch = cut_input.DeadMansSwitch(self._writer.get_extra_info("socket").fileno())
+            while _belongs(pid, str(self._known.get("ContainerID"))):
+                self._switch.aim(pid if cut_input.must_end(pid) else 0)
+                await asyncio.sleep(END_POLL_SECONDS)
+            self._switch.aim(0)
 
     async def output(self) -> AsyncIterator[tuple[str, bytes]]:
         """Yield (stream, bytes) until it ends; the stream is `stdout` or `stderr`."""
@@ -184,15 +205,22 @@ class Relayed(Command):
 
     async def close(self) -> None:
         """Stop reading, close the streams, and end the command if it still runs."""
+        tasks = [task for task in (self._reading, self._guarding) if task is not None]
+        for task in tasks:
+            task.cancel()
         try:
-            if self._reading is not None:
-                self._reading.cancel()
-                await asyncio.gather(self._reading, return_exceptions=True)
+            await asyncio.gather(*tasks, return_exceptions=True)
         finally:
-            await super().close()
+            try:
+                await super().close()
+            finally:
+                if self._switch is not None:
+                    self._switch.close()
 
     def _end(self, pid: int) -> None:
-        if not shells.should_suspend(pid, tty=self._tty):
+        if self._guarding is not None and cut_input.must_end(pid):
+            shells.kill_family(pid)
+        elif not shells.should_suspend(pid, tty=self._tty):
             super()._end(pid)
         elif self._tty:
             shells.hang_up(pid)

@@ -1,0 +1,62 @@
+"""Keeps a command from taking a part of its input for the whole.
+
+The engine ends the input of a command when its first process or its connection is gone. A `psql -1`
+that lives to see this commits half a dump.
+"""
+
+import contextlib
+import fcntl
+import os
+import select
+import signal
+import socket
+
+from agent.runtime.containers import shells
+
+
+def must_end(pid: int) -> bool:
+    """Whether more input may come, and the command can be killed with all of its children."""
+    return _awaits_input(pid) and shells.can_kill_family(pid)
+
+
+def _awaits_input(pid: int) -> bool:
+    """Whether the engine still writes to its stdin, also long after the agent has sent the end."""
+    stdin = shells.PROC / f"{pid}/fd/0"
+    try:
+        if not stdin.readlink().name.startswith("pipe:"):
+            return False
+        descriptor = os.open(stdin, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
+    except OSError:
+        return False
+    try:
+        poll = select.poll()
+        poll.register(descriptor, select.POLLHUP)
+        return not poll.poll(0)
+    finally:
+        os.close(descriptor)
+
+
+class DeadMansSwitch:
+    """Has the kernel kill a process group if the agent dies: whichever of two connected sockets is
+    closed first, the other one signals its owner."""
+
+    def __init__(self, connection: int) -> None:
+        """The descriptor *connection* stays open until the signal is sent. Raises OSError."""
+        self._ends = socket.socketpair()
+        with contextlib.suppress(OSError):
+            socket.send_fds(self._ends[0], [b"."], [connection])
+        for end in self._ends:
+            fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
+            fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+
+    def aim(self, group: int) -> None:
+        """Choose the process group; 0 for none."""
+        for end in self._ends:
+            with contextlib.suppress(ProcessLookupError):
+                fcntl.fcntl(end, fcntl.F_SETOWN, -group)
+
+    def close(self) -> None:
+        """Remove it without a signal."""
+        self.aim(0)
+        for end in self._ends:
+            end.close()
