@@ -29,9 +29,9 @@ class Command:
 
 async def test_a_request_to_stop_does_not_interrupt_the_end_of_a_command() -> None:
     command = cast("Any", Command())
-    serving = asyncio.create_task(serve_exec(command, command, pb.StartExec(command=["psql"])))
-    await command.asked.wait()
-    serving.cancel()
-    command.answered.set()
-    await asyncio.wait({serving})
+    async with asyncio.TaskGroup() as group:
+        serving = group.create_task(serve_exec(command, command, pb.StartExec(command=["psql"])))
+        await command.asked.wait()
+        serving.cancel()
+        command.answered.set()
     assert (serving.cancelled(), command.has_ended) == (True, True)
