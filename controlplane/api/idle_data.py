@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from controlplane.api.look import Look
 from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.state import homes
-from controlplane.state.left_data import FOLDERS, folders_on
+from controlplane.state.left_data import FOLDERS, WHOLE_SERVICE, folders_on
 from controlplane.state.tables import Node, Service, State
 from orb.data_folders import database_folders
 from orb.ids import AppKey, ReplicaKey, ServiceKey
@@ -27,9 +27,11 @@ def with_idle_data(look: Look, node: Node) -> list[ServiceKey]:
 
 def with_former_data(state: State, node: Node) -> list[AppKey]:
     """The apps that have left data on such a node when they were deleted, or when a release removed
-    a service or a volume. `apply` and `undo` would use it again."""
-    found: dict[AppKey, None] = {}
-    for record in node.left if _may_leave(node) else ():
+    a service, a volume or the folder of a database. `apply` and `undo` can use it again."""
+    if not _may_leave(node):
+        return []
+    found = {AppKey(one.environment, one.app): None for one in node.unused_folders}
+    for record in node.left:
         word, _, folder = record.partition(" ")
         if word.startswith("name:"):
             continue  # the volume has a record with its app too
@@ -37,13 +39,21 @@ def with_former_data(state: State, node: Node) -> list[AppKey]:
         key = AppKey(environment, app)
         if folder:
             service = state.services.get(ServiceKey(*key, name))
-            is_used = service is not None and (word.startswith(FOLDERS) or folder in service.keeps)
+            is_used = service is not None and _still_has(service, word, folder)
         else:
             services = (ServiceKey(*key, one) for one in state.services_of_app.get(key, ()))
             is_used = any(name in state.services[one].spec.task.named_volumes for one in services)
         if not is_used:
             found[key] = None
     return sorted(found)
+
+
+def _still_has(service: Service, word: str, folder: str) -> bool:
+    """Whether it has the folder of a record. Those of a whole service tell of no data."""
+    if not word.startswith(FOLDERS):
+        return folder in service.keeps
+    is_bound = any(one.source == folder for one in service.spec.task.container.mounts)
+    return is_bound or word.endswith(f"/{WHOLE_SERVICE}")
 
 
 def _may_leave(node: Node) -> bool:

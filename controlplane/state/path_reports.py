@@ -6,7 +6,14 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Final
 
-from controlplane.state import bound_paths, events, indexes, moved_folders, sole_writers
+from controlplane.state import (
+    bound_paths,
+    events,
+    indexes,
+    moved_folders,
+    sole_writers,
+    unused_folders,
+)
 from controlplane.state.drafts import changed
 from controlplane.state.replicas import LACKING_NODES_MAX, has_only_looked
 from controlplane.state.stamp import Stamp
@@ -58,6 +65,7 @@ def note(state: State, stamp: Stamp, task: Task, report: Report) -> None:
             replica = replace(replica, found_paths=found, missing_paths=report.missing_paths)
     elif task.state is TaskState.RUNNING and _binds(state, task):
         replica = _running(state, stamp, replica, task, report)
+        unused_folders.note_running(state, task)
     elif task.ended:
         replica = moved_folders.without_stand_in(state, replica, task)
     if replica != old:

@@ -146,3 +146,12 @@ class Use:
     """That image."""
     folders: tuple[str, ...] = ()
     """The folders of its volumes."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnusedFolder:
+    """A bound folder with the files of a database that its app no longer uses."""
+
+    environment: str
+    app: str
+    path: str

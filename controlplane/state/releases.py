@@ -27,6 +27,7 @@ from controlplane.state import (
     replicas,
     scaling,
     tasks,
+    unused_folders,
 )
 from controlplane.state.commands import Answer, Applied, Refused, SetReleaseStatus
 from controlplane.state.drafts import changed
@@ -283,6 +284,7 @@ def _take_effect(
     for name, one in specs.items():
         put(state, stamp, made, one, _RESTORED if name in going else origin)
     indexes.tie(state, key)
+    unused_folders.note_changed(state, key, before)
     own_copies.pass_on(state, key, before)
     homes.leave(state, before)
     return_to_volumes(state, before)
@@ -296,6 +298,7 @@ def _remove(state: State, stamp: Stamp, release: Release, names: Iterable[str]) 
     for name in list(names):
         service = state.services[ServiceKey(*release.app, name)]
         removed_work.remember(state, release.number, service)
+        unused_folders.note_removed(state, service)
         drop(state, stamp, service, f"release {release.number} removes the service")
 
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from controlplane.state.choices import Choice
-from controlplane.state.records import Rollout, Use
+from controlplane.state.records import Rollout, UnusedFolder, Use
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus
 from orb.spec import AppSpec, ServiceSpec, UpdateOrder
@@ -188,6 +188,9 @@ class Node:
     """Data of deleted replicas (controlplane.state.homes); the oldest are dropped first."""
     used: tuple[Use, ...] = ()
     """Data that replicas last used here (controlplane.state.last_uses). Since rules 3."""
+    unused_folders: tuple[UnusedFolder, ...] = ()
+    """Files of databases that releases have left here; the oldest are dropped first. Since rules
+    3."""
     blocks: tuple[str, ...] = ()
     """The address blocks of its containers: `10.216.0.0/26`."""
     certificate_ends: Millis | None = None

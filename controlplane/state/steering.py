@@ -9,6 +9,7 @@ from controlplane.state import (
     last_uses,
     releases,
     tasks,
+    unused_folders,
 )
 from controlplane.state.commands import (
     AdvanceRollout,
@@ -145,6 +146,7 @@ def remove_predecessors(state: State, stamp: Stamp, command: RemovePredecessors)
     services = [state.services[ServiceKey(*app.key, name)] for name in names]
     last_uses.note_running(state, services)
     for service in services:
+        unused_folders.note_removed(state, service)
         releases.drop(state, stamp, service, f"release {app.release} removes the service")
     outgoing = tuple(name for name in app.outgoing if name not in names)
     successors = {old: new for old, new in app.successors.items() if old not in names}

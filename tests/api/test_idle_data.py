@@ -7,16 +7,19 @@ import pytest
 from controlplane.api.look import Filter
 from controlplane.api.nodes import nodes
 from orb.lifecycle import Availability, NodeStatus
-from orb.spec import Mount
+from orb.spec import Mount, ServiceSpec
 from tests.api.looks import a_look
 from tests.api.test_data_at_zero import NAMED, after, db
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_database_folders import FILES
 from tests.reconcilers.test_joiners import Real
-from tests.reconcilers.test_left_folders import down
+from tests.reconcilers.test_left_folders import down, on
 from tests.reconcilers.test_one_time import ONCE
 
 DOWN = NodeStatus.DOWN
+FORMER = ("shop (earlier releases)",)
+OFF = db(FILES, replicas=0)
+STORE = replace(db(FILES), name="store")
 
 
 def named_by_drains(toy: Real) -> dict[str, tuple[str, ...]]:
@@ -68,8 +71,9 @@ def test_that_of_an_app_which_returns_with_fewer_replicas(mount: Mount, now: int
     assert named_by_drains(toy) == dict.fromkeys(had, ("shop.db",))
 
 
-def test_that_of_a_removed_service() -> None:
-    toy = after(db(NAMED), replace(db(), name="web"))
+@pytest.mark.parametrize("mount", [NAMED, FILES])
+def test_that_of_a_removed_service(mount: Mount) -> None:
+    toy = after(db(mount), replace(db(), name="web"))
     assert named_by_drains(toy) == {"n1": ("shop (earlier releases)",)}
 
 
@@ -83,3 +87,46 @@ def test_a_silent_node_names_it_without_a_drain() -> None:
     state.nodes.update({name: replace(one, status=DOWN) for name, one in state.nodes.items()})
     now = [one.idle_data for one in nodes(a_look(state), Filter())]
     assert (before, now) == ([()], [("shop.db",)])
+
+
+@pytest.mark.parametrize(
+    "later",
+    [
+        [db()],
+        [db(NAMED)],
+        [db(replace(FILES, source="/srv/pg17"))],
+        [OFF, db(replicas=0)],
+        [OFF, replace(STORE, replicas=0)],
+        [replace(STORE, replicas=0)],
+        [OFF, replace(STORE, replicas=0), on("n2", STORE)],
+    ],
+)
+def test_the_folder_that_a_release_takes_from_a_database(later: list[ServiceSpec]) -> None:
+    assert named_by_drains(after(db(FILES), *later, nodes=2)) == {"n1": FORMER}
+
+
+@pytest.mark.parametrize("first", [3, 1])
+def test_also_that_of_replicas_which_were_removed_before(first: int) -> None:
+    toy = after(db(FILES, replicas=3), db(FILES, replicas=first), db(), nodes=3)
+    assert named_by_drains(toy) == dict.fromkeys(("n1", "n2", "n3"), FORMER)
+
+
+def test_also_if_the_app_returns_without_it() -> None:
+    toy = after(db(FILES))
+    down(toy)
+    toy.apply_app(db())
+    assert named_by_drains(toy) == {"n1": FORMER}
+
+
+@pytest.mark.parametrize(
+    "later", [[STORE], [db(), db(FILES)], [OFF, replace(STORE, replicas=0), STORE]]
+)
+def test_not_a_folder_that_is_in_use_again(later: list[ServiceSpec]) -> None:
+    assert named_by_drains(after(db(FILES), *later)) == {}
+
+
+def test_not_one_whose_database_has_never_stopped() -> None:
+    toy = after(db(FILES))
+    toy.apply_app(db())
+    toy.apply_app(db(FILES))
+    assert named_by_drains(toy) == {}
