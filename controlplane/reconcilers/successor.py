@@ -260,12 +260,25 @@ class Successor:
         volume = missing_on(node, remote_volumes(self.key.owner, self.spec))
         return volume and f"{node.name} runs processes, and has no folder for the volume {volume}"
 
+    @property
+    def is_led_away(self) -> bool:
+        """Whether a release takes the replica from a node where it serves to data on another one. A
+        rollback or an undo is never held up."""
+        survey, service = self.survey, self.place.service
+        old = (task for task in self.place.wanted if task.revision != self.revision)
+        if self.revision != service.revision or service.spec.is_global:
+            return False
+        if not any(t.ready and t.node != self.only_node and not survey.is_leaving(t) for t in old):
+            return False
+        release = survey.release_of(service)
+        return release is not None and not release.restores
+
     def why_no_sidecar_follows(self, node: Node) -> str:
         """Which sidecar could not come along; empty if all could. The scheduler separates a
-        task from those that have served only at its home."""
+        task from those that have served only at its home: only an update can avoid that."""
         state = self.survey.state
         is_update = any(task.revision != self.revision for task in self.place.wanted)
-        for task, _ in () if self.only_node else self.followers:
+        for task, _ in self.followers if not self.only_node or self.is_led_away else ():
             moves = task.node != node.name and has_served(state, task.replica)
             if moves and not could_follow(self.survey, task, node, is_update=is_update):
                 return f"{node.name} does not suit {task.replica.name}, which joins it"
