@@ -199,11 +199,28 @@ class Successor:
         return ""
 
     @property
+    def why_leader_waits(self) -> str:
+        """Why a serving sidecar could neither run beside the old task of its service, nor get a new
+        one to join, even if both stopped; empty if it could."""
+        state, is_newest = self.survey.state, self.revision == self.place.service.revision
+        old = [task for task in self.place.wanted if task.ready and task.revision != self.revision]
+        node = self.survey.node_of(old[-1]) if old and is_newest else None
+        if node is None or not old[-1].beside or self.survey.could_run(self.spec, node):
+            return ""
+        for key in colocation.firsts(state, self.key):
+            leader = place_of(state, state.services[key.owner], key)
+            if leader and {task.node for task in leader.wanted} == {node.name, None}:
+                going = {**self.going, **tasks_of([leader])}
+                if why := Successor(self.survey, leader, leader.service.revision, going).objection:
+                    return f"{self.key.name} waits for {key.name}, which it joins: {why}"
+        return ""
+
+    @property
     def objection(self) -> str:
         """Why no allowed node takes the task, by the last one's reason; empty if one does."""
         key, home = self.key, self.only_node
         held = self.why_data_is_apart or why_recovery_holds(self.survey, self.place, self.revision)
-        if held or (held := self.why_leader_stays):
+        if held or (held := self.why_leader_stays or self.why_leader_waits):
             return held
         why = "the cluster has no node"
         for node in self.nodes:
