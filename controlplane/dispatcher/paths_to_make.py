@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import cache, cached_property, partial
 from typing import Self
 
+from controlplane.scheduler.data_nodes import folder_of_sidecars
 from controlplane.state import bound_paths, colocation, homes, left_folders
 from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.suitability import Suitability
@@ -43,6 +44,8 @@ class PathsToMake:
         is_small = len(state.nodes) <= bound_paths.NODES_MAX
         if is_first_look and is_small and not paths.isdisjoint(replica.local_paths):
             return cls(are_all=False)  # its own node comes next, where others may have more data
+        if is_small and _returns_to_sidecars(state, task):
+            return cls(are_all=False)
         search = _Search(state, task)
         ruled_out = {path for path in paths if search.has_asked_all(path)}
         each = {path for path in ruled_out if not search.has_found(path)}
@@ -50,6 +53,15 @@ class PathsToMake:
             each |= left_folders.added(state, task.replica.owner, state.spec_of(task))
         are_all = ruled_out == paths
         return cls(are_all, None if each == (paths if are_all else set()) else tuple(sorted(each)))
+
+
+def _returns_to_sidecars(state: State, task: Task) -> bool:
+    """Whether the search has begun on the node with the folders of its sidecars, and comes back
+    there before it asks this node again. They could not follow a folder that is created here."""
+    asked = state.replicas[task.replica].lacks
+    if not asked or task.node in asked:
+        return False
+    return folder_of_sidecars(state, task.replica) == asked[0]
 
 
 class _Search:
