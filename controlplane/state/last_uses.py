@@ -177,6 +177,31 @@ def correct_homes(state: State, before: Iterable[Service]) -> None:
             _return_to_data(state, replica.key, service.spec.task)
 
 
+def drop_empty_homes(state: State, before: Iterable[Service]) -> None:
+    """Free the replicas of services that are no longer global from nodes without their data. Only
+    where the records tell it all: no sidecar, bound folder or device can have more."""
+    for old in before if state.rules >= LAST_USES_RULES else ():
+        service = state.services.get(old.key)
+        if service is None or service.spec.is_global or not old.spec.is_global:
+            continue
+        is_new = {*old.spec.task.local_volumes}.isdisjoint(service.spec.task.local_volumes)
+        if not (is_new and _has_only_plain_volumes(old) and _has_only_plain_volumes(service)):
+            continue
+        for one in state.replicas_in(old.key):
+            is_alone = not colocation.group(state, one.key)
+            if one.home is not None and is_alone and not may_have_data(state, one.key, one.home):
+                indexes.put_replica(state, replace(one, home=None, home_since=TaskId(0)))
+
+
+def _has_only_plain_volumes(service: Service) -> bool:
+    mounts = (one for one in service.spec.task.container.mounts if one.kind is not MountKind.TMPFS)
+    return not service.keeps and all(
+        one.is_local
+        and not (one.own_name or one.is_of_plugin or (one.volume and one.volume.driver_opts))
+        for one in mounts
+    )
+
+
 def _return_to_data(state: State, key: ReplicaKey, spec: TaskSpec) -> None:
     """Give a replica the node where it has had all its volumes, if its home has none of their data.
     That home is the one of a service that begins to share them, and it would stay after a rollback.

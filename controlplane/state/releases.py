@@ -285,6 +285,7 @@ def _take_effect(
         put(state, stamp, made, one, _RESTORED if name in going else origin)
     indexes.tie(state, key)
     unused_folders.note_changed(state, key, before)
+    last_uses.drop_empty_homes(state, before)
     own_copies.pass_on(state, key, before)
     homes.leave(state, before)
     return_to_volumes(state, before)

@@ -90,6 +90,21 @@ def replicated_while_n1_is_silent(*former: str) -> list[str]:
     return disks.cluster.living()
 
 
+def test_a_replica_that_is_no_longer_global_does_not_wait_for_a_node_without_its_data():
+    assert replicated_while_n1_is_silent("") == ["web/1@n2 r2 RUNNING"]
+    assert replicated_while_n1_is_silent("y") == ["web/1@n2 r2 RUNNING"]
+
+
+@pytest.mark.parametrize("unnamed", ["@", "#"])
+def test_it_waits_for_the_node_of_its_unnamed_volumes(unnamed):
+    disks = Disks()
+    disks.release(40, web=Version(unnamed, mode=Mode.GLOBAL))
+    disks.cluster.silent.append("n1")
+    disks.cluster.run(30, step_ms=2_000)
+    disks.release(40, web=Version(f"{unnamed}x"))
+    assert disks.cluster.where("web/1") == ["-"]
+
+
 def test_a_replica_waits_for_the_copy_that_it_had_while_it_was_global():
     assert replicated_while_n1_is_silent("x") == ["web/1@None r1 NEW"]
     assert replicated_while_n1_is_silent("x", "y") == ["web/1@None r3 NEW"]
@@ -114,3 +129,15 @@ def test_it_waits_for_its_folder_although_its_volumes_are_new(before, after):
     cluster.apply_app(a_service_spec("db", mounts=after))
     cluster.run(40, step_ms=2_000)
     assert cluster.where("db/1") == ["-"]
+
+
+def test_it_waits_for_the_folder_of_its_sidecar():
+    side = joining(replicas=1)
+    container = replace(side.task.container, mounts=(FOLDER,))
+    side = replace(side, task=replace(side.task, container=container))
+    cluster = a_cluster(*(replace(one, mode=Mode.GLOBAL) for one in (a_service_spec(), side)))
+    cluster.silent.append("n1")
+    cluster.run(30, step_ms=2_000)
+    cluster.apply_app(a_service_spec(replicas=1, mounts=(a_volume(),)), side)
+    cluster.run(40, step_ms=2_000)
+    assert cluster.where("web/1") == ["-"]
