@@ -9,6 +9,7 @@ from typing import Self
 from controlplane.scheduler.data_nodes import folder_of_sidecars
 from controlplane.state import bound_paths, colocation, homes, left_folders
 from controlplane.state.agent_versions import has_first_agent
+from controlplane.state.replicas import limits_attempts
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName
@@ -42,10 +43,9 @@ class PathsToMake:
             return cls(are_all=False)  # it would start with the copy of another replica
         is_first_look = own in replica.lacks and task.node not in replica.lacks
         is_small = len(state.nodes) <= bound_paths.NODES_MAX
-        if is_first_look and is_small and not paths.isdisjoint(replica.local_paths):
+        returns = is_first_look and not paths.isdisjoint(replica.local_paths)
+        if is_small and (returns or _returns_to_sidecars(state, task, paths)):
             return cls(are_all=False)  # its own node comes next, where others may have more data
-        if is_small and _returns_to_sidecars(state, task):
-            return cls(are_all=False)
         search = _Search(state, task)
         ruled_out = {path for path in paths if search.has_asked_all(path)}
         each = {path for path in ruled_out if not search.has_found(path)}
@@ -55,12 +55,14 @@ class PathsToMake:
         return cls(are_all, None if each == (paths if are_all else set()) else tuple(sorted(each)))
 
 
-def _returns_to_sidecars(state: State, task: Task) -> bool:
+def _returns_to_sidecars(state: State, task: Task, paths: AbstractSet[str]) -> bool:
     """Whether the search has begun on the node with the folders of its sidecars, and comes back
     there before it asks this node again. They could not follow a folder that is created here."""
     asked = state.replicas[task.replica].lacks
     if not asked or task.node in asked:
         return False
+    if len(paths) > 1 and limits_attempts(state.services[task.replica.owner]):
+        return False  # this node may have some of them, and the way back would cost an attempt
     return folder_of_sidecars(state, task.replica) == asked[0]
 
 

@@ -234,7 +234,7 @@ def begin_anew(state: State, old: Service, now: Service) -> None:
 def start_stopped(state: State, service: Service) -> int:
     """Let the replicas start again that failed and that the restart policy may have given up;
     returns how many. Completed work is not repeated."""
-    policy, is_limited = service.spec.restart, _is_limited(service)
+    policy, is_limited = service.spec.restart, limits_attempts(service)
     if state.rules < STARTS_STOPPED_RULES or not (is_limited or policy.ends_if_lost):
         return 0
     stopped = [
@@ -290,7 +290,7 @@ def has_few_attempts(state: State, task: Task) -> bool:
     """Whether a missing path on its node would use up one of a limited number of attempts. At its
     home, the path may be the `device` of a volume, for which no first look is free."""
     service, replica = state.services.get(task.replica.owner), state.replicas.get(task.replica)
-    if service is None or replica is None or not _is_limited(service):
+    if service is None or replica is None or not limits_attempts(service):
         return False
     is_once = service.spec.restart.condition is RestartCondition.NONE
     asked = (not_run_on if is_once else only_asked)(replica, state.tasks_in(task.replica))
@@ -298,7 +298,8 @@ def has_few_attempts(state: State, task: Task) -> bool:
     return replica.home == task.node or not (is_asked or _looks_freely(state, task))
 
 
-def _is_limited(service: Service) -> bool:
+def limits_attempts(service: Service) -> bool:
+    """Whether its restart policy allows only a number of attempts."""
     policy = service.spec.restart
     return policy.condition is RestartCondition.NONE or policy.attempts_max > 0
 

@@ -11,6 +11,7 @@ from tests.api.test_data_at_zero import NAMED
 from tests.factories import a_service_spec, an_app_spec, joining
 from tests.reconcilers.test_joiners import WEB, Real, a_cluster, served
 from tests.reconcilers.test_left_folders import on
+from tests.reconcilers.test_one_time import ONCE
 from tests.reconcilers.test_shared_folders import DATA, MORE, STOP_FIRST, without_paths
 
 WITH_VOLUME = a_service_spec("web", replicas=1, mounts=(replace(NAMED, read_only=True),))
@@ -19,6 +20,12 @@ WITH_VOLUME = a_service_spec("web", replicas=1, mounts=(replace(NAMED, read_only
 def side(order: UpdateOrder, avoids: str) -> ServiceSpec:
     placement = Placement(constraints=(f"node.name != {avoids}",))
     return joining(replicas=1, placement=placement, update=UpdateConfig(order=order))
+
+
+def with_folder() -> ServiceSpec:
+    plain = joining(replicas=1)
+    container = replace(plain.task.container, mounts=(MORE,))
+    return replace(plain, task=replace(plain.task, container=container))
 
 
 def with_volume_on_n3(sidecar: ServiceSpec) -> Real:
@@ -72,12 +79,10 @@ def test_it_stops_for_one_that_its_service_does_reach() -> None:
 @pytest.mark.parametrize("update", [UpdateConfig(), STOP_FIRST])
 @pytest.mark.parametrize("is_prepared", [False, True])
 def test_a_first_bound_folder_is_created_at_that_of_the_sidecar_unless_a_node_has_it(
-    nodes: int, update: UpdateConfig, is_prepared: bool
+    nodes: int, update: UpdateConfig, *, is_prepared: bool
 ) -> None:
-    cluster, sidecar = Real(nodes=nodes), joining(replicas=1)
+    cluster, sidecar = Real(nodes=nodes), with_folder()
     having = without_paths(cluster)
-    container = replace(sidecar.task.container, mounts=(MORE,))
-    sidecar = replace(sidecar, task=replace(sidecar.task, container=container))
     cluster.apply_app(replace(WEB, update=update), sidecar)
     cluster.run(60, step_ms=2_000)
     node = "n2" if is_prepared else "n1"
@@ -86,3 +91,15 @@ def test_a_first_bound_folder_is_created_at_that_of_the_sidecar_unless_a_node_ha
     cluster.run(120, step_ms=2_000)
     assert cluster.living() == [f"side/1@{node} r1 RUNNING", f"web/1@{node} r2 RUNNING"]
     assert having == {("n1", MORE.source), (node, MORE.source), (node, DATA.source)}
+
+
+def test_a_service_with_one_attempt_stays_on_the_node_with_one_of_its_folders() -> None:
+    cluster = Real(nodes=2)
+    having = without_paths(cluster)
+    cluster.apply_app(replace(WEB, restart=ONCE), with_folder())
+    cluster.run(60, step_ms=2_000)
+    having.update(("n2", one.source) for one in (DATA, MORE))
+    mounts = (DATA, replace(DATA, source="/srv/new", target="/new"))
+    cluster.apply_app(a_service_spec(replicas=1, mounts=mounts, restart=ONCE), with_folder())
+    cluster.run(120, step_ms=2_000)
+    assert cluster.living() == ["side/1@n2 r1 RUNNING", "web/1@n2 r2 RUNNING"]
