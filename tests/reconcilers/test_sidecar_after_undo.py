@@ -2,13 +2,16 @@
 
 from dataclasses import replace
 
+import pytest
+
+from controlplane.reconcilers.successor import Successor
 from controlplane.state.commands import RollBack
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import Dependency
 from tests.factories import a_service_spec
 from tests.reconcilers.test_first_homes import NFS
-from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_joiners import Real, served
 from tests.reconcilers.test_sidecars import STOPS_FIRST, vpn
 from tests.reconcilers.volume_histories import Version
 
@@ -31,7 +34,7 @@ def test_it_is_not_replaced_again_and_again():
     assert cluster.release()[:2] == (3, ReleaseStatus.DONE)
 
 
-def test_a_rollback_moves_a_service_to_a_node_for_its_waiting_sidecar_that_stops_first() -> None:
+def led_to_a_node_that_the_sidecar_avoids() -> Real:
     def release(api: str, db: str, side: str) -> None:
         task = Version(side, avoids="n2").spec("web").task
         mounts = (*task.container.mounts, NFS)
@@ -44,6 +47,23 @@ def test_a_rollback_moves_a_service_to_a_node_for_its_waiting_sidecar_that_stops
     cluster = Real(nodes=3)
     release("", "z", "")
     release("y", "xz", "x")
+    return cluster
+
+
+def test_a_service_stays_if_its_sidecar_cannot_follow_to_shared_data() -> None:
+    cluster = led_to_a_node_that_the_sidecar_avoids()
+    assert (cluster.where("api/1"), served(cluster, "web/1")) == (["n1"], True)
+    cluster.run(700, step_ms=20_000)
+    assert (cluster.where("api/1"), served(cluster, "web/1")) == (["n1"], True)
+    assert cluster.release() == (3, ReleaseStatus.DONE, "")
+
+
+def test_a_rollback_moves_a_service_to_a_node_for_its_waiting_sidecar_that_stops_first(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with monkeypatch.context() as older_leader:  # it moves the service all the same
+        older_leader.setattr(Successor, "is_led_away", False)
+        cluster = led_to_a_node_that_the_sidecar_avoids()
     cluster.run(700, step_ms=20_000)
     assert cluster.living() == [f"{one} r3 RUNNING" for one in ("api/1@n1", "db/1@n2", "web/1@n1")]
     assert cluster.release() == (3, ReleaseStatus.DONE, "")
