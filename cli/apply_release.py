@@ -290,7 +290,7 @@ async def _wait_for_others(
     if not mine or not theirs:
         return
     who = paused_by(newest) if newest.status == "paused" else ""
-    if not who and await _takes_steps(client, newest):
+    if not who and await takes_steps(client, newest):
         return
     what = f"release {newest.number} of {newest.app}, which changes {', '.join(sorted(theirs))},"
     how = f"was paused by {who}" if who else "is under way"
@@ -343,7 +343,7 @@ def _others_under_way(seen: Seen, mine: frozenset[str]) -> frozenset[str]:
     return found
 
 
-async def _takes_steps(client: "Client", release: "ReleaseView") -> bool:
+async def takes_steps(client: "Client", release: "ReleaseView") -> bool:
     """Whether the release has steps, so that it may take hours."""
     query = Query(kind="rollouts", environment=release.environment, app=release.app)
     views = cast("tuple[RolloutView, ...]", await client.get(query))

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 import click
 
 from cli.apply import release_option, report_and_wait
-from cli.apply_release import wait_for_paused_release
+from cli.apply_release import takes_steps, wait_for_paused_release
 from cli.completion import complete_name
 from cli.formatting import now as time_now
 from cli.naming import find_app, is_number, split_release
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from cli.client import Client
-    from orb.cluster import ReleaseView
+    from orb.cluster import EventView, ReleaseView
 
 JUST_MS: Final = 120_000
 """A second undo within this time was probably meant as the first one."""
@@ -122,6 +122,8 @@ class _Target(NamedTuple):
     """The current release, if there is one."""
     undone: int = 0
     """The release that the current one has just undone."""
+    has_just_returned: bool = False
+    """Whether the current one is an undo or a rollback that is under way or has just ended."""
 
 
 async def _target(
@@ -133,11 +135,12 @@ async def _target(
     if not found:
         return _Target(app, services, None)
     current = cast("ReleaseView", found[0])
-    if services or number is not None:
+    if number is not None:
         return _Target(app, services, current)
-    if current.automatic:
+    if current.automatic and not services:
         await client.plan_undo(environment, app, None)  # fails before the confirmation prompt
-    return _Target(app, services, current, await _undone_release(client, environment, current))
+    undone = 0 if services else await _undone_release(client, environment, current)
+    return _Target(app, services, current, undone, await _has_just_returned(client, current))
 
 
 async def _find_app_and_services(
@@ -193,8 +196,27 @@ async def _undone_release(client: "Client", environment: str, current: "ReleaseV
     return 0
 
 
-def _is_new(release: "ReleaseView") -> bool:
-    return abs(time_now() - release.time) < JUST_MS
+async def _has_just_returned(client: "Client", current: "ReleaseView") -> bool:
+    """Whether the release is an undo or a rollback that is under way or has just ended. It may take
+    minutes, and `apply` only exits after it."""
+    import asyncio
+
+    if not current.restores:
+        return False
+    if _is_new(current):
+        return True
+    with suppress(OrbError, TimeoutError):
+        async with asyncio.timeout(COMPARE_WITHIN_S):
+            if current.status == "rolling":  # with steps, it continues a canary that may be bad
+                return not await takes_steps(client, current)
+            query = Query(kind="events", environment=current.environment, app=current.app)
+            events = cast("tuple[EventView, ...]", await client.get(query))
+            return any(one.kind == f"release.{current.status}" and _is_new(one) for one in events)
+    return False
+
+
+def _is_new(view: "ReleaseView | EventView") -> bool:
+    return abs(time_now() - view.time) < JUST_MS
 
 
 def _ask_if_just_undone(target: _Target, *, yes: bool) -> None:
@@ -203,13 +225,13 @@ def _ask_if_just_undone(target: _Target, *, yes: bool) -> None:
     release, undone = target.current, target.undone
     if release is None or (target.services and not changed_parts(release) & set(target.services)):
         return  # the last undo was for other services
-    if release.restores and not release.automatic and _is_new(release):
+    if target.has_just_returned and not release.automatic:
         confirm(
             f"{release.author} has just returned {release.app} to release "
             f"{release.restores}. This would revert that.",
             yes=yes,
         )
-    if release.automatic and _is_new(release):
+    if target.has_just_returned and release.automatic:
         confirm(
             f"The previous release of {release.app} failed, and Orb has already returned to "
             f"release {release.restores}. This would go back further.",

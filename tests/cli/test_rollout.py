@@ -12,7 +12,14 @@ from orb.cluster import RolloutView
 from orb.ids import Millis
 from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
-from tests.cli.fake_control import FakeCluster, Refusal, a_node_view, a_release_view, a_service_view
+from tests.cli.fake_control import (
+    FakeCluster,
+    Refusal,
+    a_node_view,
+    a_release_view,
+    a_service_view,
+    an_event_view,
+)
 
 
 @pytest.fixture(autouse=True)
@@ -325,6 +332,58 @@ def test_an_undo_right_after_an_automatic_rollback_asks(
     cluster.releases[0] = replace(back, time=Millis(now() - 300_000))
     assert orbctl("undo", "shop", "-d").exit_code == 0
     assert undone(cluster) == [("shop", None), ("shop", None)]
+
+
+@pytest.mark.parametrize("automatic", [True, False])
+@pytest.mark.parametrize(
+    ("status", "kind", "age_ms", "asks"),
+    [
+        ("rolling", "release.made", 600_000, True),
+        ("done", "release.done", 0, True),
+        ("paused", "release.paused", 0, True),
+        ("done", "release.done", 300_000, False),
+        ("done", "task.ready", 0, False),
+    ],
+)
+def test_an_undo_asks_until_two_minutes_after_the_end_of_a_slow_return(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    *,
+    automatic: bool,
+    status: str,
+    kind: str,
+    age_ms: int,
+    asks: bool,
+) -> None:
+    """`apply` waits for the rollback, so `orbctl apply || orbctl undo` comes after its end."""
+    began = now() - 600_000
+    back = a_release_view(4, restores=2, automatic=automatic, status=status, time=began)
+    cluster.releases = [back, *cluster.releases]
+    cluster.events = [an_event_view(kind=kind, time=now() - age_ms)]
+    result = orbctl("undo", "shop", "-d")
+    assert (result.exit_code, undone(cluster)) == ((1, []) if asks else (0, [("shop", None)]))
+
+
+def test_an_undo_does_not_ask_because_an_old_rollback_continues_a_canary(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    back = a_release_view(4, restores=2, automatic=True, status="rolling", time=now() - 600_000)
+    cluster.releases = [back, *cluster.releases]
+    cluster.rollouts = [
+        RolloutView(
+            environment="default",
+            app="shop",
+            service="web",
+            release=4,
+            status="rolling",
+            phase="step 1 of 2",
+            desired=2,
+            updated=1,
+            old=2,
+            step=1,
+        )
+    ]
+    assert (orbctl("undo", "shop", "-d").exit_code, undone(cluster)) == (0, [("shop", None)])
 
 
 def test_an_undo_asks_after_somebody_has_applied_the_old_version_again(
