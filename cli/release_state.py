@@ -143,9 +143,8 @@ def successor(known: ReleaseState) -> int | None:
     if not is_over or not later:
         return None
     mine = awaited_parts(known)
-    own_scaling = _has_only_scaled(known)
     goes_on = all(
-        _changes_others(view, mine) or (is_scaled(view) and not (_goes_back(view) and own_scaling))
+        _changes_others(view, mine) or (is_scaled(view) and not _takes_back(view, known))
         for view in later
     )
     return max(view.number for view in later) if goes_on else None
@@ -157,8 +156,11 @@ def continued_by(first: ReleaseState, ended: ReleaseState, number: int) -> Relea
     return replace(first, number=number, brings=parts, brings_scaling=is_scaling)
 
 
-def _goes_back(release: ReleaseView) -> bool:
-    return release.automatic or bool(release.restores)
+def _takes_back(scaling: ReleaseView, known: ReleaseState) -> bool:
+    """Whether the scaling is a rollback or undo of the awaited numbers. The release may have done
+    more: a job that it has removed does not return."""
+    is_next = not known.brings and scaling.number == known.number + 1
+    return (scaling.automatic or bool(scaling.restores)) and (is_next or _has_only_scaled(known))
 
 
 def is_scaled_again(known: ReleaseState, number: int) -> bool:

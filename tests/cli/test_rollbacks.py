@@ -1,5 +1,6 @@
 """`apply` is no success if a version that its manifest shares with an earlier release fails."""
 
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -116,6 +117,22 @@ def test_wait_names_the_other_service_that_was_rolled_back(
     assert (result.exit_code, result.stderr) == (
         0,
         "warning: release 4 of shop rolls back web: web/1 failed\n",
+    )
+
+
+def test_a_release_fails_if_its_rollback_only_has_numbers_of_replicas_to_take_back(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    """It has also removed a completed job, which does not return."""
+    mine = a_release_view(2, status="failed", current=False, message="web/2 failed")
+    cluster.releases = [
+        a_release_view(3, automatic=True, restores=1, changes=("web: replicas 3 -> 1",)),
+        replace(mine, changes=("seed: removed", "web: replicas 1 -> 3")),
+    ]
+    result = orbctl("wait", "shop", "--release", "2")
+    assert (result.exit_code, errors(result.stderr)) == (
+        1,
+        ["error: release 2 of shop failed: web/2 failed"],
     )
 
 
