@@ -20,6 +20,7 @@ from cli.formatting import plain
 from cli.naming import COUNT_MAX
 from cli.queries import AppliedRelease, StillGoing
 from cli.read_notes import unread
+from cli.release_output import printing_releases
 from cli.release_state import ReleaseState, continued_by, is_scaled_again, successor
 from cli.rollbacks import Declared, warn_of_lost_parts
 from cli.safe_output import outlast_readers
@@ -317,7 +318,7 @@ async def report_and_wait(
     """Print the result of a change and wait for its release; without *seconds*, do not wait. With
     JSON or YAML, stdout only gets the final state of the releases, and the rest goes to stderr."""
     outlast_readers()  # the release goes on, so the exit code must still be its result
-    try:
+    async with printing_releases(client, environment, made, output):
         with messages_to_stderr(output):
             for applied in made:
                 announce(applied, environment)
@@ -326,9 +327,6 @@ async def report_and_wait(
                     await wait_for_release(client, environment, applied, seconds)
                 elif not applied.changed:
                     await _not_broken(client, environment, applied)
-    finally:
-        if output != "table":
-            await _print_releases(client, environment, made, output)
 
 
 async def _not_broken(client: "Client", environment: str, applied: AppliedRelease) -> None:
@@ -337,20 +335,6 @@ async def _not_broken(client: "Client", environment: str, applied: AppliedReleas
 
     with contextlib.suppress(StillGoing):
         await check_current_state(client, await current_state(client, environment, applied))
-
-
-async def _print_releases(
-    client: "Client", environment: str, made: "Sequence[AppliedRelease]", output: str
-) -> None:
-    from cli.output import listing, print_document
-    from cli.queries import Query
-
-    queries = [
-        Query(kind="releases", environment=environment, app=one.app, name=str(one.release), limit=1)
-        for one in made
-    ]
-    views = [view for query in queries for view in await client.get(query)]
-    print_document(listing("releases", views), output)
 
 
 def announce(applied: AppliedRelease, environment: str) -> None:

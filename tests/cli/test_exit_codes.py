@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from orb.cluster import RolloutView
+from orb.errors import Unavailable
 from tests.cli.conftest import PATIENT_ORBCTL, Orbctl
 from tests.cli.fake_control import FakeCluster, a_release_view, a_replica_view, a_service_view
 
@@ -268,6 +269,21 @@ def test_a_scaling_completes_the_release_before_it_and_outlasts_its_rollback(
     ]
     result = orbctl("wait", "--release", str(number))
     assert (result.exit_code, said in result.stdout + result.stderr) == (code, True)
+
+
+@pytest.mark.parametrize(("status", "code"), [("done", 3), ("failed", 1)])
+def test_a_release_has_not_failed_because_it_cannot_be_read_for_the_json(
+    orbctl: Orbctl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, status: str, code: int
+) -> None:
+    async def no_answer(*_: object) -> None:
+        raise Unavailable("the servers have no leader")
+
+    monkeypatch.setattr("cli.release_output._print", no_answer)
+    it_is_done(cluster)
+    cluster.releases = [a_release_view(2, status=status)]
+    result = orbctl("apply", "-o", "json")
+    assert (result.exit_code, result.stdout) == (code, "")
+    assert ("release 2 of shop failed" in result.stderr) == (status == "failed")
 
 
 def test_a_rollback_whose_version_crashes_says_why(orbctl: Orbctl, cluster: FakeCluster) -> None:

@@ -293,6 +293,7 @@ def test_an_accepted_release_is_watched_after_a_restart_of_all_servers(
     ("words", "what"),
     [
         (("apply",), "release 2 of shop"),
+        (("apply", "-o", "json"), "release 2 of shop"),
         (("drain", "n1", "-y"), "the drain of n1"),
     ],
 )
