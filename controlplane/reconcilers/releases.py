@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from controlplane.reconcilers.absent_nodes import awaits_first_node
 from controlplane.reconcilers.deadlines import (
     is_at_work,
     may_end,
@@ -366,11 +367,12 @@ def _is_settled_except_failed(survey: Survey, release: Release, service: Service
 
 
 def _is_being_watched(survey: Survey, release: Release, services: Sequence[Service]) -> bool:
-    """Whether a new task is still in its monitoring period, or is a migration that runs."""
+    """Whether a new task is in its monitoring period or yet to come, or a migration runs."""
     return any(
         survey.now < watched_until(survey.state, service)
         or survey.now < result_awaited_until(survey, service)
         or _leaves_a_doubt(survey, service)
+        or awaits_first_node(survey, service)
         for service in services
         if is_watched(survey.state, release, service)
     )
