@@ -59,8 +59,8 @@ _STREAMS_OPTIONS: Final = (
     ("grpc.keepalive_timeout_ms", STREAMS_ANSWER_MS),
     ("grpc.http2.ping_timeout_ms", STREAMS_ANSWER_MS),
 )
-_REFUSED: Final = re.compile("Connection refused|Network is unreachable")
-"""Part of gRPC's error message for a connection that fails at once."""
+_REFUSED: Final = "Connection refused"
+"""Part of gRPC's error message for a refused connection."""
 _CLOSED_AT_ONCE: Final = re.compile(r"failed to connect to all addresses.*Socket closed")
 """All that gRPC says if the server refuses the certificate of this node."""
 
@@ -90,7 +90,7 @@ class LinkBroken(Exception):
         self.leader = leader
         """The leader, if the server named it."""
         self.refused = refused
-        """The connection was refused, or has no route: an immediate retry is cheap."""
+        """The connection was refused: an immediate retry is cheap."""
 
 
 class LinkDenied(LinkBroken):
@@ -377,9 +377,9 @@ class _Call(Exchange[Sent, Received]):
 
 
 def _broken(error: grpc.aio.AioRpcError) -> LinkBroken:
-    is_refused = bool(_REFUSED.search(reason := in_words(error.details() or error.code().name)))
+    reason = in_words(error.details() or error.code().name)
     kind = LinkDenied if error.code() is grpc.StatusCode.PERMISSION_DENIED else LinkBroken
-    return kind(reason, leader=_leader(error.trailing_metadata()), refused=is_refused)
+    return kind(reason, leader=_leader(error.trailing_metadata()), refused=_REFUSED in reason)
 
 
 def in_words(reason: str) -> str:

@@ -35,8 +35,7 @@ from orb.wire import to_message
 from orb.work import HEARTBEAT_EVERY_MS, Assignment, NodeFacts, Usage
 
 RETRY_FIRST_MS: Final = 200
-"""The longest first wait before the next server is tried; it doubles, and a part of it is
-random."""
+"""The longest first wait before the next server is tried; it doubles, and is partly random."""
 RETRY_MAX_MS: Final = 8_000
 """Thousands of agents that reconnect at once must not overload a server."""
 RETRY_REFUSED_MS: Final = 500
@@ -49,8 +48,7 @@ HINTS_FOLLOWED_MAX: Final = 3
 """Redirects to a leader that are followed at once; then the agent waits as after a failure."""
 FIRST_ANSWER_SECONDS: Final = 5.0
 """A server that has not sent all assignments after this time is replaced by the next one. If no
-server has answered since the last success, all of them may be overloaded: then the limit
-doubles."""
+server has answered since the last success, all may be overloaded: then the limit doubles."""
 PATIENCE_DOUBLINGS_MAX: Final = 3
 RETRY_BUSY_MS: Final = 2_000
 """The longest wait after a first timeout; it doubles with the time limit."""
@@ -199,7 +197,9 @@ class Session:
             if is_hint or (link is not None and link.fall_back()):
                 self._silences = 0
                 return broken.leader if is_hint else address
-            self._refused = broken.refused
+            # Not a configured name: gRPC tells only the last error of all its addresses.
+            is_unrouted = address not in self._addresses and "Network is unreachable" in str(broken)
+            self._refused = broken.refused or is_unrouted
             self._note_failure(address, str(broken))
         except TimeoutError:
             silences = self._silences

@@ -373,9 +373,9 @@ def test_a_missing_certificate_is_named(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("cause", "is_cheap"),
-    [("Connection refused", True), ("Network is unreachable", True), ("Timeout occurred", False)],
+    [("Connection refused", True), ("Network is unreachable", False), ("Timeout occurred", False)],
 )
-def test_a_connection_that_fails_at_once_may_be_tried_again_soon(
+def test_only_a_refused_connection_is_always_tried_again_soon(
     cause: str, *, is_cheap: bool
 ) -> None:
     details, none = f"failed to connect to all addresses; last error: {cause}", grpc.aio.Metadata()

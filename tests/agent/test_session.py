@@ -297,6 +297,9 @@ def test_servers_are_tried_in_turn_with_growing_pauses() -> None:
     with_bench(story, "a:1", "b:1", "c:1")
 
 
+UNROUTED = "failed to connect to all addresses; last error: Network is unreachable"
+
+
 def test_where_nobody_listens_it_is_asked_often() -> None:
     async def story(bench: Bench) -> None:
         refused = LinkBroken("Connection refused", refused=True)
@@ -304,6 +307,34 @@ def test_where_nobody_listens_it_is_asked_often() -> None:
         bench.link.say(refused)
         await asyncio.sleep(20)
         assert 40 < len(bench.servers.links) < 160
+
+    with_bench(story)
+
+
+def test_waits_grow_if_a_configured_server_has_an_address_without_a_route() -> None:
+    """gRPC names only the last error: the name's other address may have failed after TLS."""
+
+    async def story(bench: Bench) -> None:
+        bench.servers.answers = {"a:1": LinkBroken(UNROUTED)}
+        bench.link.say(LinkBroken(UNROUTED))
+        await asyncio.sleep(60)
+        assert 10 < len(bench.servers.links) < 25
+
+    with_bench(story)
+
+
+def test_waits_do_not_grow_if_there_is_no_route_to_the_leader_that_is_named() -> None:
+    async def story(bench: Bench) -> None:
+        bench.servers.answers = {"a:1": LinkBroken("gone"), "x:1": LinkBroken(UNROUTED)}
+        bench.link.say(LinkBroken("gone"))
+        await asyncio.sleep(60)
+        bench.servers.answers["a:1"] = LinkBroken("not me", leader="x:1")
+        for _ in range(1_000):
+            await asyncio.sleep(0.01)
+            if bench.servers.dialled[-1] == "x:1":
+                break
+        await asyncio.sleep(0.5)
+        assert bench.servers.dialled[-2:] == ["x:1", "a:1"]
 
     with_bench(story)
 
