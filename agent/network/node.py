@@ -124,6 +124,7 @@ class NodeNetwork:
         self._waiting = Waiting(parts.wake)
         self._log = TrafficLog(self._revisions.of)
         self._circles = Circles()
+        self._missing_routes = problems.MissingRoutes(parts.has_route)
         self._learned_at = 0.0
         """When the detected HTTP ports were last read."""
         self._counted: Sequence[Traffic] = ()
@@ -273,6 +274,8 @@ class NodeNetwork:
         found, bad = self._circles.found(), dict(self._parts.certificates.bad)
         basis = (table, machine, self._parts.services.trouble, found, bad)
         if self._basis == basis and self._silent == before:
+            if self._missing_routes.has_found_one():
+                self._is_put.set()
             return
         layout = layout_of(table, machine)
         # Save the routes before applying them: an agent that is killed meanwhile then starts with
@@ -383,7 +386,7 @@ class NodeNetwork:
     ) -> Iterator[Trouble]:
         yield from problems.without_address(table, self._parts.services.trouble)
         yield from problems.on_other_machines(table, self._parts.services)
-        yield from problems.without_route(table, machine, self._parts.has_route)
+        yield from self._missing_routes.troubles(table, machine)
         yield from never_woken(table, machine)
         yield from bad_certificates(table, self._parts.certificates.bad)
         yield from problems.troubles(table, self._circles.found())

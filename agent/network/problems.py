@@ -88,6 +88,28 @@ def without_route(
             return
 
 
+class MissingRoutes:
+    """Remembers the addresses that had no route: one may be added while the table is the same."""
+
+    def __init__(self, has_route: Callable[[str], bool]) -> None:
+        self._has_route = has_route
+        self._missing: set[str] = set()
+
+    def troubles(self, table: Table, machine: Machine) -> Iterator[Trouble]:
+        """The problem, if there is one now."""
+        self._missing.clear()
+        return without_route(table, machine, self._is_routed)
+
+    def has_found_one(self) -> bool:
+        """Whether a route has been added since the last check."""
+        return any(map(self._has_route, self._missing))
+
+    def _is_routed(self, address: str) -> bool:
+        if not (is_routed := self._has_route(address)):
+            self._missing.add(address)
+        return is_routed
+
+
 def never_woken(table: Table, machine: Machine) -> Iterator[Trouble]:
     """Services that are started on demand, on nodes whose proxy cannot do that."""
     for service in () if machine.can_hold else sorted(table.routes):

@@ -45,6 +45,7 @@ class Bench:
         self.services = FakeServices()
         self.kernel = SlowKernel()
         self.wakes = 0
+        self.has_routes = True
         self.addresses = (ANYWHERE, "127.0.0.1")
         self.network = self.again()
 
@@ -59,6 +60,7 @@ class Bench:
                 certificates=self.certificates,
                 addresses=lambda: self.addresses,
                 wake=self._wake,
+                has_route=lambda _: self.has_routes,
                 kernel=self.kernel,
                 servers=ServerPorts([Address("192.0.2.77", 7400)], config=__file__),
                 log_socket=self.log_socket,
@@ -404,6 +406,20 @@ def test_that_nobody_can_wake_a_service_here_is_a_trouble_of_it() -> None:
         await asyncio.sleep(0.01)
         trouble = Trouble(service=WEB, message=NO_LUA)
         assert bench.network.news() == Seen(version=1, settled=1, troubles=(trouble,))
+
+    with_bench(story)
+
+
+def test_a_missing_route_is_no_trouble_once_it_is_added() -> None:
+    async def story(bench: Bench) -> None:
+        bench.has_routes = False
+        await bench.take(7, 1)
+        seen = bench.network.news()
+        assert seen is not None
+        assert [one.message[:18] for one in seen.troubles] == ["it has no route to"]
+        bench.has_routes = True
+        await asyncio.sleep(3)
+        assert bench.network.news() == Seen(version=7, settled=7)
 
     with_bench(story)
 
