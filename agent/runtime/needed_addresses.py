@@ -92,16 +92,19 @@ class NeededAddresses:
         The agent does not change `accept_ra` itself: at a boot, the engine starts before it."""
         if not spec.enable_ipv6 or self._setting("all", "forwarding") != "0":
             return ""
-        for route in _ipv6_routes_in(self._tables):
-            is_at_risk = route.is_advertised and not route.network.prefixlen
-            if is_at_risk and self._setting(route.interface, "accept_ra") != "2":
-                setting = f"net.ipv6.conf.{route.interface.replace('.', '/')}.accept_ra=2"
-                return (
-                    "would turn on IPv6 forwarding: the node would lose its IPv6 default route; "
-                    f"remove `enable_ipv6`, or run `sysctl {setting}` on the node and add that "
-                    "setting to /etc/sysctl.d"
-                )
-        return ""
+        defaults = (one for one in _ipv6_routes_in(self._tables) if not one.network.prefixlen)
+        routes = [one for one in defaults if not one.router.is_unspecified]
+        if not routes or any(map(self._outlasts_forwarding, routes)):
+            return ""
+        setting = f"net.ipv6.conf.{routes[0].interface.replace('.', '/')}.accept_ra=2"
+        return (
+            "would turn on IPv6 forwarding: the node would lose its IPv6 default route; remove "
+            f"`enable_ipv6`, or run `sysctl {setting}` on the node and add that setting to "
+            "/etc/sysctl.d"
+        )
+
+    def _outlasts_forwarding(self, route: _Route) -> bool:
+        return not route.is_advertised or self._setting(route.interface, "accept_ra") == "2"
 
     def _setting(self, interface: str, name: str) -> str:
         with contextlib.suppress(OSError):

@@ -236,6 +236,35 @@ def test_ipv6_forwarding_does_not_cost_the_node_its_default_route(
     assert answers == [refusal if is_lost else ASKS_THE_ENGINE, ASKS_THE_ENGINE, ASKS_THE_ENGINE]
 
 
+@pytest.mark.parametrize(
+    ("router", "flags", "interface", "stays"),
+    [
+        ("fe80::2", "00000003", "eth0", True),
+        ("fe80::2", "00450003", "eth1", True),
+        ("fe80::2", "00450003", "eth0", False),
+        ("::", "00200200", "lo", False),
+    ],
+)
+def test_an_advertised_default_route_may_go_if_another_stays(
+    router: str, flags: str, interface: str, tmp_path: Path, *, stays: bool
+) -> None:
+    ways = (("fe80::1", "00450003", "eth0"), (router, flags, interface))
+    files = {
+        "net/ipv6_route": "\n".join(
+            f"{0:032x} 00 {0:032x} 00 {int(IPv6Address(via)):032x} 400 1 0 {kind} {card}"
+            for via, kind, card in ways
+        ),
+        "sys/net/ipv6/conf/all/forwarding": "0",
+        "sys/net/ipv6/conf/eth0/accept_ra": "1",
+        "sys/net/ipv6/conf/eth1/accept_ra": "2",
+    }
+    for name, content in files.items():
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(content)
+    answer = refusal_of(replace(LAN, enable_ipv6=True), NeededAddresses("192.0.2.1", (), tmp_path))
+    assert (answer == ASKS_THE_ENGINE) is stays
+
+
 def test_names_are_looked_up_together_and_one_that_fails_is_skipped(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
