@@ -207,7 +207,8 @@ class Channels:
             if kind is errors.NotLeader and self._leader in patience.answers:
                 raise patience.answers[self._leader] from error  # a follower only sent us back
             if kind is errors.NotLeader and self._leader and self._leader == self._unreached:
-                raise Unavailable(
+                # It may have answered at its address in the context.
+                raise patience.other_answer or Unavailable(
                     f"the leader at {self._leader} does not answer from here", remedy=NAME_ALL
                 ) from error
             if kind is errors.NotLeader:

@@ -23,6 +23,11 @@ class TimeLimit:
         return None if self.has_heard_of_leader else next(found, None)
 
     @property
+    def other_answer(self) -> OrbError | None:
+        """An answer other than that a majority is missing: the leader may have given it."""
+        return next((one for one in self.answers.values() if not isinstance(one, NoQuorum)), None)
+
+    @property
     def left(self) -> float:
         """The remaining time in seconds."""
         return max(0.0, self._end - self._clock.monotonic())

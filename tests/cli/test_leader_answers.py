@@ -96,6 +96,39 @@ def test_a_leader_that_followers_name_by_an_address_which_does_not_lead_there(
     assert said == ("" if is_listed else f"the leader at {gone.address} does not answer from here")
 
 
+def test_a_leader_that_has_answered_at_another_address_is_not_called_silent(
+    cluster: FakeCluster,
+    server: Loopback,
+    certificates: dict[str, Credentials],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("cli.channels.CONNECT_S", 0.0)
+    monkeypatch.setattr("cli.channels.CONNECT_AT_LEAST_S", 0.0)
+    monkeypatch.setattr("cli.channels.PATIENCE_S", 5_000.0)  # three attempts
+    gone = Loopback(FakeCluster(), certificates["server"])
+    gone.stop()
+    cluster.refusals.append(Refusal(error="Unavailable", details="node n2 is down"))
+    away = Refusal(error="NotLeader", leader=gone.address)
+    follower = Loopback(FakeCluster(refusals=deque([away, away])), certificates["server"])
+    servers = (follower.address, server.address)
+    context = Context(name="c", servers=servers, certificates=certificates["user"].ca.parent)
+
+    async def ask() -> None:
+        channels = Channels(context, OverAfterOnePause())
+        try:
+            for address in servers:  # or the faster connection decides who is asked
+                await channels._channel(address).channel_ready()
+            await channels.call("Get", pb.GetRequest(kind="KIND_NODES"), pb.GetReply)
+        finally:
+            await channels.close()
+
+    try:
+        with pytest.raises(Unavailable, match=r"^node n2 is down$"):
+            asyncio.run(ask())
+    finally:
+        follower.stop()
+
+
 @pytest.fixture
 def _late_connection(monkeypatch: pytest.MonkeyPatch) -> None:
     """A connection that is opened when no time is left may take long too."""
