@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from typing import Final
 
 from controlplane.dispatcher.connection_draining import Leaving
 from controlplane.routing.derive import route_of
@@ -19,6 +20,9 @@ from orb.spec import PublishMode
 NO_PROXY = "no proxy: apt-get install haproxy"
 NAMES_MAX = 5
 """Nodes named in one line; the rest are counted."""
+
+SAME_LINES_MAX: Final = 5
+"""A problem of more nodes is one line: the status has room for few."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -106,10 +110,16 @@ def troubles_of_node(proxies: Proxies, node: NodeName) -> tuple[str, ...]:
 
 def problems(proxies: Proxies) -> Iterator[str]:
     """Traffic problems of the whole cluster."""
+    nodes_with: dict[str, list[NodeName]] = {}
     for node, found in sorted(proxies.troubles.items()):
         if found:
             more = f" (and {len(found) - 1} more)" if len(found) > 1 else ""
-            yield f"node {node}: {troubles_of_node(proxies, node)[0]}{more}"
+            nodes_with.setdefault(f"{troubles_of_node(proxies, node)[0]}{more}", []).append(node)
+    for text, nodes in nodes_with.items():
+        if len(nodes) > SAME_LINES_MAX:
+            yield f"node {nodes[0]} and {len(nodes) - 1} other nodes: {text}"
+        else:
+            yield from (f"node {node}: {text}" for node in nodes)
     if proxies.late:
         late = listed(sorted(proxies.late))
         yield f"the proxy of {late} takes no new routes: the log of the agent there says why"

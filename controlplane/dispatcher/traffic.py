@@ -145,9 +145,12 @@ class Traffic:
         if self.handover.leaving:
             self._due.set()
         troubles = seen.troubles + (self._ignored_now() if is_first_release else ())
-        if troubles != self._said.get(node, ()):
+        if troubles != (before := self._said.get(node, ())):
             self._said[node] = troubles
-            self._weigh()
+            if any(one.elsewhere for one in (*before, *troubles)):
+                self._weigh()
+            else:  # thousands of nodes may report the same at once
+                self._show(node, troubles)
 
     def _ignored_now(self) -> tuple[Trouble, ...]:
         if self._ignored[0] != self.routes.version:
@@ -175,11 +178,13 @@ class Traffic:
         count = sum(node.status is NodeStatus.READY and bool(node.facts.proxy) for node in nodes)
         lacking = Counter(one for said in self._said.values() for one in said if one.elsewhere)
         for node, said in self._said.items():
-            before = self.troubles.get(node, ())
             now = tuple(one for one in said if not one.elsewhere or lacking[one] >= count)
-            if now != before:
-                self.troubles[node] = now
-                self._tell_troubles(node, before, now)
+            self._show(node, now)
+
+    def _show(self, node: NodeName, now: tuple[Trouble, ...]) -> None:
+        if now != (before := self.troubles.get(node, ())):
+            self.troubles[node] = now
+            self._tell_troubles(node, before, now)
 
     def _tell_troubles(
         self, node: NodeName, before: Sequence[Trouble], now: Sequence[Trouble]

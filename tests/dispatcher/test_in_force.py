@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from controlplane.dispatcher.messages import Encoder
 from controlplane.dispatcher.sessions import Session, Sessions
 from controlplane.dispatcher.traffic import Traffic
@@ -62,3 +64,16 @@ def test_what_one_node_can_do_is_no_trouble_of_the_others() -> None:
     assert traffic.troubles == dict.fromkeys(names, (lack,))
     traffic.seen(names[2], Seen(version=2))
     assert traffic.troubles == dict.fromkeys(names, ())
+
+
+def test_a_trouble_of_one_node_costs_no_look_at_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
+    """All nodes of a large cluster may report one at the same moment."""
+    scene = a_scene(nodes=3)
+    traffic = Traffic(scene, SystemClock(), Sessions(lambda _: None), lambda _: None)
+    asyncio.run(traffic.begin())
+    monkeypatch.delattr(Traffic, "_weigh")
+    own = Trouble(service=a_service_key("web"), message="no route")
+    for name in (N1, N2):
+        traffic.seen(name, Seen(version=1, troubles=(own,)))
+    traffic.seen(N1, Seen(version=2))
+    assert traffic.troubles == {N1: (), N2: (own,)}
