@@ -74,11 +74,14 @@ class Link:
                 self.drop()
         elif new and not self.connected:
             self._turn = new[0]
+        elif self.connected and self.reached not in addresses:
+            self.drop()
         if moved or new:
             self.reconnect_now()  # the failures were those of other addresses
 
     def drop(self) -> None:
         """Close the connection; it is opened again."""
+        self.reached = ""  # now, or the member might be taken to have moved there
         if self._current is not None and self._current.transport is not None:
             self._current.transport.abort()
 
@@ -140,6 +143,9 @@ class Link:
                 ssl=self._context,
                 ssl_handshake_timeout=HANDSHAKE_WITHIN_S,
             )
+        if address not in self.addresses:  # they have changed meanwhile
+            transport.abort()
+            return
         if protocol.refusal:
             raise ConnectionError(protocol.refusal)
         self._current, self.reached = protocol, address

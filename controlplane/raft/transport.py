@@ -65,8 +65,12 @@ class PeerTransport:
         self._guests: dict[str, str] = {}
         self._callers: set[Inbound] = set()
         """Connections that are closed after their greeting."""
+        self._impostors: dict[Inbound, Hello] = {}
+        """Connections from machines that use the name of another member, with their greetings."""
         self._impostor_links: dict[str, tuple[Link, asyncio.Task[None]]] = {}
-        """Connections to machines that use the name of another member, by identity."""
+        """Connections to such machines, by identity."""
+        self._foreign: dict[str, str] = {}
+        """By a member's name, the last address that was reported with another folder."""
         self._group: asyncio.TaskGroup | None = None
         self._last: tuple[Message, bytes] | None = None
         self.hello = Hello("0" * 16, bind)
@@ -128,11 +132,9 @@ class PeerTransport:
 
         That also ends the separate connection to it, which would compete with that to the member.
         """
-        for connection, name in list(self._inbound.items()):
-            said = connection.hello
-            if said is None or said.identity not in self._impostor_links or name not in self._known:
-                continue
-            if self._members[name].identity in {"", said.identity}:
+        for connection, said in list(self._impostors.items()):
+            name = self._inbound[connection]
+            if name in self._known and self._members[name].identity in {"", said.identity}:
                 connection.close()
 
     def _make_links(self) -> None:
@@ -152,15 +154,19 @@ class PeerTransport:
 
     def _let_go(self, name: str) -> None:
         del self._links[name]
+        self._foreign.pop(name, None)
         keeper = self._keepers.pop(name, None)
         if keeper is not None:
             keeper.cancel()
 
     def _places(self, name: str) -> tuple[str, ...]:
-        """The addresses of a server: as agreed, as it reports, and as configured on this one."""
+        """The addresses of a server: as agreed, as it reports, and as configured on this one,
+        unless that leads to another machine with its name, such as its predecessor."""
         if name not in self._known:
             return (self._guests[name],)
         file = self.configured[name].address if name in self.configured else ""
+        if file == self._foreign.get(name):
+            file = ""
         places = (self._known[name], self.greetings.address(name), file)
         return tuple(dict.fromkeys(place for place in places if place))
 
@@ -247,7 +253,7 @@ class PeerTransport:
             if connection in self._callers:
                 connection.close()
             else:
-                self._greeted(peer, said)
+                self._greeted(connection, peer, said)
 
         def received(peer: str, identity: str, message: Message) -> None:
             if connection not in self._callers:
@@ -284,17 +290,22 @@ class PeerTransport:
         self._inbound[connection] = peer
         return True
 
-    def _greeted(self, peer: str, said: Hello | Known) -> None:
+    def _greeted(self, connection: Inbound, peer: str, said: Hello | Known) -> None:
         """Process a server's greeting, and choose the connection for its answers."""
         if isinstance(said, Known):
             self.greetings.note(peer, said)
             self.changed()
             return
         others = self._hellos_of(peer, said)
+        folder = self._members[peer].identity if peer in self._known else ""
+        if folder not in {"", said.identity}:
+            self._foreign[peer] = said.address
         for older, hello in others.items():
-            if hello.identity == said.identity:
-                older.close()
+            if said.identity in {folder, hello.identity}:
+                older.close()  # a predecessor that still runs greets again, as an impostor
         if peer in self._known and self._is_impostor(peer, said, others.values()):
+            self._impostors[connection] = said
+            self._make_links()
             self._connect_to_impostor(peer, said)
             return
         if peer not in self._known:  # it may become a member while it is connected
@@ -319,9 +330,13 @@ class PeerTransport:
         return said.identity != member and any(other.identity == member for other in others)
 
     def _connect_to_impostor(self, peer: str, said: Hello) -> None:
-        """Open a separate connection to that machine, apart from the member with its name."""
+        """Open a separate connection to that machine, apart from the member with its name.
+
+        Not if both report one address: two connections to the member would close each other.
+        """
         if (
             len(self._impostor_links) < GUESTS_MAX
+            and said.address not in self._places(peer)
             and said.identity not in self._impostor_links
             and self._group
         ):
@@ -334,6 +349,7 @@ class PeerTransport:
 
     def _gone(self, connection: Inbound) -> None:
         self._callers.discard(connection)
+        self._impostors.pop(connection, None)
         peer = self._inbound.pop(connection, None)
         if connection.hello is not None and connection.hello.identity in self._impostor_links:
             self._impostor_links.pop(connection.hello.identity)[1].cancel()

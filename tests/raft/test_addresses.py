@@ -187,6 +187,56 @@ async def test_a_machine_that_greeted_beside_its_predecessor_takes_its_place_onc
             assert links_to_s2 == ["link to s2"]
 
 
+@pytest.mark.parametrize("is_in_file", [False, True])
+async def test_a_member_that_starts_after_its_predecessor_is_reached_in_its_place(
+    contexts: Contexts, *, is_in_file: bool
+) -> None:
+    port1, new, old = free_ports(3)
+    agreed = {
+        "s1": MemberRecord(at(port1), votes=True, identity=S1),
+        "s2": MemberRecord(at(new), votes=True, identity=NEW),
+    }
+    file = {"s2": at(old if is_in_file else new)}
+    leader = Place("s1", S1, at(port1), contexts["s1"], agreed, file)
+    member = Place("s2", NEW, at(new), contexts["s2"], agreed)
+    replaced = Place("s2", OLD, at(old), contexts["s2"], agreed)
+    transport, moves = leader.transport, set[str]()
+    transport.changed = lambda: moves.update(transport.moved)
+
+    def is_heard(message: Message, by: Place) -> bool:
+        transport.send("s2", message)
+        return (S1, message) in by.heard
+
+    async with running(leader, replaced):
+        await until(lambda: transport.connected("s2") and transport.greetings.identity("s2") == OLD)
+        async with running(member):
+            await until(lambda: is_heard(Append(3, 7, 2, 6, 0, []), member))
+            await until(lambda: is_heard(Stranger(3, OLD), replaced))
+    assert moves == set()
+
+
+async def test_a_predecessor_whose_address_leads_to_the_member_gets_no_connection(
+    contexts: Contexts,
+) -> None:
+    """As with a host name. A member of 0.1 would stop at the answers for its predecessor."""
+    port1, new, old = free_ports(3)
+    agreed = {
+        "s1": MemberRecord(at(port1), votes=True, identity=S1),
+        "s2": MemberRecord(at(new), votes=True, identity=NEW),
+    }
+    leader = Place("s1", S1, at(port1), contexts["s1"], agreed)
+    replaced = Place("s2", OLD, at(old), contexts["s2"], agreed)
+    replaced.transport.hello = Greetings().hello(OLD, at(new))
+    async with running(leader, Place("s2", NEW, at(new), contexts["s2"], agreed)):
+        await until(lambda: leader.transport.greetings.identity("s2") == NEW)
+        async with running(replaced):
+            await until(lambda: replaced.transport.connected("s1"))
+            replaced.transport.send("s1", Append(3, 7, 2, 6, 0, []))
+            await until(lambda: bool(leader.heard))
+            links_to_s2 = [one.get_name() for one in asyncio.all_tasks() if "s2" in one.get_name()]
+            assert links_to_s2 == ["link to s2"]
+
+
 @pytest.mark.parametrize(("folder", "moved"), [(NEW, ["s2"]), (OLD, [])], ids=["it", "another"])
 async def test_a_member_moves_only_to_a_machine_with_its_folder(
     contexts: Contexts, folder: str, moved: list[str]
