@@ -79,8 +79,8 @@ def add(scope: Scope, *, new: str, timeout: float) -> None:
     chosen = read_new(new)
 
     async def work(client: "Client") -> None:
-        await _join_in_time(client, chosen, "", timeout)
-        _update_context(client.context, "", str(chosen.place.client))
+        address = await _join_in_time(client, chosen, "", timeout)
+        _update_context(client.context, "", address)
 
     scope.run(work)
 
@@ -122,11 +122,13 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
     chosen = read_new(new)
     view, begun = scope.run(lambda client: _status_and_membership(client, old, chosen))
     gone = _find(view, old)
-    if gone is None and not begun:
+    if gone is None and not begun and old != chosen.name:
         raise NotFound(
             f"there is no server {old!r} to replace",
             remedy=f"`orbctl server list` shows them; `orbctl server add {new}` adds one",
         )
+    if gone is None and not begun:  # an earlier attempt may have removed it
+        confirm(f"{old} is not a server now; it is added at {chosen.place.client}.", yes=yes)
     if gone is not None and not (begun and old == chosen.name):
         state = "answers and will be told to stop" if gone.healthy else "does not answer"
         confirm(
@@ -140,8 +142,8 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
             await client.remove_server(old)
             click.echo(f"server {old} is removed")
         leaves = old if gone is not None and old != chosen.name else ""
-        await _join_in_time(client, chosen, leaves, timeout)
-        _update_context(client.context, gone.address if gone else "", str(chosen.place.client))
+        address = await _join_in_time(client, chosen, leaves, timeout)
+        _update_context(client.context, gone.address if gone else "", address)
 
     scope.run(work)
 
@@ -176,13 +178,13 @@ def read_new(text: str) -> New:
         ) from None
 
 
-async def _join_in_time(client: "Client", new: New, leaves: str, seconds: float) -> None:
+async def _join_in_time(client: "Client", new: New, leaves: str, seconds: float) -> str:
     """Like `_join`. Raises StillGoing after so many *seconds*."""
     from cli.queries import StillGoing
 
     what = f"server {new.name} " + (f"replacing {leaves}" if leaves else "catching up")
     try:
-        await finish(_join(client, new, leaves), seconds, what, accepted=False)
+        return await finish(_join(client, new, leaves), seconds, what, accepted=False)
     except StillGoing as late:
         late.remedy = (
             "run the same command again: the servers do not finish this change by themselves"
@@ -190,18 +192,21 @@ async def _join_in_time(client: "Client", new: New, leaves: str, seconds: float)
         raise
 
 
-async def _join(client: "Client", new: New, leaves: str) -> None:
-    """Add *new*, wait until it has caught up, remove *leaves*, and make *new* a voter."""
+async def _join(client: "Client", new: New, leaves: str) -> str:
+    """Add *new*, wait until it has caught up, remove *leaves*, and make *new* a voter. Returns its
+    address for clients."""
     import asyncio
 
     screen = Screen()
-    told, is_added = "", False
+    told, address, is_added = "", "", False
     while True:
         try:
             if not is_added:
                 await client.add_server(new.name, str(new.place.client), str(new.place.peer))
                 is_added = True
-            line, is_done = await _take_next_step(client, new, leaves)
+            view = await client.status()
+            address = _address_of(view, new)
+            line, is_done = await _take_next_step(client, view, new, leaves)
         except (Unavailable, Unknown) as error:
             if isinstance(error, NoQuorum) and not is_added:
                 raise  # nothing was done, and waiting does not help
@@ -213,13 +218,23 @@ async def _join(client: "Client", new: New, leaves: str) -> None:
         told = line
         if is_done:
             screen.keep()
-            return
+            return address
         await asyncio.sleep(LOOK_AGAIN_S)
 
 
-async def _take_next_step(client: "Client", new: New, leaves: str) -> tuple[str, bool]:
+def _address_of(view: StatusView, new: New) -> str:
+    """The servers correct a mistyped address. Those of 0.1, which show no versions, may know only
+    the one for servers."""
+    found = _find(view, new.name)
+    if found is None or not found.version or found.address == str(new.place.peer):
+        return str(new.place.client)
+    return found.address
+
+
+async def _take_next_step(
+    client: "Client", view: StatusView, new: New, leaves: str
+) -> tuple[str, bool]:
     """Do the next possible step; returns a line for the user, and whether it was the last one."""
-    view = await client.status()
     found = _find(view, new.name)
     if found is None:
         raise NotFound(f"server {new.name} was removed meanwhile", remedy="add it again")
@@ -248,6 +263,8 @@ def _why_silent(found: ServerView, new: New) -> str:
     has already answered with another."""
     if found.has_lost_folder:
         return f"has lost its data: {_how_to_replace(new)}"
+    if found.healthy and found.version:  # every server counts as healthy in its first second
+        return "has not stored the data yet: if that lasts, check its free disk space"
     return f"waiting for it at {new.place.peer}: start it with an empty folder and `join`"
 
 

@@ -1,5 +1,6 @@
 """`orbctl server`: what it shows, asks, and does, in a pipe."""
 
+import os
 from collections import deque
 from dataclasses import replace
 
@@ -7,7 +8,7 @@ import grpc
 import pytest
 from google.protobuf.message import Message
 
-from cli import channels
+from cli import channels, contexts
 from cli.server import New, read_new
 from orb.cluster import ServerView
 from orb.config_kinds import Address, ServerAddress
@@ -91,6 +92,56 @@ def test_a_server_that_is_not_there_is_asked_for(orbctl: Orbctl, cluster: FakeCl
     assert result.stdout == (
         "s4  waiting for it at 10.0.0.4:7401: start it with an empty folder and `join`\n"
     )
+
+
+def test_a_new_server_that_answers_but_stores_nothing_may_have_a_full_disk(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    full = replace(a_server("s4", "learner"), behind=None, version="0.2.0")
+    cluster.status = a_status(servers=(a_server("s1", "leader"), full))
+    assert orbctl("server", "add", S4, "--timeout", "1s").stdout == (
+        "s4  has not stored the data yet: if that lasts, check its free disk space\n"
+    )
+
+
+def test_a_replacement_that_has_only_removed_the_server_of_its_name_adds_it_after_a_question(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.status = a_status(servers=(a_server("s1", "leader"),))
+    result = orbctl("server", "replace", "s4", S4)
+    assert (result.exit_code, changes(cluster)) == (1, [])
+    assert "s4 is not a server now; it is added at 10.0.0.4:7400." in result.stderr
+    orbctl("server", "replace", "s4", S4, "-y")
+    assert changes(cluster) == [
+        pb.AddServerRequest(name="s4", client_address="10.0.0.4:7400", peer_address="10.0.0.4:7401")
+    ]
+
+
+@pytest.mark.parametrize(
+    ("version", "shown", "stored"),
+    [
+        ("0.2.0", "10.0.0.44:7400", "10.0.0.44:7400"),
+        ("0.2.0", "10.0.0.4:7401", "10.0.0.4:7400"),
+        ("", "10.0.0.44:7400", "10.0.0.4:7400"),
+    ],
+)
+def test_the_context_gets_the_address_at_which_the_servers_have_found_the_new_one(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    version: str,
+    shown: str,
+    stored: str,
+) -> None:
+    certs, first = os.environ["ORB_CERTS"], os.environ["ORB_SERVERS"]
+    monkeypatch.delenv("ORB_SERVERS")
+    monkeypatch.delenv("ORB_CERTS")
+    orbctl("context", "add", "prod", "--server", first, "--certs", certs)
+    found = replace(a_server("s4"), address=shown, version=version)
+    cluster.status = a_status(servers=(a_server("s1", "leader"), a_server("s3"), found))
+    orbctl("server", "replace", "s3", S4, "-y")
+    assert [one.servers for one in contexts.all_contexts()] == [(first, stored)]
 
 
 def test_a_new_server_whose_folder_was_emptied_after_its_first_answer_must_be_replaced(
