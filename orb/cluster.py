@@ -288,7 +288,7 @@ class RolloutView:
     """healthy, watched (ready only recently), starting or failing; empty: unknown."""
     failure: str = ""
     watched: bool | None = None
-    """All its replicas are updated and the release monitors them; None: unknown."""
+    """The release monitors its updated replicas, or waits for a node to try it; None: unknown."""
     cause: str | None = None
     """*message* without the replica's name and the times in it; None: unknown."""
 

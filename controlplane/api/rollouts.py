@@ -13,6 +13,7 @@ from controlplane.api.paused_services import why_down_in_pause, why_no_return
 from controlplane.api.replicas import NO_REASON, StateReason, state_reason
 from controlplane.api.services import Count, count_of
 from controlplane.api.shares import remarks, routed_share
+from controlplane.reconcilers.absent_nodes import awaited_nodes, awaited_until
 from controlplane.reconcilers.cluster_members import WAITS_MS_MAX, awaited_members
 from controlplane.reconcilers.deadlines import result_awaited_until, way_out, why_it_stays
 from controlplane.reconcilers.dependencies import awaited, unmet, why_it_cannot_complete
@@ -249,7 +250,8 @@ def _view(
         message="; ".join(filter(None, (why.message, down))),
         cause=why.cause,
         judged=rollout.judged,
-        watched=_watched_ms(look, survey, service, release, count) > 0,
+        watched=_watched_ms(look, survey, service, release, count) > 0
+        or bool(_awaits_node(survey, service, release, count)),
     )
 
 
@@ -299,6 +301,14 @@ def _phase(look: Look, survey: Survey, service: Service, release: Release, count
     if service.opened != service.revision:
         what = awaited(survey, service)
         return f"waits for {what}" if what else "begins"
+    waits = _awaits_node(survey, service, release, count)
+    return waits or _while_updated(look, survey, service, release, count)
+
+
+def _while_updated(
+    look: Look, survey: Survey, service: Service, release: Release, count: Count
+) -> str:
+    """The phase of a service whose newest revision has begun; empty if it is up to date."""
     if service.spec.is_job:
         done = count.completed >= count.desired
         return "" if done else _how_far(look, service, count)
@@ -309,6 +319,17 @@ def _phase(look: Look, survey: Survey, service: Service, release: Release, count
     if not is_watched(look.state, release, service):
         return ""
     return _while_watched(survey, service, _watched_ms(look, survey, service, release, count))
+
+
+def _awaits_node(survey: Survey, service: Service, release: Release, count: Count) -> str:
+    """The phase of a global service whose version no node can try now; else empty."""
+    if count.updated or release.status is not ReleaseStatus.ROLLING or not service.spec.is_global:
+        return ""
+    nodes = awaited_nodes(survey, service) if is_watched(survey.state, release, service) else []
+    if not nodes:
+        return ""
+    left = -(-(awaited_until(service) - survey.now) // 1000)
+    return f"waits up to {left} s for {listed(sorted(nodes, key=natural))} to try this version"
 
 
 def _while_watched(survey: Survey, service: Service, left: int) -> str:

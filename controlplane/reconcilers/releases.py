@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from controlplane.reconcilers.absent_nodes import awaits_first_node
+from controlplane.reconcilers.absent_nodes import awaited_nodes
 from controlplane.reconcilers.deadlines import (
     is_at_work,
     may_end,
@@ -372,7 +372,7 @@ def _is_being_watched(survey: Survey, release: Release, services: Sequence[Servi
         survey.now < watched_until(survey.state, service)
         or survey.now < result_awaited_until(survey, service)
         or _leaves_a_doubt(survey, service)
-        or awaits_first_node(survey, service)
+        or awaited_nodes(survey, service)
         for service in services
         if is_watched(survey.state, release, service)
     )
