@@ -17,6 +17,7 @@ from cli.queries import AppliedRelease, Failed, LogQuery, StillGoing, Unreachabl
 from cli.release_state import ReleaseState, outcome, with_views
 from cli.scope import finish, lost_contact
 from cli.screen import Screen, note
+from cli.untried import warn_of_untried
 from orb.cluster import LogLine, ReplicaView, TaskView
 from orb.errors import Conflict, NotFound, OrbError, Unavailable
 
@@ -147,6 +148,7 @@ async def report_result(
                     screen.say(f"{view.name} keeps data in volumes without a name: {folders}")
             await _tell_finished(client, known, screen)
             _warn_of_traffic(known)
+            warn_of_untried(known)
         case "superseded":
             newest = max(view.number for view in known.releases or ())
             raise Conflict(

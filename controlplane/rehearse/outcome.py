@@ -10,6 +10,7 @@ from controlplane.state.commands import Refused
 from controlplane.state.diffs import same
 from controlplane.state.former_folders import covered, unnamed, volumes_of_plugins
 from controlplane.state.last_tasks import runs_once
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State, Task
 from orb.cluster import Amounts, PlannedReplica, PlanView
 from orb.ids import AppKey, ReplicaKey, ServiceKey
@@ -19,6 +20,7 @@ from orb.resources import Resources
 NAMES_MAX: Final = 5
 """Replicas that one line names; the rest are counted."""
 _ONE: Final = "with a volume there is only one at a time"
+_NOWHERE: Final = "no node meets its `placement`, so all its replicas stop"
 
 
 def plan_of(course: Course) -> PlanView:
@@ -172,9 +174,11 @@ def _by_reason(course: Course, waiting: Mapping[ReplicaKey, Task]) -> Iterator[t
 def _down(course: Course) -> Iterator[str]:
     """Services that would be interrupted, and what would be removed."""
     services: dict[ServiceKey, list[str]] = {}
+    nowhere = list(_left_without_node(course))
     for key in course.unserved:
-        if not _is_displaced(course, key):
+        if not _is_displaced(course, key) and key.owner not in nowhere:
             services.setdefault(key.owner, []).append(key.name)
+    yield from (f"{key.service}: {_NOWHERE}" for key in nowhere)
     yield from _displaced(course)
     for service_key, names in services.items():
         service = course.after.services[service_key]
@@ -189,6 +193,18 @@ def _down(course: Course) -> Iterator[str]:
             elif name not in course.outgoing:
                 then = f"{heirs} replaces it when ready"
                 yield f"{name}: the service is removed first; {then}"
+
+
+def _left_without_node(course: Course) -> Iterator[ServiceKey]:
+    """The global services of the app that run now, and that no node would suit."""
+    before, suitability = course.before, Suitability(course.after.nodes)
+    for name in course.after.services_of_app.get(course.app, ()):
+        key = ServiceKey(*course.app, name)
+        spec = course.after.services[key].spec
+        if spec.is_global and not suitability.count(spec.task.placement, 1):
+            tasks = (task for one in before.replicas_in(key) for task in before.tasks_in(one.key))
+            if any(task.wanted for task in tasks):
+                yield key
 
 
 def _displaced(course: Course) -> Iterator[str]:
