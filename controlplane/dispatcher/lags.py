@@ -190,6 +190,9 @@ def _question(task: Task, lag: Lag) -> pb.StartExec:
 def read(output: bytes) -> tuple[float, int | None]:
     """Parse the amount of waiting work and the limit of useful replicas. Raises Conflict."""
     text = output.decode(errors="replace").strip()
+    if "\n" in text and all(word.isdecimal() for word in text.split()):
+        # One line for each queue: the first may be empty while others are full.
+        raise Conflict(f"{text[:80]!r} has numbers on several lines; print only their sum")
     words = text.partition("\n")[0].split()
     try:
         amount = float(words[0])

@@ -245,3 +245,21 @@ def test_a_second_number_is_the_most_replicas_that_are_of_use() -> None:
 def test_what_is_no_number_is_an_error(output: bytes) -> None:
     with pytest.raises(Conflict):
         read(output)
+
+
+@pytest.mark.parametrize(
+    "output", [b"0\n50\n", b"0\r\n50\r\n", b"     0\n    50\n\n", b"0 1\n50 2"]
+)
+def test_a_list_of_numbers_is_not_taken_for_its_first(output: bytes) -> None:
+    """`rabbitmqctl list_queues -s messages` prints a line for each queue."""
+    with pytest.raises(Conflict, match="has numbers on several lines; print only their sum"):
+        read(output)
+
+
+@pytest.mark.parametrize(
+    ("output", "amount"),
+    [(b"0\n\n\n\n", 0), (b"1\n1798565317399-0\n1798565317399-0\nworker\n1\n", 1)],
+)
+def test_details_may_follow_the_number(output: bytes, amount: int) -> None:
+    """As those of `redis-cli xpending` do."""
+    assert read(output) == (amount, None)
