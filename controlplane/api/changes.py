@@ -21,7 +21,11 @@ from controlplane.api.one_time_work import (
     notes_on_repeated_work,
     warnings_of_stopped_work,
 )
-from controlplane.api.outside_volumes import meets_outside_data, notes_after_release
+from controlplane.api.outside_volumes import (
+    meets_outside_data,
+    notes_on_outside_volumes,
+    rehearsed_in_time,
+)
 from controlplane.api.reading import only_at_the_leader
 from controlplane.api.replaced_data import notes_on_replaced_data
 from controlplane.api.requests import (
@@ -32,6 +36,7 @@ from controlplane.api.requests import (
     reason_of,
     undo_command,
 )
+from controlplane.api.sidecar_folders import may_leave_folders, notes_on_sidecar_folders
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import done
 from controlplane.raft.log import Log
@@ -153,12 +158,15 @@ class Changes:
         notes += notes_on_shared_folders(state, app, command.spec)
         notes += notes_on_repeated_work(state, app, command.spec)
         notes += notes_on_replaced_data(state, app, command.spec)
-        before = fork(state) if meets_outside_data(state, app, command.spec) else None
+        may_warn = meets_outside_data(state, app, command.spec)
+        before = fork(state) if may_warn or may_leave_folders(state, app, command.spec) else None
         if request.origin and state.rules >= ORIGINS_RULES:
             command = replace(command, origin=request.origin)
         reply = await self._released(state, app, command, request, author, trace)
         if before is not None:  # only now: the checks above must not grow old
-            notes += await notes_after_release(before, command, app, look.now)
+            course = await rehearsed_in_time(before, command, app, look.now)
+            notes += notes_on_outside_volumes(course, command.spec)
+            notes += notes_on_sidecar_folders(course)
         reply.changes.extend(notes)
         return reply
 

@@ -30,10 +30,8 @@ def meets_outside_data(state: State, app: AppKey, spec: AppSpec) -> bool:
     return any(_with_data(state, app, spec))
 
 
-async def notes_after_release(
-    before: State, command: ApplyApp, app: AppKey, now: Millis
-) -> tuple[str, ...]:
-    """The warnings for a release that is accepted, so its answer must neither fail nor be late."""
+async def rehearsed_in_time(before: State, command: ApplyApp, app: AppKey, now: Millis) -> Course:
+    """The course of a release that is accepted, so its answer must neither fail nor be late."""
     course = Course(app=app, before=before, after=before, answer=Applied(number=0), is_cut=True)
     late = threading.Event()
     try:
@@ -45,7 +43,7 @@ async def notes_after_release(
         log.failure("the rehearsal of a release failed", error, app=app.app)
     finally:
         late.set()
-    return notes_on_outside_volumes(course, command.spec)
+    return course
 
 
 def notes_on_outside_volumes(course: Course, spec: AppSpec) -> tuple[str, ...]:

@@ -22,6 +22,7 @@ from controlplane.api.one_time_work import notes_on_repeated_work
 from controlplane.api.outside_volumes import notes_on_outside_volumes
 from controlplane.api.replaced_data import notes_on_other_apps, notes_on_replaced_data
 from controlplane.api.requests import app_named, apply_command, undo_command
+from controlplane.api.sidecar_folders import notes_on_sidecar_folders
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import refusal
 from controlplane.rehearse.outcome import plan_of
@@ -94,6 +95,7 @@ def _rehearse(state: State, command: ApplyApp | UndoRelease, app: AppKey, now: M
         raise refusal(course.answer)
     view = plan_of(course)
     warnings = warnings_of(risks_of_change(state, app), course.after)
+    warnings = (*warnings, *notes_on_sidecar_folders(course))
     if view.changed and (made := releases.current(course.after, app)) is not None:
         warnings = (*warnings, *notes_on_replaced_data(state, app, made.spec))
     notes = notes_on_outside_volumes(course, command.spec) if isinstance(command, ApplyApp) else ()
