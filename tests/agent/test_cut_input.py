@@ -12,7 +12,7 @@ from typing import Any, cast
 
 import pytest
 
-from agent.runtime.containers import cut_input, shells, streams
+from agent.runtime.containers import cut_input, engine, shells, streams
 
 RESTORE = "cat | { read -r _; echo begun; cat; echo committed; }; echo next"
 DYING_AGENT = """
@@ -84,6 +84,22 @@ def test_an_interrupted_command_with_input_is_killed_with_its_children(
     with begun(script) as shell:
         asyncio.run(interrupt(shell.pid))
         assert shell.communicate()[0] == rest
+
+
+def test_closing_does_not_wait_for_a_command_to_read_its_input(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def interrupt() -> None:
+        ours, theirs = socket.socketpair()
+        with theirs:
+            reader, writer = await asyncio.open_connection(sock=ours)
+            writer.write(bytes(10_000_000))
+            command = streams.Relayed(cast("Any", Engine(1)), "e", (reader, writer), tty=False)
+            await asyncio.wait_for(command.close(), 10)
+            writer.transport.abort()
+
+    monkeypatch.setattr(engine, "CLOSE_SECONDS_MAX", 0)
+    asyncio.run(interrupt())
 
 
 def test_a_command_that_has_all_its_input_may_run_on(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -27,6 +27,8 @@ ARCHIVE_SECONDS_MAX: Final = 1_800
 one before it answers."""
 CALL_SECONDS_MAX: Final = 60
 """A call that takes longer has failed: the engine hangs."""
+CLOSE_SECONDS_MAX: Final = 1
+"""A socket stays open until all its data is taken, and a command may never read its input."""
 PULL_SECONDS_MAX: Final = 1_800
 """A pull has failed if it reports no progress for this long."""
 CHANGES_AT_ONCE_MAX: Final = 8
@@ -298,13 +300,14 @@ def _is_of_another_version(error: docker.errors.APIError) -> bool:
 
 @contextlib.asynccontextmanager
 async def closing(writer: asyncio.StreamWriter) -> AsyncIterator[None]:
-    """Close the connection at the end, and wait until its socket is closed."""
+    """Close the connection at the end, and wait briefly until its socket is closed."""
     try:
         yield
     finally:
         writer.close()
         with contextlib.suppress(OSError):
-            await writer.wait_closed()
+            async with asyncio.timeout(CLOSE_SECONDS_MAX):
+                await writer.wait_closed()
 
 
 async def frames(
