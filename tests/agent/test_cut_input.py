@@ -102,6 +102,18 @@ def test_closing_does_not_wait_for_a_command_to_read_its_input(
     asyncio.run(interrupt())
 
 
+@pytest.mark.parametrize(
+    ("before", "is_killed"), [("", True), ("(trap '' HUP; sleep 600 &);", False)]
+)
+def test_a_job_whose_parent_has_ended_does_not_die_with_the_agent(
+    monkeypatch: pytest.MonkeyPatch, before: str, *, is_killed: bool
+) -> None:
+    monkeypatch.setattr(shells, "_is_beside_postgres", lambda _: False)
+    with begun(before + RESTORE) as shell:
+        assert cut_input.must_end(shell.pid)
+        assert cut_input.group_to_end(shell.pid) == (shell.pid if is_killed else 0)
+
+
 def test_a_command_that_has_all_its_input_may_run_on(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shells, "_is_beside_postgres", lambda _: False)
     with begun("echo begun; sleep 600") as shell:

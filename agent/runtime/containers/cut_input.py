@@ -19,6 +19,11 @@ def must_end(pid: int) -> bool:
     return _awaits_input(pid) and shells.can_kill_family(pid)
 
 
+def group_to_end(pid: int) -> int:
+    """The process group of a command that must end if the agent dies, or 0."""
+    return pid if must_end(pid) and not shells.has_job_in_group(pid) else 0
+
+
 def _awaits_input(pid: int) -> bool:
     """Whether the engine still writes to its stdin, also long after the agent has sent the end."""
     stdin = shells.PROC / f"{pid}/fd/0"

@@ -69,6 +69,15 @@ def can_kill_family(pid: int) -> bool:
     return True
 
 
+def has_job_in_group(leader: int) -> bool:
+    """Whether a process group has a detached job. It stays there when its parent ends."""
+    for pid in (int(entry.name) for entry in PROC.iterdir() if entry.name.isdigit()):
+        with contextlib.suppress(OSError):
+            if pid != leader and os.getpgid(pid) == leader and int(_stat(pid)[30]) & DETACHED:
+                return True
+    return False
+
+
 def kill_family(pid: int) -> None:
     """Kill a process and its descendants."""
     for member in reversed(_suspend_family(pid)):

@@ -179,7 +179,7 @@ class Relayed(Command):
         with contextlib.suppress(OSError):
             self._switch = cut_input.DeadMansSwitch(self._writer.get_extra_info("socket").fileno())
             while _belongs(pid, str(self._known.get("ContainerID"))):
-                self._switch.aim(pid if cut_input.must_end(pid) else 0)
+                self._switch.aim(cut_input.group_to_end(pid))
                 await asyncio.sleep(END_POLL_SECONDS)
             self._switch.aim(0)
 
