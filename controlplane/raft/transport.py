@@ -128,13 +128,15 @@ class PeerTransport:
         self._meet_successors()
 
     def _meet_successors(self) -> None:
-        """Let a machine greet again if it is no longer an impostor, as after `server replace`.
+        """Let a machine greet again if it is no longer an impostor: after `server replace`, or
+        when the member with its name is gone.
 
         That also ends the separate connection to it, which would compete with that to the member.
         """
         for connection, said in list(self._impostors.items()):
             name = self._inbound[connection]
-            if name in self._known and self._members[name].identity in {"", said.identity}:
+            others = self._hellos_of(name, said).values()
+            if name in self._known and not self._is_impostor(name, said, others):
                 connection.close()
 
     def _make_links(self) -> None:
@@ -305,6 +307,8 @@ class PeerTransport:
                 older.close()  # a predecessor that still runs greets again, as an impostor
         if peer in self._known and self._is_impostor(peer, said, others.values()):
             self._impostors[connection] = said
+            for older in others:
+                older.probe()
             self._make_links()
             self._connect_to_impostor(peer, said)
             return
@@ -353,6 +357,7 @@ class PeerTransport:
         peer = self._inbound.pop(connection, None)
         if connection.hello is not None and connection.hello.identity in self._impostor_links:
             self._impostor_links.pop(connection.hello.identity)[1].cancel()
+        self._meet_successors()
         if peer is None or peer in self._inbound.values():
             return
         self.claims.forget([peer])  # if it still runs, it greets again within a second

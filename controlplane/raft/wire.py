@@ -1,6 +1,8 @@
 """The framing between servers: a greeting, then messages with a length prefix."""
 
 import asyncio
+import contextlib
+import socket
 import struct
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
@@ -25,6 +27,9 @@ HELLO_BYTES_MAX: Final = 512
 
 MESSAGE_WITHIN_S: Final = 10.0
 """The timeout for the rest of a message or greeting, in seconds; then the connection is closed."""
+
+PROBES_MAX: Final = 5
+"""Unanswered probes, one each second, after which a probed connection is closed."""
 
 _LENGTH: Final = struct.Struct("<I")
 
@@ -125,6 +130,17 @@ class Inbound(asyncio.Protocol):
         if self._limit is None:
             loop = asyncio.get_running_loop()
             self._limit = loop.call_later(self._within_s, self.close)
+
+    def probe(self) -> None:
+        """Let the kernel close this connection if its machine is gone. Nothing else is sent on it,
+        so it would outlast a power failure there."""
+        raw = None if self._transport is None else self._transport.get_extra_info("socket")
+        if raw is not None:
+            with contextlib.suppress(OSError):  # it is closed already
+                raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
+                raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
+                raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, PROBES_MAX)
+                raw.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 
     def close(self) -> None:
         """End this connection now."""

@@ -1,23 +1,26 @@
 """Servers find each other where they are now, and tell two machines of one name apart."""
 
+import array
 import asyncio
 import contextlib
 import logging
 import random
+import socket
 import ssl
+import struct
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace
 
 import pytest
 
-from controlplane.raft import links
+from controlplane.raft import links, wire
 from controlplane.raft.greetings import Greetings
-from controlplane.raft.messages import Append, Message, Stranger
+from controlplane.raft.messages import Append, Message, Stranger, encode
 from controlplane.raft.peer_listener import is_loopback
 from controlplane.raft.snapshots import Configuration, MemberRecord
 from controlplane.raft.transport import PeerTransport
 from tests.raft.lone import Lone
-from tests.raft.test_transport import Contexts, until
+from tests.raft.test_transport import Contexts, until, until_open
 from tests.sharing import free_ports
 
 S1, NEW, OLD = "1" * 16, "2" * 16, "3" * 16
@@ -235,6 +238,49 @@ async def test_a_predecessor_whose_address_leads_to_the_member_gets_no_connectio
             await until(lambda: bool(leader.heard))
             links_to_s2 = [one.get_name() for one in asyncio.all_tasks() if "s2" in one.get_name()]
             assert links_to_s2 == ["link to s2"]
+
+
+@pytest.mark.parametrize("loses_power", [False, True])
+async def test_a_machine_that_greeted_beside_a_member_is_answered_once_that_is_gone(
+    contexts: Contexts, monkeypatch: pytest.MonkeyPatch, *, loses_power: bool
+) -> None:
+    """It may be the leader, in the place of a member whose replacement this server has missed."""
+    monkeypatch.setattr(wire, "PROBES_MAX", 1)
+    port1, new, old = free_ports(3)
+    outdated = {
+        "s1": MemberRecord(at(port1), votes=True, identity=S1),
+        "s2": MemberRecord(at(old), votes=True, identity=OLD),
+    }
+    follower = Place("s1", S1, at(port1), contexts["s1"], outdated, {"s2": at(new)})
+    leader = Place("s2", NEW, at(new), contexts["s2"], outdated)
+    entry = Append(3, 7, 2, 6, 0, [])
+
+    def is_heard(by: Place, sender: Place, name: str) -> bool:
+        sender.transport.send(name, entry)
+        return bool(by.heard)
+
+    async with running(follower):
+        await until_open(port1)
+        _, member = await asyncio.open_connection("127.0.0.1", port1, ssl=contexts["s2"][1])
+        with contextlib.ExitStack() as at_end:
+            at_end.callback(member.transport.abort)
+            member.write(wire.GREETING + wire.frame(encode(Greetings().hello(OLD, at(old)))))
+            await until(lambda: follower.transport.greetings.identity("s2") == OLD)
+            async with running(leader):
+                await until(lambda: is_heard(follower, leader, "s1"))
+                if loses_power:
+                    drop_all_packets(member)
+                else:
+                    member.transport.abort()
+                await until(lambda: is_heard(leader, follower, "s2"))
+
+
+def drop_all_packets(connection: asyncio.StreamWriter) -> None:
+    """Attach a filter to the socket whose only instruction is `return 0`."""
+    so_attach_filter = 26
+    program = array.array("B", struct.pack("HBBI", 6, 0, 0, 0))
+    option = struct.pack("HP", 1, program.buffer_info()[0])
+    connection.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, so_attach_filter, option)
 
 
 @pytest.mark.parametrize(("folder", "moved"), [(NEW, ["s2"]), (OLD, [])], ids=["it", "another"])
