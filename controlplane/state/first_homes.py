@@ -10,6 +10,7 @@ from math import inf
 from typing import NamedTuple
 
 from controlplane.state import homes, indexes, last_uses
+from controlplane.state.record_limits import newest_left
 from controlplane.state.records import Use
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, State
 from controlplane.state.used_volumes import volume_of
@@ -61,7 +62,7 @@ def _record_left(state: State, copies: Iterable[_Copy]) -> None:
         left.setdefault(home, []).append(data)
     for home, there in left.items():
         node = state.nodes[home]
-        indexes.put_node(state, replace(node, left=(*node.left, *there)[-homes.LEFT_MAX :]))
+        indexes.put_node(state, replace(node, left=newest_left(state, (*node.left, *there))))
 
 
 def _record_last(state: State, copies: Iterable[_Copy]) -> None:

@@ -14,6 +14,7 @@ from controlplane.state.former_folders import (
 )
 from controlplane.state.former_revisions import own_name
 from controlplane.state.left_data import node_with_unnamed, nodes_with, unnamed_left
+from controlplane.state.record_limits import newest_left
 from controlplane.state.tables import Service, State, Task
 from controlplane.state.used_volumes import volume_of, with_volumes, with_volumes_used
 from orb.colocation import local_volumes
@@ -23,8 +24,6 @@ from orb.spec import TaskSpec
 LOCAL_DATA_RULES: Final = 2
 """Since these rules (controlplane.state.rules), only data on a node ties a replica to it. Before,
 any named volume did, even one that its service no longer has."""
-LEFT_MAX: Final = 1_000
-"""Volumes of deleted replicas that are recorded for a node; the oldest are dropped first."""
 FOUND_MAX: Final = 50
 """New replicas of a service for which data is searched on all nodes."""
 REMEMBERED_MAX: Final = 1_000
@@ -302,7 +301,7 @@ def remember(state: State, service: Service) -> None:
     for name in {**holders, **left}:
         node = state.nodes[name]
         kept = tuple(one for one in node.left if one not in gone)
-        now = (*kept, *left.get(name, ()))[-LEFT_MAX:]
+        now = newest_left(state, (*kept, *left.get(name, ())))
         indexes.put_node(state, replace(node, left=now))
 
 

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from controlplane.state import colocation, indexes
 from controlplane.state.former_folders import covered, unnamed, volumes_of_plugins
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.record_limits import is_of_existing_app, newest
 from controlplane.state.records import Use
 from controlplane.state.tables import Service, State, Task
 from orb.ids import NodeName, ReplicaKey, TaskId
@@ -21,7 +22,8 @@ from orb.spec import Mount, MountKind, TaskSpec
 LAST_USES_RULES: Final = 3
 """Since these rules, nodes record the volumes that replicas have last used there."""
 USES_MAX: Final = 1_000
-"""Uses that are recorded for a node, and as many own copies; the oldest are dropped first."""
+"""Uses that are recorded for a node, as many own copies, and as many of each for deleted apps; the
+oldest are dropped first."""
 OF: Final = " of "
 """Stands before the service in the key of an own copy (controlplane.state.own_copies)."""
 
@@ -112,15 +114,12 @@ def record(state: State, name: NodeName, uses: Iterable[Use]) -> None:
     _drop(state, new)
     if new:
         node = state.nodes[name]
-        indexes.put_node(state, replace(node, used=_newest((*node.used, *new.values()))))
+        indexes.put_node(state, replace(node, used=_newest(state, (*node.used, *new.values()))))
 
 
-def _newest(uses: tuple[Use, ...]) -> tuple[Use, ...]:
+def _newest(state: State, uses: tuple[Use, ...]) -> tuple[Use, ...]:
     """Those within the limit. Own copies count apart: they must not push out the last uses."""
-    if len(uses) <= USES_MAX:
-        return uses
-    last, copies = [u for u in uses if OF not in u.key], [u for u in uses if OF in u.key]
-    return (*last[-USES_MAX:], *copies[-USES_MAX:])
+    return newest(uses, USES_MAX, lambda use: (OF in use.key, is_of_existing_app(state, use.key)))
 
 
 def _drop(state: State, keys: Collection[str]) -> None:

@@ -9,7 +9,6 @@ from collections.abc import Set as AbstractSet
 from dataclasses import replace
 
 from controlplane.state import bound_paths, indexes
-from controlplane.state.homes import LEFT_MAX
 from controlplane.state.left_data import (
     FOLDERS,
     WHOLE_SERVICE,
@@ -17,6 +16,7 @@ from controlplane.state.left_data import (
     folders_left,
     nodes_with,
 )
+from controlplane.state.record_limits import newest_left
 from controlplane.state.tables import Replica, Service, State
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.spec import TaskSpec
@@ -36,7 +36,7 @@ def remember(state: State, app: AppKey, services: Sequence[Service]) -> None:
     _forget(state, {word for word in older if word in present or not word.startswith(valid)})
     for name in sorted(left):
         node = state.nodes[name]
-        indexes.put_node(state, replace(node, left=(*node.left, *left[name])[-LEFT_MAX:]))
+        indexes.put_node(state, replace(node, left=newest_left(state, (*node.left, *left[name]))))
 
 
 def _records(state: State, services: Sequence[Service]) -> Iterator[tuple[NodeName, str]]:
@@ -85,7 +85,7 @@ def remember_removed(state: State, replicas: Sequence[Replica]) -> None:
         left.setdefault(name, []).append(record)
     for name in sorted(left):
         node = state.nodes[name]
-        indexes.put_node(state, replace(node, left=(*left[name], *node.left)[-LEFT_MAX:]))
+        indexes.put_node(state, replace(node, left=newest_left(state, (*left[name], *node.left))))
 
 
 def begin_again(state: State, service: ServiceKey) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Set as AbstractSet
 from dataclasses import replace
 
 from controlplane.state import bound_paths, indexes
-from controlplane.state.homes import LEFT_MAX
+from controlplane.state.record_limits import LEFT_MAX
 from controlplane.state.records import UnusedFolder
 from controlplane.state.tables import Service, State, Task
 from orb.data_folders import database_folders

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state import indexes
-from controlplane.state.homes import LEFT_MAX
+from controlplane.state.record_limits import LEFT_MAX
 from orb.ids import NodeName
 from orb.lifecycle import Availability
 from orb.spec import Placement, ServiceSpec
@@ -74,7 +74,7 @@ def test_it_does_not_join_another_replica_that_has_gone_on_with_its_copy() -> No
 
 def test_its_record_pushes_out_no_other() -> None:
     toy, (_, second) = with_copies(2)
-    name, left = NodeName(second), tuple(f"default.blog.data/{n}" for n in range(LEFT_MAX))
+    name, left = NodeName(second), tuple(f"default.shop.data/{n}" for n in range(LEFT_MAX))
     indexes.put_node(toy.state, replace(toy.state.nodes[name], left=left))
     release(toy, web(1, DATA))
     assert toy.state.nodes[name].left == left

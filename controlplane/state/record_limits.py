@@ -1,0 +1,44 @@
+"""Limits the records of data that a node has.
+
+Those of deleted apps count apart. A pipeline that deletes an app for each branch leaves thousands,
+and they must not push out those of the apps that exist.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Hashable, Sequence
+from typing import Final, TypeVar
+
+from controlplane.state.left_data import FOLDERS
+from controlplane.state.tables import State
+
+T = TypeVar("T")
+
+LEFT_MAX: Final = 1_000
+"""Volumes and folders of removed replicas that are recorded for a node, and as many of deleted
+apps; the oldest are dropped first."""
+DELETED_APART_RULES: Final = 3
+"""Since these rules, the records of deleted apps count apart."""
+
+
+def newest_left(state: State, records: Sequence[str]) -> tuple[str, ...]:
+    """The records for `Node.left` that are within the limit."""
+    return newest(records, LEFT_MAX, lambda record: is_of_existing_app(state, record))
+
+
+def newest(records: Sequence[T], limit: int, kind_of: Callable[[T], Hashable]) -> tuple[T, ...]:
+    """The last *limit* records of each kind, in their order."""
+    if len(records) <= limit:
+        return tuple(records)
+    counts, kept = Counter[Hashable](), list[T]()
+    for record in reversed(records):
+        kind = kind_of(record)
+        counts[kind] += 1
+        if counts[kind] <= limit:
+            kept.append(record)
+    return tuple(reversed(kept))
+
+
+def is_of_existing_app(state: State, key: str) -> bool:
+    """Whether the key of a record begins with an app that exists. `name:pgdata/1` has none."""
+    app = tuple(key.removeprefix(FOLDERS).split(".", 2)[:2])
+    return state.rules >= DELETED_APART_RULES and app in state.apps
