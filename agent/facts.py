@@ -5,7 +5,8 @@ import os
 import re
 import secrets
 import shutil
-from collections.abc import Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import accumulate
@@ -16,7 +17,7 @@ import msgspec
 
 from agent.runtime.base import Runtime
 from agent.runtime.mount_table import MountEntry, mount_entries, mount_table
-from orb.ids import NodeName
+from orb.ids import AppKey, NodeName
 from orb.logs import Logger
 from orb.resources import Resources
 from orb.version import VERSION
@@ -32,6 +33,12 @@ VOLUMES_BYTES_MAX: Final = 48 * 1024
 """The limit for the names of volumes: a server rejects a node whose facts exceed 64 KiB."""
 OUTSIDE_VOLUMES_MAX: Final = 200
 """The limit for the volumes that others have created; they share the bytes with those of Orb."""
+OUTSIDE_BYTES_MIN: Final = 8 * 1024
+"""The bytes that they get however many volumes Orb has."""
+USE_EVERY_READS: Final = 360
+"""How often the apps with tasks here are counted: once an hour."""
+APPS_COUNTED_MAX: Final = 1_000
+"""Apps whose hours are kept; those with the fewest are dropped first, unless they are here."""
 VOLUME_BYTES: Final = 8
 CHARACTER_BYTES: Final = 4
 """The size that a server counts for each volume, and for each character of its name."""
@@ -69,18 +76,29 @@ class _Answer(msgspec.Struct, frozen=True):
     version: str
     volumes: tuple[str, ...]
     outside_volumes: tuple[str, ...] = ()
+    hours: dict[str, int] = {}
+    """How long each `environment.app` with volumes has had tasks here."""
 
 
 class MachineFacts:
-    """Reads the facts of this machine; *data* is a folder on the disk to measure."""
+    """Reads the facts of this machine; *data* is a folder on the disk to measure, and *apps*
+    returns those with tasks here."""
 
-    def __init__(self, offer: Offer, runtime: Runtime, data: Path) -> None:
+    def __init__(
+        self,
+        offer: Offer,
+        runtime: Runtime,
+        data: Path,
+        apps: Callable[[], Iterable[AppKey]] = tuple,
+    ) -> None:
         self._offer = offer
+        self._apps = apps
         self._runtime = runtime
         self._data = data
         self._machine = machine_identity(data)
         self._left_out = 0
-        self._kept: _Answer | None = None
+        self._kept = _saved(data)
+        self._hours = Counter(self._kept.hours if self._kept else {})
         self._folders: tuple[str, ...] = ()
         """Folders on the disks of the containers."""
         self._reads = self._disk_bytes = 0
@@ -88,10 +106,15 @@ class MachineFacts:
     async def read(self) -> NodeFacts:
         """Return the current facts. Raises RuntimeFailure while the runtime does not answer."""
         version_here, volumes = await self._runtime.facts()
-        told = self._told(volumes)
-        outside = _fitting([*told, *self._runtime.outside_volumes[:OUTSIDE_VOLUMES_MAX]])
+        if self._reads % USE_EVERY_READS == 0:
+            here_now = self._present().intersection(map(_app_of, volumes))
+            longest = dict(self._hours.most_common(APPS_COUNTED_MAX))
+            self._hours = Counter(longest | {app: self._hours[app] + 1 for app in here_now})
+        others = self._runtime.outside_volumes[:OUTSIDE_VOLUMES_MAX]
+        told = self._told(volumes, first=_fitting(others, OUTSIDE_BYTES_MIN))
+        outside = _fitting([*told, *others])
         here = (self._machine, self._runtime.name, version_here)
-        answer = _Answer(*here, told, tuple(sorted(outside[len(told) :])))
+        answer = _Answer(*here, told, tuple(sorted(outside[len(told) :])), dict(self._hours))
         self._keep(answer)
         folders = await self._written_folders()
         is_read_only = await asyncio.to_thread(_is_any_read_only, folders)
@@ -109,12 +132,8 @@ class MachineFacts:
     async def last(self) -> NodeFacts | None:
         """The facts with the last answer that this runtime gave an earlier agent; None if there is
         none since the machine has booted: its containers ended with the last boot."""
-        try:
-            answer = msgspec.json.decode((self._data / FILE).read_bytes(), type=_Answer)
-        except (OSError, msgspec.DecodeError):
-            return None
-        here = (self._machine, self._runtime.name)
-        if not self._machine or (answer.machine, answer.runtime) != here:
+        answer, here = _saved(self._data), (self._machine, self._runtime.name)
+        if answer is None or not self._machine or (answer.machine, answer.runtime) != here:
             return None
         return await self._with(answer)
 
@@ -150,11 +169,22 @@ class MachineFacts:
             machine=answer.machine,
         )
 
-    def _told(self, volumes: Iterable[str]) -> tuple[str, ...]:
-        """As many volumes as servers accept, those named by manifests first: they show on which
-        node the data of a returning service is."""
-        ordered = sorted(volumes, key=lambda volume: (is_nameless(volume), volume))
-        count = len(_fitting(ordered))
+    def _present(self) -> set[str]:
+        return {".".join(app) for app in self._apps()}
+
+    def _told(self, volumes: Sequence[str], first: Sequence[str]) -> tuple[str, ...]:
+        """As many volumes as servers accept beside the *first* ones. Those named by manifests go
+        before others: they show on which node the data of a returning service is. So do those of
+        apps that are here, or were for long: deleted previews of branches leave thousands."""
+        is_room = len(_fitting([*first, *volumes])) == len(first) + len(volumes)
+        present = set() if is_room else self._present()
+
+        def rank(volume: str) -> tuple[bool, bool, int, str]:
+            app = _app_of(volume)
+            return is_nameless(volume), app not in present, -self._hours[app], volume
+
+        ordered = sorted(volumes, key=rank)
+        count = len(_fitting([*first, *ordered])) - len(first)
         left = sum(not is_nameless(volume) for volume in ordered[count:])
         if left and left != self._left_out:
             log.warning("this machine has too many volumes to report all of them", left_out=left)
@@ -169,10 +199,21 @@ class MachineFacts:
         return Resources(cpus * 1000, memory, counts)
 
 
-def _fitting(volumes: Sequence[str]) -> Sequence[str]:
+def _saved(data: Path) -> _Answer | None:
+    try:
+        return msgspec.json.decode((data / FILE).read_bytes(), type=_Answer)
+    except (OSError, msgspec.DecodeError):
+        return None
+
+
+def _app_of(volume: str) -> str:
+    return ".".join(volume.split(".", 2)[:2])
+
+
+def _fitting(volumes: Sequence[str], limit: int = VOLUMES_BYTES_MAX) -> Sequence[str]:
     """The first volumes, as many as servers accept."""
     sizes = accumulate(VOLUME_BYTES + CHARACTER_BYTES * len(volume) for volume in volumes)
-    return volumes[: sum(size <= VOLUMES_BYTES_MAX for size in sizes)]
+    return volumes[: sum(size <= limit for size in sizes)]
 
 
 def machine_identity(data: Path, boot: Path = BOOT) -> str:

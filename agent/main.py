@@ -42,7 +42,7 @@ from agent.runtime.mount_table import mount_table
 from agent.runtime.processes.folder import check_not_copied
 from agent.runtime.task_files import memory_folder
 from agent.runtime_choice import chance, choose_runtime, cluster_of, owner_of, places_of
-from agent.store import DiskStore
+from agent.store import DiskStore, apps_in
 from orb import logs, telemetry
 from orb.clock import Clock, SystemClock
 from orb.concurrency import run_until_first_ends
@@ -207,7 +207,8 @@ def _parts(
         memory_bytes=config.memory_mib * MIB,
         devices=config.devices,
     )
-    facts = MachineFacts(offer, runtime, config.data)
+    store = DiskStore(config.data, config.name)
+    facts = MachineFacts(offer, runtime, config.data, partial(apps_in, store))
     memory = memory_folder(config.memory, mount_table())
     return AgentParts(
         addresses=[str(server) for server in config.servers],
@@ -215,7 +216,7 @@ def _parts(
         clock=clock,
         chance=chance(),
         runtime=runtime,
-        store=DiskStore(config.data, config.name),
+        store=store,
         cluster=DiskCluster(config.data),
         former_volumes=FormerVolumes(config.data),
         files=DiskFiles(places_of(config, runtime.name)),

@@ -13,7 +13,7 @@ from typing import Final, Protocol
 import msgspec
 
 from agent.runtime.data_disks import DataDisks
-from orb.ids import TaskId
+from orb.ids import AppKey, TaskId
 from orb.logs import Logger
 from orb.work import Assignment, Report
 
@@ -51,6 +51,11 @@ class Store(Protocol):
     def forget(self, task: TaskId) -> None:
         """Delete the entry of a task."""
         ...
+
+
+def apps_in(store: Store) -> set[AppKey]:
+    """The apps of the saved tasks."""
+    return {kept.assignment.replica.owner.owner for kept in store.load()}
 
 
 class MemoryStore:
