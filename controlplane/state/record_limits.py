@@ -14,15 +14,20 @@ from controlplane.state.tables import State
 T = TypeVar("T")
 
 LEFT_MAX: Final = 1_000
-"""Volumes and folders of removed replicas that are recorded for a node, and as many of deleted
-apps; the oldest are dropped first."""
+"""Volumes and folders of removed replicas that are recorded for a node, as many of deleted apps,
+and as many names that do not depend on an app; the oldest are dropped first."""
 DELETED_APART_RULES: Final = 3
 """Since these rules, the records of deleted apps count apart."""
 
 
 def newest_left(state: State, records: Sequence[str]) -> tuple[str, ...]:
     """The records for `Node.left` that are within the limit."""
-    return newest(records, LEFT_MAX, lambda record: is_of_existing_app(state, record))
+
+    def kind_of(record: str) -> tuple[bool, bool]:
+        is_name = state.rules >= DELETED_APART_RULES and record.startswith("name:")
+        return is_name, is_of_existing_app(state, record)
+
+    return newest(records, LEFT_MAX, kind_of)
 
 
 def newest(records: Sequence[T], limit: int, kind_of: Callable[[T], Hashable]) -> tuple[T, ...]:

@@ -8,6 +8,7 @@ from controlplane.state import last_uses, record_limits
 from controlplane.state.commands import ApplyApp, DeleteApp
 from orb.ids import AppKey, NodeName
 from tests.factories import a_service_spec, a_volume, an_app_spec
+from tests.reconcilers.test_data_of_other_apps import TAKER, apply
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_left_folders import DONE, on
 from tests.reconcilers.test_scaled_folders import nodes_of, with_copies
@@ -79,3 +80,15 @@ def test_their_own_records_are_limited(rules: int, more: int) -> None:
     node = toy.state.nodes[NodeName("n1")]
     uses = LIMIT + more if more else 0
     assert (len(node.left), len(node.used)) == (LIMIT + more, uses)
+
+
+def test_another_app_takes_over_a_volume_with_its_own_name_that_was_left_before_them() -> None:
+    toy = Real(nodes=2)
+    apply(toy, "shop", on("n2", TAKER))
+    toy.run(10)
+    apply(toy, "shop", sized("load", 30, on="n1"))
+    toy.run(60)
+    previews(toy, "n2")
+    apply(toy, "blog", TAKER)
+    toy.run(10)
+    assert toy.living() == ["load/1@n1 r2 RUNNING", "store/1@n2 r1 RUNNING"]
