@@ -42,7 +42,7 @@ from agent.runtime.mount_table import mount_table
 from agent.runtime.processes.folder import check_not_copied
 from agent.runtime.task_files import memory_folder
 from agent.runtime_choice import chance, choose_runtime, cluster_of, owner_of, places_of
-from agent.store import DiskStore, apps_in
+from agent.store import DiskStore
 from orb import logs, telemetry
 from orb.clock import Clock, SystemClock
 from orb.concurrency import run_until_first_ends
@@ -208,7 +208,7 @@ def _parts(
         devices=config.devices,
     )
     store = DiskStore(config.data, config.name)
-    facts = MachineFacts(offer, runtime, config.data, partial(apps_in, store))
+    facts = MachineFacts(offer, runtime, config.data, store.apps)
     memory = memory_folder(config.memory, mount_table())
     return AgentParts(
         addresses=[str(server) for server in config.servers],

@@ -53,11 +53,6 @@ class Store(Protocol):
         ...
 
 
-def apps_in(store: Store) -> set[AppKey]:
-    """The apps of the saved tasks."""
-    return {kept.assignment.replica.owner.owner for kept in store.load()}
-
-
 class MemoryStore:
     """Keeps tasks in memory, for tests and simulated nodes."""
 
@@ -83,6 +78,10 @@ class _File(msgspec.Struct):
     kept: Kept
 
 
+def _app_of(kept: Kept) -> AppKey:
+    return kept.assignment.replica.owner.owner
+
+
 class DiskStore:
     """Saves tasks in *directory*, which it creates."""
 
@@ -93,6 +92,16 @@ class DiskStore:
         self._tasks.mkdir(parents=True, exist_ok=True)
         self._decoder = msgspec.json.Decoder(_File)
         self._failing = False
+        self._apps: dict[TaskId, AppKey] = {}
+        self._has_read_apps = False
+
+    def apps(self) -> set[AppKey]:
+        """The apps of the tasks, also of those that the disk has not taken. Only the first call
+        reads files."""
+        if not self._has_read_apps:
+            self._has_read_apps = True
+            self._apps |= {one.assignment.task: _app_of(one) for one in self.load()}
+        return set(self._apps.values())
 
     def load(self) -> Iterator[Kept]:
         """All readable entries; a damaged file is renamed and logged."""
@@ -108,6 +117,7 @@ class DiskStore:
 
     def keep(self, kept: Kept) -> None:
         """Replace the entry; if the disk fails, log it once and let the task continue."""
+        self._apps[kept.assignment.task] = _app_of(kept)
         path = self._path(kept.assignment.task)
         partial = path.with_suffix(".partial")
         try:
@@ -123,6 +133,7 @@ class DiskStore:
     def forget(self, task: TaskId) -> None:
         """Delete the entry. If the disk has become read-only, the entry stays: after its next start
         the agent learns from the servers that the task is gone."""
+        self._apps.pop(task, None)
         path = self._path(task)
         try:
             path.unlink(missing_ok=True)

@@ -3,7 +3,7 @@ from pathlib import Path
 import pytest
 
 from agent.store import DiskStore, Kept, MemoryStore, Store
-from orb.ids import TaskId
+from orb.ids import AppKey, TaskId
 from orb.spec import Healthcheck, Port
 from tests.agent.builders import an_assignment
 from tests.factories import a_report
@@ -93,3 +93,22 @@ def test_a_damaged_file_that_cannot_be_set_aside_costs_no_other_task(tmp_path: P
     (tmp_path / "damaged").write_text("the disk takes no folder")
 
     assert list(store.load()) == [KEPT]
+
+
+def test_the_apps_are_known_after_a_restart_until_their_tasks_are_forgotten(tmp_path: Path) -> None:
+    DiskStore(tmp_path).keep(KEPT)
+    store = DiskStore(tmp_path)
+    before = store.apps()
+
+    store.forget(TaskId(7))
+
+    assert (before, store.apps()) == ({AppKey("default", "shop")}, set())
+
+
+def test_the_app_of_a_task_is_known_although_the_disk_takes_nothing(tmp_path: Path) -> None:
+    store = DiskStore(tmp_path)
+    (tmp_path / "tasks" / "7.partial").mkdir()
+
+    store.keep(KEPT)
+
+    assert store.apps() == {AppKey("default", "shop")}
