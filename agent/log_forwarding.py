@@ -28,6 +28,9 @@ RETRY_S: Final = 5.0
 """The wait after a failed request."""
 REFUSALS_MAX: Final = 60
 """A message is skipped after this many answers that may be about its content: five minutes."""
+REFUSALS_AFTER_SKIP_MAX: Final = 720
+"""The same directly after a skipped message: an hour. The fault is then probably the collector's,
+and skipping as fast would lose the output of its whole outage."""
 MESSAGE_BYTES: Final = 1024 * 1024
 """A message is sent once it has this much text: collectors accept 4 MB."""
 LINES_MAX: Final = 10_000
@@ -175,8 +178,7 @@ class Forwarding:
         self._is_waiting = False
         """Whether the log last said that the output waits."""
         self._has_skipped = False
-        """Whether the last message was skipped. If the next one fails too, the fault is probably
-        the collector's, and skipping more would lose the output of its whole outage."""
+        """Whether the last message was skipped."""
 
     async def run(self, tasks: Tasks) -> None:
         """Forward until cancelled."""
@@ -275,7 +277,7 @@ class Forwarding:
                 if isinstance(error, Exhausted) and (halves := _halves(lines)):
                     return halves
                 refusals += isinstance(error, Exhausted | Failed)
-                if refusals >= REFUSALS_MAX and not self._has_skipped:
+                if refusals >= (REFUSALS_AFTER_SKIP_MAX if self._has_skipped else REFUSALS_MAX):
                     self._has_skipped = True
                     count = sum(len(written) for _, written in lines)
                     log.warning(SKIPPED, lines=count, why=error)

@@ -374,7 +374,7 @@ async def test_a_backlog_reaches_a_collector_that_is_too_slow_for_all_of_it(
     assert warnings == ["the output of tasks waits for the collector"] * 2
 
 
-def test_a_collector_that_fails_for_hours_costs_one_message(tmp_path: Path) -> None:
+def test_a_collector_that_fails_for_a_while_costs_one_message(tmp_path: Path) -> None:
     (tmp_path / "forwarded.json").write_text("{}")
     path, collector = tmp_path / "1.log", Kept(*[Failed("it has a fault")] * 3 * REFUSALS_MAX)
     path.write_text(stored("a"))
@@ -387,6 +387,30 @@ def test_a_collector_that_fails_for_hours_costs_one_message(tmp_path: Path) -> N
 
     forwarded(tmp_path, collector, story)
     assert collector.lines == {"web": ["b"]}
+
+
+async def test_two_lines_in_a_row_that_always_fail_do_not_hold_back_the_others_for_good(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "forwarded.json").write_text("{}")
+    (tmp_path / "1.log").write_text(stored("long 1", "long 2", "good"))
+    take, arrived = Receiver.take_logs, list[str]()
+
+    async def choosy(receiver: Receiver, request: Any, context: Any) -> Any:
+        text = request.resource_logs[0].scope_logs[0].log_records[0].body.string_value
+        if text.startswith("long"):
+            await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, "too large")
+        arrived.append(text)
+        return await take(receiver, request, context)
+
+    monkeypatch.setattr(Receiver, "take_logs", choosy)
+    monkeypatch.setattr("agent.log_forwarding.REFUSALS_AFTER_SKIP_MAX", REFUSALS_MAX + 1)
+    async with receiving() as receiver:
+        sending = (receiver.address, Files(tmp_path), NodeName("n1"), tmp_path, Quick())
+        await run_until_first_ends(
+            forward_to(*sending, lambda: TASKS), until(lambda: bool(arrived))
+        )
+    assert arrived == ["good"]
 
 
 async def test_a_message_that_always_fails_does_not_hold_back_the_others(
