@@ -170,13 +170,14 @@ class MeshTable:
     def _everywhere(
         self, here: Iterable[Zone], without: Collection[str] = ()
     ) -> Mapping[str, dict[ServiceKey, dict[int, OnZone]]]:
-        """The containers on each network of this node, on all nodes."""
+        """The containers on each network of this node, on all nodes. The last report of a lost
+        node counts only for replicas that no other node runs."""
         everywhere: dict[str, dict[ServiceKey, dict[int, OnZone]]] = {}
         for zone in here:
             on = everywhere.setdefault(zone.name, {})
             for one in zone.containers:
                 on.setdefault(one.replica.owner, {})[one.replica.number] = one
-        for node, network in self.networks():
+        for node, network in sorted(self.networks(), key=lambda each: self.nodes[each[0]].lost):
             if network.name in everywhere and node not in without:
                 on = everywhere[network.name]
                 for each in network.containers:

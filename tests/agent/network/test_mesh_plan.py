@@ -327,3 +327,12 @@ def test_machines_with_one_key_lose_it_and_do_not_hold_up_the_plans_of_others() 
     assert keys() == ["", own, shared]
     nodes[2].lost = True
     assert keys() == ["", own, ""]
+
+
+def test_the_name_of_a_replica_leads_to_a_lost_node_only_until_another_node_runs_it() -> None:
+    lost = a_node("n3", "10.9.2.0/26", "there", "10.9.2.32/27", "10.9.2.34", lost=True)
+    heir = a_node("n4", "10.9.3.0/26", "else", "10.9.3.32/27", "10.9.3.34")
+
+    found = [a_mesh(*nodes).members([HERE], DB, WEB) for nodes in ([lost], [lost, heir])]
+
+    assert found == [{1: "10.9.0.35", 2: "10.9.2.34"}, {1: "10.9.0.35", 2: "10.9.3.34"}]
