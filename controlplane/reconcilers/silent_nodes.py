@@ -28,7 +28,7 @@ from controlplane.state.own_commands import SetBrake
 from controlplane.state.records import Cause
 from controlplane.state.tables import Node, Service, Task
 from orb.ids import Millis, NodeName, TaskId
-from orb.lifecycle import NodeStatus, TaskState
+from orb.lifecycle import Availability, NodeStatus, TaskState
 from orb.work import HEARTBEAT_EVERY_MS
 
 SUSPECT_AFTER_MS: Final = Millis(3 * HEARTBEAT_EVERY_MS)
@@ -70,18 +70,28 @@ def should_brake(survey: Survey) -> bool:
     recovers, the first half that answers must not cause the loss of the other half's tasks.
     """
     nodes, doubtful = survey.state.nodes.values(), _doubtful(survey)
-    asked = len(nodes) - sum(node.status is NodeStatus.DOWN for node in doubtful)
-    silences = [silence_of(survey, node) for node in doubtful if node.status is not NodeStatus.DOWN]
+    gone = {node.name for node in doubtful if _is_not_missed(survey, node)}
+    asked = len(nodes) - len(gone)
+    silences = [silence_of(survey, node) for node in doubtful if node.name not in gone]
     silent = sum(silence > BRAKE_AFTER_MS for silence in silences)
     if survey.state.brake_since is None:
         return max(silences, default=0) > SUSPECT_AFTER_MS and 2 * silent > asked
     answering = sum(
         node.status is NodeStatus.READY
+        and node.name not in gone
         and survey.now - node.status_since >= DOWN_AFTER_MS
         and silence_of(survey, node) <= BRAKE_AFTER_MS
         for node in nodes
     )
     return 2 * answering < asked
+
+
+def _is_not_missed(survey: Survey, node: Node) -> bool:
+    """Whether its silence says nothing about the network: it is down, or has been drained, as
+    machines are before they are switched off."""
+    if node.status is NodeStatus.DOWN:
+        return True
+    return node.availability is Availability.DRAINING and not survey.state.tasks_at(node.name)
 
 
 def _doubtful(survey: Survey) -> list[Node]:
@@ -124,7 +134,7 @@ def _brake_reason(survey: Survey, *, on: bool) -> str:
     if not on:
         return "at least half of the nodes answer again"
     silent = sum(
-        node.status is not NodeStatus.DOWN and silence_of(survey, node) > BRAKE_AFTER_MS
+        not _is_not_missed(survey, node) and silence_of(survey, node) > BRAKE_AFTER_MS
         for node in _doubtful(survey)
     )
     total = len(survey.state.nodes)

@@ -10,8 +10,9 @@ from controlplane.state.own_commands import SetBrake
 from controlplane.state.tables import Node
 from controlplane.state.view import View
 from orb.ids import Millis, NodeName
-from orb.lifecycle import NodeStatus
-from tests.factories import NOW, a_node, a_state_with
+from orb.lifecycle import Availability, NodeStatus
+from tests.factories import NOW, a_node, a_service_spec, a_state_with
+from tests.reconcilers.settling import Toy
 
 S = NodeStatus
 LATER = Millis(NOW + 100_000)
@@ -153,3 +154,46 @@ def test_the_brake_goes_off_when_half_have_answered_for_a_while() -> None:
 
 def test_a_cluster_without_nodes_needs_no_verdict() -> None:
     assert judged() == []
+
+
+def test_drained_nodes_that_are_switched_off_together_do_not_pause_evictions() -> None:
+    toy = Toy(nodes=8)
+    toy.apply_app(a_service_spec(replicas=1))
+    spare = ["n4", "n5", "n6", "n7", "n8"]
+    for name in spare:
+        toy.set_availability(name, Availability.DRAINING)
+    toy.run(10)
+    toy.silent = spare
+    toy.run(10)
+    toy.silent = [*spare, *toy.where("web/1")]
+    toy.run(20)
+
+    assert ("SetBrake" in toy.log, toy.living()) == (False, ["web/1@n2 r1 RUNNING"])
+
+
+@pytest.mark.parametrize(
+    ("silent", "is_braked"),
+    [(["n1", "n2", "n4"], True), (["n1", "n2"], False), (["n1", "n4"], False)],
+)
+def test_a_drained_node_counts_for_the_brake_only_while_it_answers(
+    silent: list[str], *, is_braked: bool
+) -> None:
+    toy = Toy(nodes=4)
+    toy.set_availability("n4", Availability.DRAINING)
+    toy.run(20)
+    toy.silent = silent
+    toy.run(20)
+
+    assert toy.is_braked() is is_braked
+
+
+def test_nodes_whose_drain_has_not_ended_count_for_the_brake() -> None:
+    toy = Toy()
+    toy.apply_app(a_service_spec())
+    toy.run(20)
+    toy.silent = ["n2", "n3"]
+    for name in toy.silent:
+        toy.set_availability(name, Availability.DRAINING)
+    toy.run(30)
+
+    assert toy.is_braked()
