@@ -638,3 +638,22 @@ def test_an_error_about_one_certificate_does_not_end_the_server(
 
     monkeypatch.setattr("controlplane.certificates.keeper.needs", needs_or_fails)
     assert after(Scene(), 40).chain().names == (HOST,)
+
+
+def test_a_renewal_does_not_wait_for_hosts_that_keep_getting_no_certificate() -> None:
+    scene = Scene(directory_is_set=True)
+    previews = [f"pr-{number}.example.com" for number in range(40)]
+
+    async def story() -> None:
+        await scene.declare(HOST)
+        await asyncio.sleep(20)
+        scene.acme.bad.limit_s = 60
+        await scene.declare(HOST, *previews)
+        await asyncio.sleep(1_000)
+        await scene.declare(HOST, "www.example.com", *previews)
+        scene.leads = False
+        await scene.days_later(61)
+        order = kept.due(scene.state, scene.clock.now())
+        assert order == ["www.example.com", HOST, *sorted(previews)]
+
+    play(scene, story)
