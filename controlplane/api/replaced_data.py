@@ -10,8 +10,10 @@ from typing import Final
 from controlplane.api.nodes import listed
 from controlplane.state.former_folders import contents_of, covered, unnamed
 from controlplane.state.tables import Service, State
+from orb.data_folders import written_folders
 from orb.ids import AppKey, ServiceKey
 from orb.spec import AppSpec, Mount, MountKind, TaskSpec
+from orb.volumes import keeps_data
 
 _STAYS: Final = "Orb does not copy it, and it stays where it is"
 _MADE_BY_ORB: Final = re.compile(r"orb-[0-9a-f]{6}-")
@@ -41,16 +43,39 @@ def _replaced(state: State, service: Service, task: TaskSpec) -> Iterator[str]:
     if contents_of(service.spec.task, state.rules) != contents_of(task, state.rules):
         others |= covered(task, state.rules)  # older rules give up unnamed mounts with the image
     former = {folder: "a volume without a name" for folder in unnamed(service) if folder in others}
-    for old in service.spec.task.container.mounts:
-        is_written = old.kind is MountKind.VOLUME and not old.read_only
-        is_mounted = any(_is_same_volume(old, one) for one in mounts.values())
-        if is_written and not is_mounted and old.target in {*mounts, *others}:
-            former[old.target] = f"the volume {old.own_name or old.source}"
+    name = service.key.service
+    for old, what in _written(service.spec.task):
+        paths = [path for path, one in mounts.items() if _is_same_storage(old, one)]
+        is_needed = old.target not in paths and keeps_data(old.target)
+        if paths and is_needed:
+            yield (
+                f"warning: {name} gets {what} at {listed(paths)}, no longer at {old.target}. If it "
+                "still uses that path, it starts without its data, and what it writes can be lost"
+            )
+        elif not paths and (
+            old.target in {*mounts, *others} or (is_needed and not task.container.volumes_from)
+        ):
+            former[old.target] = what
     for folder, what in former.items():
         # The engine's name of a volume that Orb has made leads to the same data.
         if not (folder in mounts and _MADE_BY_ORB.match(mounts[folder].own_name)):
-            name = service.key.service
             yield f"warning: {name} no longer gets its data at {folder} from {what}. {_STAYS}"
+
+
+def _written(task: TaskSpec) -> Iterator[tuple[Mount, str]]:
+    """The named volumes and the bound folders with data that it writes to, each with its name."""
+    folders = written_folders(task)
+    for one in task.container.mounts:
+        if one.kind is MountKind.VOLUME and not one.read_only:
+            yield one, f"the volume {one.own_name or one.source}"
+        elif one.kind is MountKind.BIND and not one.read_only and one.source in folders:
+            yield one, f"the folder {one.source}"
+
+
+def _is_same_storage(old: Mount, new: Mount) -> bool:
+    if old.kind is MountKind.VOLUME:
+        return _is_same_volume(old, new)
+    return old.source == (new.source if new.kind is MountKind.BIND else _device(new).get("device"))
 
 
 def _is_same_volume(old: Mount, new: Mount) -> bool:

@@ -30,6 +30,10 @@ def volume(key: str, name: str = "", target: str = "/data") -> Mount:
     return Mount(kind=MountKind.VOLUME, source=key, target=target, volume=spec)
 
 
+def bind(source: str, target: str = "/data") -> Mount:
+    return Mount(kind=MountKind.BIND, source=source, target=target)
+
+
 def request(service: ServiceSpec, app: str = "shop") -> pb.ApplyRequest:
     volumes = tuple(one.volume for one in service.task.container.mounts if one.volume)
     spec = replace(an_app_spec(service), name=app, volumes=volumes)
@@ -92,13 +96,35 @@ async def test_a_renamed_service_with_an_unnamed_volume() -> None:
     ("old", "new"),
     [
         (volume("data", "pg"), volume("other", "pg")),
-        (volume("data"), volume("data", target="/moved")),
+        (volume("data", target="/var/cache"), volume("data", target="/run")),
+        (bind("/srv/db"), declared("data", type="none", o="bind", device="/srv/db")),
         (declared("data", **NFS), declared("other", **NFS)),
         (UNNAMED, volume("data", "orb-3f9a1c-n1-default-shop-db.1.data-1a2b3c4d")),
     ],
 )
 async def test_not_the_same_data_in_other_words(old: Mount, new: Mount) -> None:
     assert await said(await running(old), db(new)) == []
+
+
+@pytest.mark.parametrize(
+    ("old", "what"), [(volume("data"), "the volume data"), (bind("/srv/db"), "the folder /srv/db")]
+)
+async def test_a_mistyped_target_or_a_missing_mount(old: Mount, what: str) -> None:
+    assert await said(await running(old), db(replace(old, target="/date"))) == [
+        (
+            f"warning: db gets {what} at /date, no longer at /data. If it still uses that path, it "
+            "starts without its data, and what it writes can be lost"
+        )
+    ]
+    assert await said(await running(old), db(Mount(kind=MountKind.TMPFS, target="/run"))) == [
+        f"warning: db no longer gets its data at /data from {what}. {STAYS}"
+    ]
+
+
+async def test_a_mistyped_folder() -> None:
+    assert await said(await running(bind("/srv/db")), db(bind("/srv/bd"))) == [
+        f"warning: db no longer gets its data at /data from the folder /srv/db. {STAYS}"
+    ]
 
 
 async def test_another_folder_of_a_file_server() -> None:
