@@ -5,6 +5,7 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from decimal import Decimal, InvalidOperation
+from difflib import get_close_matches
 from typing import Final, TypeVar
 
 from orb.contents import MODE_MAX
@@ -23,6 +24,7 @@ from orb.manifest.nodes import (
     is_null,
     looks_like_service,
 )
+from orb.manifest.other_keys import X_ORB
 
 _T = TypeVar("_T")
 
@@ -64,6 +66,10 @@ class Values:
             if key is None:
                 if not name.startswith("x-"):
                     self._unknown(name, entry, table, what)
+                elif _is_meant_as_x_orb(name, entry.node):
+                    remedy = "Orb reads these settings from `x-orb` directly below a service."
+                    message = f"{excerpt(name)} of {what} has no effect"
+                    self.problems.warn(entry.key_place, message, remedy)
             elif not is_null(entry.node) and not self._report(name, entry, table, what):
                 kept[name] = entry
         return kept
@@ -320,6 +326,12 @@ _ELSEWHERE: Final = {
     "memory": "It belongs under `deploy.resources.limits`; `mem_limit` is short for it.",
 }
 """The right place of keys that are often misplaced."""
+
+
+def _is_meant_as_x_orb(name: str, node: Node) -> bool:
+    """Whether an ignored `x-` key is probably a mistyped or wrongly indented `x-orb`."""
+    has_settings = isinstance(node, MapNode) and any(key in X_ORB for key in node.entries)
+    return has_settings and bool(get_close_matches(name.lower(), ["x-orb"], cutoff=0.8))
 
 
 def _is_false(node: Node) -> bool:

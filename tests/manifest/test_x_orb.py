@@ -7,7 +7,7 @@ import pytest
 from orb.ids import Millis
 from orb.manifest import load
 from orb.traffic import Gate, Ingress, RolloutSpec
-from tests.manifest.loading import loaded, refusal, service_of
+from tests.manifest.loading import loaded, refusal, service_of, warnings_of
 
 
 def x_orb(folder: Path, body: str) -> tuple[tuple[Ingress, ...], RolloutSpec | None]:
@@ -189,3 +189,19 @@ def test_a_gate_that_sees_no_requests_gets_a_warning(
     side = f"image: i, {keys}, x-orb: {{rollout: {{gate: {{{gate}}}}}}}"
     found = loaded(tmp_path, f"services: {{web: {{image: i}}, side: {{{side}}}}}")
     assert [each.message for each in found.warnings] == ([] if "min" in gate else expected)
+
+
+@pytest.mark.parametrize(
+    ("body", "said"),
+    [
+        ("x-obr: {ingress: []}", "compose.yaml:4:5: warning: 'x-obr' of the service 'web'"),
+        ("x-Orb: {ingress: []}", "compose.yaml:4:5: warning: 'x-Orb' of the service 'web'"),
+        ("deploy: {x-orb: {ingress: []}}", "compose.yaml:4:14: warning: 'x-orb' of `deploy`"),
+        ("x-org: {team: shop}", ""),
+        ("x-orb-defaults: {ingress: []}", ""),
+    ],
+)
+def test_a_mistyped_or_misplaced_key_gets_a_warning(tmp_path: Path, body: str, said: str) -> None:
+    found = warnings_of(tmp_path, f"services:\n  web:\n    image: web:1\n    {body}\n")
+    why = "has no effect\n  Orb reads these settings from `x-orb` directly below a service."
+    assert found == ([f"{said} {why}"] if said else [])
