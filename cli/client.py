@@ -346,12 +346,13 @@ class Client:
 
     async def set_labels(self, node: str, change: LabelChange) -> bool:
         """Add and remove labels; False if nothing changed. Raises NotFound."""
-        request = pb.SetLabelsRequest(
-            node=node,
-            labels=change.labels,
-            remove=change.remove,
-        )
-        return (await self._change("SetLabels", request, pb.SetLabelsReply)).changed
+        return (await self.change_labels(node, change))[0]
+
+    async def change_labels(self, node: str, change: LabelChange) -> tuple[bool, tuple[str, ...]]:
+        """Like `set_labels`; also returns warnings about the services on the node."""
+        request = pb.SetLabelsRequest(node=node, labels=change.labels, remove=change.remove)
+        reply = await self._change("SetLabels", request, pb.SetLabelsReply)
+        return reply.changed, tuple(reply.warnings)
 
     async def add_server(self, name: str, client: str, peer: str) -> bool:
         """Add a server as a learner; False if it was a member. Raises Conflict."""

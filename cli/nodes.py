@@ -134,8 +134,10 @@ def label(scope: Scope, *, node: str, changes: tuple[str, ...]) -> None:
     change = read_labels(changes)
 
     async def work(client: "Client") -> None:
-        changed = await client.set_labels(node, change)
+        changed, warnings = await client.change_labels(node, change)
         click.echo(f"{node}: labels changed" if changed else f"{node}: nothing to change")
+        for line in warnings:
+            note(plain(line))
         removed = [key for key in change.remove if key not in change.labels]
         known = [key for view in await client.nodes(node) for key in view.labels] if removed else []
         if left := [key for key in removed if key in known]:

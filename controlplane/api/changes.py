@@ -16,6 +16,7 @@ from controlplane.api.former_secrets import still_restored
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.look import Look
 from controlplane.api.majorities import risks_of_change, warnings_of
+from controlplane.api.misplaced_replicas import warnings_of_labels
 from controlplane.api.one_time_work import (
     check_no_work_stops,
     notes_on_repeated_work,
@@ -315,7 +316,9 @@ class Changes:
         command = SetLabels(
             node=NodeName(request.node), labels=labels, remove=tuple(request.remove)
         )
-        return pb.SetLabelsReply(changed=(await self._proposed(command, request, author)).changed)
+        warnings = warnings_of_labels((await self._reading.look(stale=False)).state, command)
+        changed = (await self._proposed(command, request, author)).changed
+        return pb.SetLabelsReply(changed=changed, warnings=warnings if changed else ())
 
     async def remove_node(self, request: pb.RemoveNodeRequest, author: str) -> pb.RemoveNodeReply:
         """Remove a node."""

@@ -1,14 +1,17 @@
 """Finds replicas that only run because nothing has ended them: the labels of their node have
-changed, and they cannot move."""
+changed, and they cannot move. Also warns of such a change."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from controlplane.api.look import Look
-from controlplane.api.nodes import listed
+from controlplane.api.nodes import full_name, listed
 from controlplane.reconcilers.drain import is_bound, why_it_is_kept
 from controlplane.reconcilers.survey import NO_NODE_MS, Survey
+from controlplane.state.commands import SetLabels
 from controlplane.state.last_tasks import runs_once
-from controlplane.state.tables import Service, Task
+from controlplane.state.suitability import Suitability
+from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey
 from orb.lifecycle import TaskState
 from orb.spec import Placement
@@ -38,6 +41,33 @@ def why_misplaced(look: Look, key: ServiceKey) -> str:
         f"a crash or restart: {listed(list(broken))}; correct the labels with `orbctl label`, or "
         "the constraint"
     )
+
+
+def warnings_of_labels(state: State, command: SetLabels) -> list[str]:
+    """What the change, which is not made yet, does to the services that run on the node."""
+    node = state.nodes.get(command.node)
+    if node is None:
+        return []
+    kept = {key: text for key, text in node.labels.items() if key not in command.remove}
+    changed = replace(node, labels={**kept, **command.labels})
+    before, after = Suitability({node.name: node}), Suitability({node.name: changed})
+    stopped: list[str] = []
+    others: list[str] = []
+    for key in sorted({task.replica.owner for task in state.tasks_at(node.name) if task.wanted}):
+        if (service := state.services.get(key)) is None or runs_once(service.spec):
+            continue
+        placement = service.spec.task.placement
+        if before.suits(placement, node.name) and not after.suits(placement, node.name):
+            (stopped if service.spec.is_global else others).append(full_name(key))
+    effects = (
+        (stopped, "global services stop there"),
+        (others, "replicas move, or stay down after their next crash or restart if they cannot"),
+    )
+    return [
+        f"warning: {node.name} no longer meets the constraints of {listed(names)}: {effect}"
+        for names, effect in effects
+        if names
+    ]
 
 
 def _finds_no_node(seen: Survey, task: Task) -> bool:

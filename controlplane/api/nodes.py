@@ -167,17 +167,18 @@ def _turned_off_with_image(look: Look, node: Node) -> Iterator[str]:
     They do not start by themselves, so they are no obstacle."""
     for key in with_last_image(look, node) if node.availability is Availability.DRAINING else ():
         if look.state.services[key].spec.autoscale is None:
-            yield _full_name(key)
+            yield full_name(key)
 
 
 def _idle_data(look: Look, node: Node) -> Iterator[str]:
-    yield from map(_full_name, with_idle_data(look, node))
+    yield from map(full_name, with_idle_data(look, node))
     for key in with_former_data(look.state, node):
         where = "" if key.environment == DEFAULT_ENVIRONMENT else f" in {key.environment}"
         yield f"{key.app}{where} ({'earlier releases' if key in look.state.apps else 'deleted'})"
 
 
-def _full_name(key: ServiceKey) -> str:
+def full_name(key: ServiceKey) -> str:
+    """`shop.web`, with its environment unless that is the default."""
     where = "" if key.environment == DEFAULT_ENVIRONMENT else f" in {key.environment}"
     return f"{key.app}.{key.service}{where}"
 
@@ -254,7 +255,7 @@ def _way_out(look: Look, node: Node, bound: Sequence[ReplicaKey]) -> str:
     told = ""
     if spread:
         told += (
-            f". Scaling {listed([_full_name(key) for key in spread])} to 0 would also stop"
+            f". Scaling {listed([full_name(key) for key in spread])} to 0 would also stop"
             " replicas on other nodes. For a repair, do not scale: replicas restart with the"
             f" node. Afterwards run `orbctl uncordon {node.name}`"
         )

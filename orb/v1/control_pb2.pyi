@@ -248,10 +248,12 @@ class SetLabelsRequest(_message.Message):
     def __init__(self, node: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., remove: _Optional[_Iterable[str]] = ..., client: _Optional[str] = ..., sequence: _Optional[int] = ...) -> None: ...
 
 class SetLabelsReply(_message.Message):
-    __slots__ = ("changed",)
+    __slots__ = ("changed", "warnings")
     CHANGED_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     changed: bool
-    def __init__(self, changed: _Optional[bool] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, changed: _Optional[bool] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SetTrustRequest(_message.Message):
     __slots__ = ("environment", "allow", "deny", "client", "sequence")

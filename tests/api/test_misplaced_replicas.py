@@ -4,12 +4,16 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api.changes import Changes
 from controlplane.api.look import Filter
 from controlplane.api.status import status
 from controlplane.state.commands import SetLabels
+from orb.clock import SystemClock
 from orb.ids import NodeName
-from orb.spec import Placement, ServiceSpec, UpdateConfig, UpdateOrder
+from orb.spec import Mode, Placement, ServiceSpec, UpdateConfig, UpdateOrder
+from orb.v1 import control_pb2 as pb
 from tests.api.looks import a_look
+from tests.api.test_majorities import Server
 from tests.factories import a_service_spec, a_volume
 from tests.reconcilers.test_joiners import Real
 
@@ -84,3 +88,35 @@ def test_a_replica_is_named_if_the_node_that_suits_it_cannot_take_it(order: Upda
     label(cluster, "n1", "ssd")
     cluster.run(10, 2_000)
     assert problems(cluster) == ()
+
+
+UNMET = [
+    "warning: n1 no longer meets the constraints of shop.logs: global services stop there",
+    (
+        "warning: n1 no longer meets the constraints of shop.db: replicas move, or stay down after "
+        "their next crash or restart if they cannot"
+    ),
+]
+
+
+@pytest.mark.parametrize(
+    ("change", "warnings"),
+    [
+        (pb.SetLabelsRequest(node="n1", remove=["disk"]), UNMET),
+        (pb.SetLabelsRequest(node="n1", labels={"disk": "sdd"}), UNMET),
+        (pb.SetLabelsRequest(node="n1", labels={"disk": "SSD", "rack": "1"}), []),
+        (pb.SetLabelsRequest(node="n2", labels={"disk": "hdd"}), []),
+    ],
+)
+async def test_a_change_of_labels_names_the_services_that_it_excludes(
+    change: pb.SetLabelsRequest, warnings: list[str]
+) -> None:
+    cluster = Real(nodes=2)
+    label(cluster, "n1", "ssd")
+    cluster.apply_app(WITH_DATA, a_service_spec("logs", mode=Mode.GLOBAL, placement=ON_SSD))
+    cluster.run(10, 2_000)
+    server = Server(cluster)
+
+    reply = await Changes(server, server, SystemClock()).set_labels(change, "ann")
+
+    assert reply == pb.SetLabelsReply(changed=True, warnings=warnings)
