@@ -38,6 +38,7 @@ from controlplane.api.requests import (
     undo_command,
 )
 from controlplane.api.sidecar_folders import may_leave_folders, notes_on_sidecar_folders
+from controlplane.api.unchecked_ports import notes_on_unchecked_ports
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import done
 from controlplane.raft.log import Log
@@ -159,6 +160,7 @@ class Changes:
         notes += notes_on_shared_folders(state, app, command.spec)
         notes += notes_on_repeated_work(state, app, command.spec)
         notes += notes_on_replaced_data(state, app, command.spec)
+        notes += notes_on_unchecked_ports(state, app, command.spec)
         may_warn = meets_outside_data(state, app, command.spec)
         before = fork(state) if may_warn or may_leave_folders(state, app, command.spec) else None
         if request.origin and state.rules >= ORIGINS_RULES:

@@ -23,6 +23,7 @@ from controlplane.api.outside_volumes import notes_on_outside_volumes
 from controlplane.api.replaced_data import notes_on_other_apps, notes_on_replaced_data
 from controlplane.api.requests import app_named, apply_command, undo_command
 from controlplane.api.sidecar_folders import notes_on_sidecar_folders
+from controlplane.api.unchecked_ports import notes_on_unchecked_ports
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import refusal
 from controlplane.rehearse.outcome import plan_of
@@ -98,5 +99,6 @@ def _rehearse(state: State, command: ApplyApp | UndoRelease, app: AppKey, now: M
     warnings = (*warnings, *notes_on_sidecar_folders(course))
     if view.changed and (made := releases.current(course.after, app)) is not None:
         warnings = (*warnings, *notes_on_replaced_data(state, app, made.spec))
+        warnings = (*warnings, *notes_on_unchecked_ports(state, app, made.spec))
     notes = notes_on_outside_volumes(course, command.spec) if isinstance(command, ApplyApp) else ()
     return replace(view, changes=(*view.changes, *warnings), notes=(*view.notes, *notes))
