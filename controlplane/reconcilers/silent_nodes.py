@@ -4,7 +4,7 @@ Stateless replicas on a suspect node get a second task elsewhere at once, and so
 ended with their engine. Tasks are lost if their node is down or gone, or never accepted them.
 """
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Final
 
 from controlplane.reconcilers.dependencies import starts_no_tasks
@@ -64,13 +64,19 @@ def node_health(survey: Survey) -> Iterator[SetBrake | SetNodeStatus]:
 
 
 def should_brake(survey: Survey) -> bool:
-    """Whether more than half of the nodes that were not down fell silent together.
+    """Whether more than half of the nodes that were not down fell silent together. That must also
+    hold without the nodes that a drain has emptied: they may have been switched off."""
+    return _are_most_silent(survey) and _are_most_silent(survey, without=_emptied(survey))
+
+
+def _are_most_silent(survey: Survey, without: Collection[NodeName] = ()) -> bool:
+    """Whether more than half of the other nodes that are not down are silent.
 
     Once the brake is on, nodes that returned less than DOWN_AFTER_MS ago count too: while a network
     recovers, the first half that answers must not cause the loss of the other half's tasks.
     """
     nodes, doubtful = survey.state.nodes.values(), _doubtful(survey)
-    gone = {node.name for node in doubtful if _is_not_missed(survey, node)}
+    gone = {*without, *(node.name for node in doubtful if node.status is NodeStatus.DOWN)}
     asked = len(nodes) - len(gone)
     silences = [silence_of(survey, node) for node in doubtful if node.name not in gone]
     silent = sum(silence > BRAKE_AFTER_MS for silence in silences)
@@ -86,12 +92,11 @@ def should_brake(survey: Survey) -> bool:
     return 2 * answering < asked
 
 
-def _is_not_missed(survey: Survey, node: Node) -> bool:
-    """Whether its silence says nothing about the network: it is down, or has been drained, as
-    machines are before they are switched off."""
-    if node.status is NodeStatus.DOWN:
-        return True
-    return node.availability is Availability.DRAINING and not survey.state.tasks_at(node.name)
+def _emptied(survey: Survey) -> list[NodeName]:
+    """The nodes that are drained and have no tasks left."""
+    state = survey.state
+    drained = (node for node in state.nodes.values() if node.availability is Availability.DRAINING)
+    return [node.name for node in drained if not state.tasks_on_node.get(node.name)]
 
 
 def _doubtful(survey: Survey) -> list[Node]:
@@ -134,7 +139,7 @@ def _brake_reason(survey: Survey, *, on: bool) -> str:
     if not on:
         return "at least half of the nodes answer again"
     silent = sum(
-        not _is_not_missed(survey, node) and silence_of(survey, node) > BRAKE_AFTER_MS
+        node.status is not NodeStatus.DOWN and silence_of(survey, node) > BRAKE_AFTER_MS
         for node in _doubtful(survey)
     )
     total = len(survey.state.nodes)

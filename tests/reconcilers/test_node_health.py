@@ -175,7 +175,7 @@ def test_drained_nodes_that_are_switched_off_together_do_not_pause_evictions() -
     ("silent", "is_braked"),
     [(["n1", "n2", "n4"], True), (["n1", "n2"], False), (["n1", "n4"], False)],
 )
-def test_a_drained_node_counts_for_the_brake_only_while_it_answers(
+def test_the_brake_needs_most_nodes_silent_with_and_without_drained_ones(
     silent: list[str], *, is_braked: bool
 ) -> None:
     toy = Toy(nodes=4)
@@ -197,3 +197,20 @@ def test_nodes_whose_drain_has_not_ended_count_for_the_brake() -> None:
     toy.run(30)
 
     assert toy.is_braked()
+
+
+def test_drained_nodes_on_both_sides_of_a_partition_do_not_outvote_the_others() -> None:
+    toy = Toy(nodes=5)
+    for name in ("n4", "n5"):
+        toy.set_availability(name, Availability.DRAINING)
+    toy.apply_app(a_service_spec())
+    toy.run(20)
+    before = toy.living()
+    for silent in (["n1", "n2", "n4"], ["n1", "n2", "n4", "n5"], ["n1", "n2", "n5"]):
+        toy.silent = silent
+        toy.run(20)
+        assert (toy.is_braked(), toy.living()) == (True, before)
+    toy.silent = ["n2", "n4", "n5"]
+    toy.run(20)
+
+    assert not toy.is_braked()
