@@ -24,7 +24,7 @@ from orb.manifest.nodes import (
     is_null,
     looks_like_service,
 )
-from orb.manifest.other_keys import X_ORB
+from orb.manifest.other_keys import TOP, X_ORB
 
 _T = TypeVar("_T")
 
@@ -66,7 +66,7 @@ class Values:
             if key is None:
                 if not name.startswith("x-"):
                     self._unknown(name, entry, table, what)
-                elif _is_meant_as_x_orb(name, entry.node):
+                elif table is not TOP and _is_meant_as_x_orb(name, entry.node):  # TOP has anchors
                     remedy = "Orb reads these settings from `x-orb` directly below a service."
                     message = f"{excerpt(name)} of {what} has no effect"
                     self.problems.warn(entry.key_place, message, remedy)
@@ -330,7 +330,8 @@ _ELSEWHERE: Final = {
 
 def _is_meant_as_x_orb(name: str, node: Node) -> bool:
     """Whether an ignored `x-` key is probably a mistyped or wrongly indented `x-orb`."""
-    has_settings = isinstance(node, MapNode) and any(key in X_ORB for key in node.entries)
+    keys = node.entries if isinstance(node, MapNode) else ()
+    has_settings = any(key in X_ORB and X_ORB[key].support is not Support.IGNORED for key in keys)
     return has_settings and bool(get_close_matches(name.lower(), ["x-orb"], cutoff=0.8))
 
 

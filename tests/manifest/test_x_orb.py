@@ -198,6 +198,7 @@ def test_a_gate_that_sees_no_requests_gets_a_warning(
         ("x-Orb: {ingress: []}", "compose.yaml:4:5: warning: 'x-Orb' of the service 'web'"),
         ("deploy: {x-orb: {ingress: []}}", "compose.yaml:4:14: warning: 'x-orb' of `deploy`"),
         ("x-org: {team: shop}", ""),
+        ("x-org: {owner: shop}", ""),
         ("x-orb-defaults: {ingress: []}", ""),
     ],
 )
@@ -205,3 +206,9 @@ def test_a_mistyped_or_misplaced_key_gets_a_warning(tmp_path: Path, body: str, s
     found = warnings_of(tmp_path, f"services:\n  web:\n    image: web:1\n    {body}\n")
     why = "has no effect\n  Orb reads these settings from `x-orb` directly below a service."
     assert found == ([f"{said} {why}"] if said else [])
+
+
+@pytest.mark.parametrize("key", ["x-orb2", "x-job"])
+def test_an_anchor_at_the_top_is_no_mistyped_key(tmp_path: Path, key: str) -> None:
+    services = "services: {web: {image: i, x-orb: *low}}"
+    assert warnings_of(tmp_path, f"{key}: &low {{priority: low}}\n{services}") == []
