@@ -73,9 +73,14 @@ def _written(task: TaskSpec) -> Iterator[tuple[Mount, str]]:
 
 
 def _is_same_storage(old: Mount, new: Mount) -> bool:
-    if old.kind is MountKind.VOLUME:
+    if old.kind is new.kind is MountKind.VOLUME:
         return _is_same_volume(old, new)
-    return old.source == (new.source if new.kind is MountKind.BIND else _device(new).get("device"))
+    return bool(_folder(old)) and _folder(old) == _folder(new)
+
+
+def _folder(mount: Mount) -> str:
+    """The folder of the node that it mounts; empty if it names none."""
+    return mount.source if mount.kind is MountKind.BIND else _device(mount).get("device", "")
 
 
 def _is_same_volume(old: Mount, new: Mount) -> bool:

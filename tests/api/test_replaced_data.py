@@ -98,6 +98,7 @@ async def test_a_renamed_service_with_an_unnamed_volume() -> None:
         (volume("data", "pg"), volume("other", "pg")),
         (volume("data", target="/var/cache"), volume("data", target="/run")),
         (bind("/srv/db"), declared("data", type="none", o="bind", device="/srv/db")),
+        (declared("data", type="none", o="bind", device="/srv/db"), bind("/srv/db")),
         (declared("data", **NFS), declared("other", **NFS)),
         (UNNAMED, volume("data", "orb-3f9a1c-n1-default-shop-db.1.data-1a2b3c4d")),
     ],
@@ -118,6 +119,13 @@ async def test_a_mistyped_target_or_a_missing_mount(old: Mount, what: str) -> No
     ]
     assert await said(await running(old), db(Mount(kind=MountKind.TMPFS, target="/run"))) == [
         f"warning: db no longer gets its data at /data from {what}. {STAYS}"
+    ]
+
+
+async def test_the_folder_above_at_the_path_above() -> None:
+    """A `VOLUME` of the image at the former path hides the data, as with PostgreSQL 17."""
+    assert await said(await running(bind("/srv/pg/db", "/data/db")), db(bind("/srv/pg"))) == [
+        f"warning: db no longer gets its data at /data/db from the folder /srv/pg/db. {STAYS}"
     ]
 
 
