@@ -21,7 +21,8 @@ def notes_on_unchecked_ports(state: State, app: AppKey, spec: AppSpec) -> tuple[
 
 
 def _unchecked(old: ServiceSpec, new: ServiceSpec) -> Iterator[str]:
-    known = {0, *(one.port for one in old.ingress), *(one.target for one in new.task.ports)}
+    declared = (one.target for one in (*old.task.ports, *new.task.ports))
+    known = {0, *(one.port for one in old.ingress), *declared}
     served = {one.where for one in old.ingress}
     for rule in new.ingress:
         if rule.where in served and rule.port not in known:

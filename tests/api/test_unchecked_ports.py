@@ -32,3 +32,10 @@ async def test_another_port_of_a_host_name(old: int, new: int, expected: list[st
     await Changes(server, server, SystemClock()).apply(request(web(old)), "ann", "")
     server.toy.run(60, step_ms=2_000)
     assert await said(server, web(new)) == expected
+
+
+async def test_the_same_port_moves_from_expose_to_the_rule() -> None:
+    server, new = Server(Real(nodes=1)), web(8000)
+    await Changes(server, server, SystemClock()).apply(request(web(0)), "ann", "")
+    server.toy.run(60, step_ms=2_000)
+    assert await said(server, replace(new, task=replace(new.task, ports=()))) == []
