@@ -90,7 +90,8 @@ def test_whoever_of_it_is_killed_it_is_back(tmp_path: Path, whom: str) -> None:
         master = bench.process.running()
         workers = (await bench.process.socket.processes()).workers
         for pid in {"master": (master,), "worker": workers, "all": (master, *workers)}[whom]:
-            os.kill(pid, signal.SIGKILL)
+            with contextlib.suppress(ProcessLookupError):  # workers end with their master
+                os.kill(pid, signal.SIGKILL)
 
         async def is_another() -> bool:
             return bench.process.running() not in {0, master}
