@@ -66,7 +66,7 @@ def _written(task: TaskSpec) -> Iterator[tuple[Mount, str]]:
     """The named volumes and the bound folders with data that it writes to, each with its name."""
     folders = written_folders(task)
     for one in task.container.mounts:
-        if one.kind is MountKind.VOLUME and not one.read_only:
+        if one.kind is MountKind.VOLUME and not (one.read_only or _is_in_memory(one)):
             yield one, f"the volume {one.own_name or one.source}"
         elif one.kind is MountKind.BIND and not one.read_only and one.source in folders:
             yield one, f"the folder {one.source}"
@@ -93,7 +93,11 @@ def _is_same_volume(old: Mount, new: Mount) -> bool:
 def _device(mount: Mount) -> Mapping[str, str]:
     """The options of a volume whose data is on a file server, on a disk or in a given folder."""
     options = mount.volume.driver_opts if mount.volume else {}
-    return options if "device" in options and options.get("type") != "tmpfs" else {}
+    return options if "device" in options and not _is_in_memory(mount) else {}
+
+
+def _is_in_memory(mount: Mount) -> bool:
+    return mount.volume is not None and mount.volume.driver_opts.get("type") == "tmpfs"
 
 
 def notes_on_other_apps(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:

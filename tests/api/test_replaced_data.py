@@ -129,6 +129,11 @@ async def test_the_folder_above_at_the_path_above() -> None:
     ]
 
 
+async def test_a_volume_in_memory_leaves_no_data() -> None:
+    server = await running(declared("data", type="tmpfs", device="tmpfs"))
+    assert await said(server, db(Mount(kind=MountKind.TMPFS, target="/data"))) == []
+
+
 async def test_a_mistyped_folder() -> None:
     assert await said(await running(bind("/srv/db")), db(bind("/srv/bd"))) == [
         f"warning: db no longer gets its data at /data from the folder /srv/db. {STAYS}"
