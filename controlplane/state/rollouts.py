@@ -157,9 +157,8 @@ def _why_no_target(state: State, now: Release, command: UndoRelease) -> str:
         return f"release {to} of {now.app.app} does not have all of {names}"
     if to is None and now.automatic:
         why = f"release {now.number - 1} was rolled back already"
-        return (
-            f"{why}, {now.app.app} is as release {now.restores} said; say which one to go back to"
-        )
+        where = f"{now.app.app} is back at release {now.restores}"
+        return f"{why}, and {where}; name a release to return to"
     if to is None and is_unchanged(state, command, now):
         why = f"{now.app.app} has nothing to undo: its earlier releases have the same manifest"
         return f"{why}{_other_secrets(state, now)}"

@@ -352,7 +352,8 @@ def test_a_rollback_that_fails_is_paused_and_a_person_resumes_it() -> None:
     assert (current(state).number, current(state).status) == (3, S.PAUSED)
     assert current(state).message == "going back has failed too: no room"
     assert do(state, UndoRelease(app=SHOP)) == Refused(
-        "release 2 was rolled back already, shop is as release 1 said; say which one to go back to"
+        "release 2 was rolled back already, and shop is back at release 1; "
+        "name a release to return to"
     )
     do(state, SteerRollout(app=SHOP, wish=Steering.RESUME))
     assert current(state).status is S.ROLLING
