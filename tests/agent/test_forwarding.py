@@ -456,6 +456,38 @@ def test_files_that_were_deleted_before_they_were_read_are_noticed(
     assert [tail.has_gap, restarted.has_gap] == [has_gap, has_gap]
 
 
+def test_a_file_that_was_compressed_while_it_was_open_is_no_gap(
+    tmp_path: Path, a_tail: Make
+) -> None:
+    path = tmp_path / "output.log"
+    path.write_text(stored("a"))
+    tail = a_tail(path)
+    tail.read()
+    os.utime(path, ns=(0, 0))
+    path.unlink()
+    path.write_text(stored("b"))
+
+    assert (texts(tail.read()), tail.has_gap) == (["b"], False)
+
+
+def test_the_long_wait_after_a_skipped_message_ends_when_one_is_accepted(tmp_path: Path) -> None:
+    (tmp_path / "forwarded.json").write_text("{}")
+    path, collector = tmp_path / "1.log", Kept()
+
+    async def story(_: object) -> None:
+        for good in ("a", "b"):
+            collector.errors = [Failed("it has a fault")] * REFUSALS_MAX
+            with path.open("a") as file:
+                file.write(stored("bad"))
+            await until(lambda: not collector.errors)
+            with path.open("a") as file:
+                file.write(stored(good))
+            await until(lambda good=good: good in collector.lines.get("web", ()))
+
+    forwarded(tmp_path, collector, story)
+    assert collector.lines == {"web": ["a", "b"]}
+
+
 def test_lost_output_is_said_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     (tmp_path / "forwarded.json").write_text(json.dumps({"1": [1, 5]}))
     path, collector = tmp_path / "1.log", Kept()

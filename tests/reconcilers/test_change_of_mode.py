@@ -95,6 +95,16 @@ def test_a_replica_that_is_no_longer_global_does_not_wait_for_a_node_without_its
     assert replicated_while_n1_is_silent("y") == ["web/1@n2 r2 RUNNING"]
 
 
+def test_it_keeps_its_node_under_older_rules_which_record_no_uses():
+    disks = Disks()
+    disks.cluster.state.rules = 2
+    disks.release(40, web=Version("y", mode=Mode.GLOBAL))
+    disks.cluster.silent.append("n1")
+    disks.cluster.run(30, step_ms=2_000)
+    disks.release(40, web=Version("x"))
+    assert disks.cluster.where("web/1") == ["-"]
+
+
 @pytest.mark.parametrize("unnamed", ["@", "#"])
 def test_it_waits_for_the_node_of_its_unnamed_volumes(unnamed):
     disks = Disks()

@@ -82,6 +82,13 @@ def test_their_own_records_are_limited(rules: int, more: int) -> None:
     assert (len(node.left), len(node.used)) == (LIMIT + more, uses)
 
 
+def test_names_count_with_all_other_records_under_older_rules() -> None:
+    toy = Real(nodes=1)
+    toy.state.rules = 2
+    records = ("name:pgdata/1", *(f"pr-{number}.shop.v/1" for number in range(LIMIT)))
+    assert record_limits.newest_left(toy.state, records) == records[1:]
+
+
 def test_another_app_takes_over_a_volume_with_its_own_name_that_was_left_before_them() -> None:
     toy = Real(nodes=2)
     apply(toy, "shop", on("n2", TAKER))
