@@ -1,7 +1,6 @@
 """Agents talk to a real server over mutual TLS on loopback."""
 
 import asyncio
-import contextlib
 from pathlib import Path
 from typing import Any
 
@@ -254,7 +253,7 @@ def test_the_newest_session_of_a_node_wins(tmp_path: Path) -> None:
         ),
         (
             "user:admin",
-            agent_pb2.AgentMessage(hello=agent_pb2.Hello()),
+            None,  # refused at once: gRPC replaces the status if a write meets the refusal
             grpc.StatusCode.PERMISSION_DENIED,
             "user:admin is not a node",
         ),
@@ -263,13 +262,13 @@ def test_the_newest_session_of_a_node_wins(tmp_path: Path) -> None:
 def test_a_session_that_begins_badly_is_refused(
     tmp_path: Path,
     identity: str,
-    message: agent_pb2.AgentMessage,
+    message: agent_pb2.AgentMessage | None,
     code: grpc.StatusCode,
     words: str,
 ) -> None:
     async def story(served: Serving) -> tuple[grpc.StatusCode, str]:
         call = served.agents(identity).Session()
-        with contextlib.suppress(grpc.aio.AioRpcError):  # it may be refused before it has spoken
+        if message is not None:
             await call.write(message)
         return await status_of(call)
 
