@@ -254,8 +254,8 @@ class Session:
         await call.send(pb.AgentMessage(hello=hello))
 
     def _check_cluster(self, welcome: pb.Welcome) -> None:
-        """Remember the cluster of the first server. Raises Conflict if this server belongs to
-        another one or is left over: it must not change the tasks of this machine."""
+        """Remember the first cluster. Raises Conflict for a foreign or left-over server."""
+        is_new = not self._parts.cluster.known()
         try:
             accept(self._parts.cluster, welcome.cluster, welcome.recoveries)
         except Conflict as refusal:
@@ -267,7 +267,7 @@ class Session:
             raise
         self._wait_max_ms = RETRY_MAX_MS
         self._told = tuple(welcome.servers) or self._told
-        self._parts.former_volumes.add(welcome.lost_volumes)
+        self._parts.former_volumes.add(welcome.lost_volumes, is_reinstalled=is_new)
 
     async def _send_changes(
         self, link: Link, call: SessionCall, facts: NodeFacts, intake: Intake

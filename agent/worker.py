@@ -147,9 +147,7 @@ class Worker:
         for assignment in assignments:
             runner = self._runners.get(assignment.task)
             if runner is None:
-                seen = self._unassigned.pop(assignment.task, None)
-                runner = Runner(self._tools, assignment, recalled(assignment, seen))
-                self._start_runner(runner, seen)
+                self._add(assignment)
             else:
                 runner.set_desired(assignment)
         for task in removed:
@@ -157,6 +155,13 @@ class Worker:
                 if runner.is_up and written_paths(runner.spec):
                     self._shared.setdefault(task, self._written_beside(runner))
                 runner.set_desired(None)
+
+    def _add(self, assignment: Assignment) -> None:
+        """Start a runner. Its container may exist already, if the agent has lost its folder."""
+        seen = self._unassigned.pop(assignment.task, None)
+        if seen is not None and seen.running:
+            self._store.disks.accept(assignment)
+        self._start_runner(Runner(self._tools, assignment, recalled(assignment, seen)), seen)
 
     def _written_beside(self, runner: Runner) -> Mapping[ServiceKey, Sequence[str]]:
         """The bound paths to which the running tasks of other replicas write, by service."""

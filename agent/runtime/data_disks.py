@@ -9,11 +9,13 @@ import os
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
+from shlex import join
 from shlex import quote as for_shell
 from typing import Final
 from urllib.parse import quote, unquote
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.former_volumes import FormerVolumes
 from agent.runtime.lookups import Lookups
 from agent.runtime.mount_table import mount_entries, mount_table
 from agent.runtime.placeholders import with_placeholders
@@ -37,6 +39,7 @@ class DataDisks:
         self, folder: Path | None = None, table: Callable[[], str] = mount_table, node: str = ""
     ) -> None:
         self._folder, self._table, self._node = folder, table, node
+        self._former = FormerVolumes(folder and folder.parent)
         self._lookups: Lookups[str] = Lookups()
 
     async def check(self, assignment: Assignment, tries: int) -> bool:
@@ -49,6 +52,7 @@ class DataDisks:
         made = with_placeholders(assignment, self._node)
         if made.database_on:
             await self._check_not_empty(made)
+        await self._check_not_lost(assignment, made)
         folders = tuple(sorted(written_folders(made.spec))) if self._folder else ()
         try:
             look = partial(_if_all_empty, folders)
@@ -58,17 +62,37 @@ class DataDisks:
 
     async def _check_not_empty(self, assignment: Assignment) -> None:
         """An empty folder counts as missing for a database that has its files on another node."""
-        own, folders = assignment.database_on, sorted(main_folders(assignment.spec))
-        try:
-            why = await self._lookups.result(tuple(folders), partial(_if_all_empty, folders))
-        except TimeoutError:
-            raise RuntimeFailure(f"{folders[0]} does not answer", temporary=True) from None
-        if why:
+        own = assignment.database_on
+        if why := await self._if_database_is_empty(assignment):
             raise RuntimeFailure(
                 f"{why}, and the database has its files on {own}: start that node, or copy them "
                 f"here while it is scaled to 0. To start empty, exclude {own} with `constraints`",
                 path_missing=True,
             )
+
+    async def _check_not_lost(self, assignment: Assignment, made: Assignment) -> None:
+        """A database waits on a reinstalled node while its folder is empty. *made* is the task with
+        the values of its placeholders."""
+        notes = self._former.notes_of(main_folders(assignment.spec))
+        if notes and (why := await self._if_database_is_empty(made)):
+            raise RuntimeFailure(
+                f"{why}, which was reinstalled or replaced: mount its disk, or copy the files here "
+                f"while the database is scaled to 0. `rm {join(map(str, notes))}` on this node "
+                "lets it start empty",
+                temporary=True,
+            )
+        self.accept(assignment)
+
+    def accept(self, assignment: Assignment) -> None:
+        """Take the folder of the task's database as it is from now on, also if it is empty."""
+        self._former.expect_nothing(main_folders(assignment.spec))
+
+    async def _if_database_is_empty(self, assignment: Assignment) -> str:
+        folders = sorted(main_folders(assignment.spec))
+        try:
+            return await self._lookups.result(tuple(folders), partial(_if_all_empty, folders))
+        except TimeoutError:
+            raise RuntimeFailure(f"{folders[0]} does not answer", temporary=True) from None
 
     async def note(self, assignment: Assignment) -> str:
         """Remember the disks of a task; returns which one it lacks, else an empty text."""

@@ -2,11 +2,12 @@
 
 import asyncio
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
+from urllib.parse import quote
 
 import msgspec
 
@@ -14,6 +15,8 @@ from agent.runtime.lookups import Lookups
 from orb.logs import Logger
 
 FILE: Final = "former-volumes.json"
+NOTES: Final = "former-folders"
+"""Has an empty file for each bound folder that should have files, so that `rm` ends a wait."""
 NOT_HERE: Final = (
     "was on this node, but is not now: a disk is not mounted, or the machine was replaced or has "
     "returned to a snapshot"
@@ -46,9 +49,29 @@ class FormerVolumes:
         folders = (name for name in self.names() if name.startswith("/"))
         return sorted(filter(Path(path).is_relative_to, folders), key=len, reverse=True)
 
-    def add(self, names: Iterable[str]) -> None:
-        """Remember further ones."""
+    def add(self, names: Sequence[str], *, is_reinstalled: bool = False) -> None:
+        """Remember further ones. If the machine *is reinstalled*, bound folders may exist without
+        their data: as mount points, or because a script has prepared them."""
         self._write(self.names().union(names))
+        for note in self._notes(name for name in names if is_reinstalled and name.startswith("/")):
+            with suppress(OSError):  # a full disk must not keep the agent away
+                note.parent.mkdir(exist_ok=True)
+                note.touch()
+
+    def notes_of(self, folders: Iterable[str]) -> list[Path]:
+        """The notes of those folders in which files are expected."""
+        return [*filter(os.path.exists, self._notes(folders))]
+
+    def expect_nothing(self, folders: Iterable[str]) -> None:
+        """Forget that files are expected: whoever empties the folders later wants that."""
+        for note in self._notes(folders):
+            with suppress(OSError):
+                note.unlink()
+
+    def _notes(self, folders: Iterable[str]) -> list[Path]:
+        if self._file is None:
+            return []
+        return [self._file.with_name(NOTES) / quote(one, safe="") for one in sorted(folders)]
 
     def discard(self, path: str) -> None:
         """Forget a bound folder that has turned up: whoever deletes it later wants a new one."""
