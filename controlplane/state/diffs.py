@@ -10,13 +10,14 @@ from orb.container import NetworkSpec
 from orb.contents import Grant
 from orb.images import short
 from orb.spec import AppSpec, ContainerSpec, ServiceSpec, VolumeSpec
+from orb.traffic import Ingress
 
 CHANGES_PER_RELEASE_MAX: Final = 100
 """Lines stored for a release; the last one counts the rest."""
 CHANGE_CHARACTERS_MAX: Final = 200
 """The longest line; a longer one is cut."""
 NETWORKS_RULES: Final = 3
-"""Since these rules, a release names the changed settings of a network."""
+"""Since these rules, a release names the changed settings of a network or an ingress."""
 
 _DEFAULT: Final = "default"
 _FILES: Final = "files"
@@ -149,6 +150,8 @@ def _of_leaf(leaf: _Leaf, old: ContainerSpec, new: ContainerSpec, rules: int) ->
         yield f"from now on, changed files at {targets} make a release"
     elif rules >= NETWORKS_RULES and _is_of_definitions(leaf):
         yield from _of_networks(old, new)
+    elif rules >= NETWORKS_RULES and leaf.field == "ingress":
+        yield from _of_ingress(leaf)
     else:
         yield _told(leaf)
 
@@ -206,6 +209,21 @@ def _of_networks(old: ContainerSpec, new: ContainerSpec) -> Iterator[str]:
         plain = NetworkSpec(name=name)
         was, now_is = before.get(name, plain), after.get(name, plain)
         yield from map(_told, _leaves(f"networks.{name}", "", was, now_is))
+
+
+def _of_ingress(leaf: _Leaf) -> Iterator[str]:
+    """The hosts and paths if they differ, and the changed settings of each rule that stays."""
+    before, after = (
+        {one.host + one.path: one for one in rules if isinstance(one, Ingress)}
+        for rules in (leaf.old, leaf.new)
+        if isinstance(rules, tuple)
+    )
+    if list(before) != list(after):
+        yield _told(leaf)
+    for where in (one for one in after if one in before):
+        for each in _leaves("", "", before[where], after[where]):
+            shown = each._replace(old=each.old or None, new=each.new or None)
+            yield f"ingress {where} {_told(shown if each.field == 'port' else each)}"
 
 
 def _leaves(path: str, field: str, old: object, new: object) -> Iterator[_Leaf]:

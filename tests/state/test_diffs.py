@@ -185,6 +185,31 @@ def test_a_changed_network_is_stored_as_before_beside_older_servers() -> None:
     assert of_release(old, new, (), rules=2) == (("web: networks back -> (none)",), ("web",))
 
 
+def with_rules(*rules: Ingress) -> AppSpec:
+    return an_app_spec(replace(a_service_spec(), ingress=rules))
+
+
+def test_changed_settings_of_an_ingress_are_told_with_their_values() -> None:
+    shop, api = Ingress(host="shop.test"), Ingress(host="shop.test", path="/api", port=80)
+    old = with_rules(shop, api)
+    assert changes(old, with_rules(replace(shop, port=81), replace(api, tls="off"))) == (
+        "web: ingress shop.test/ port (none) -> 81",
+        "web: ingress shop.test/api tls auto -> off",
+    )
+    assert changes(old, with_rules(replace(api, port=81))) == (
+        "web: ingress shop.test/, shop.test/api -> shop.test/api",
+        "web: ingress shop.test/api port 80 -> 81",
+    )
+    assert changes(old, with_rules(api, shop)) == (
+        "web: ingress shop.test/, shop.test/api -> shop.test/api, shop.test/",
+    )
+
+
+def test_a_changed_ingress_is_stored_as_before_beside_older_servers() -> None:
+    old, new = (with_rules(Ingress(host="shop.test", port=port)) for port in (80, 81))
+    assert of_release(old, new, (), rules=2) == (("web: ingress changed",), ("web",))
+
+
 def test_an_empty_entrypoint_can_replace_that_of_the_image() -> None:
     task = a_task_spec()
     emptied = replace(task, container=replace(task.container, entrypoint=()))
