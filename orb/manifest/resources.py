@@ -27,6 +27,8 @@ Entries = Mapping[str, Entry]
 
 DEVICES_MAX: Final = 1_000_000
 """Devices of one kind that a replica may request."""
+MEMORY_BYTES_MIN: Final = 6 << 20
+"""The smallest limit that Docker accepts."""
 GPU: Final = "gpu"
 ALL: Final = -1
 _USUAL_DRIVERS: Final = ("", "nvidia")
@@ -99,8 +101,21 @@ def _amounts(entry: Entry | None, table: Table, what: str, context: Context) -> 
     if "generic_resources" in entries:
         devices.update(_generic(entries["generic_resources"].node, context))
     cpus = values.optional(entries, "cpus", values.milli_cpus)
-    memory = values.optional(entries, "memory", values.size_bytes)
+    memory = _memory(entries, "memory", context)
     return _Amounts(cpus, memory, devices, requests_of(requests))
+
+
+def _memory(entries: Entries, name: str, context: Context) -> int | None:
+    """An amount of memory, with a warning if its unit seems to be forgotten."""
+    size = context.values.optional(entries, name, context.values.size_bytes)
+    node = entries[name].node if size and size < MEMORY_BYTES_MIN else None
+    if isinstance(node, Scalar) and node.text.strip()[-1:].isdigit():
+        context.problems.warn(
+            node.place,
+            f"`{name}` has no unit, so it means {size} bytes",
+            "Write a unit, as in 512M or 2G.",
+        )
+    return size
 
 
 def _with_short(
@@ -109,7 +124,7 @@ def _with_short(
     """Add the short keys of a service; a contradiction to `deploy` is refused, but 0 yields."""
     values = context.values
     cpus = values.optional(service, names[0], values.milli_cpus)
-    memory = values.optional(service, names[1], values.size_bytes)
+    memory = _memory(service, names[1], context)
     pairs = ((cpus, written.milli_cpus), (memory, written.memory_bytes))
     for name, (short, long) in zip(names, pairs, strict=True):
         if short and long is not None and short != long:

@@ -317,3 +317,21 @@ def test_an_option_that_the_engine_cannot_combine_with_selinux_is_named(
     mount = f"type: bind, source: /srv, target: /d, bind: {{recursive: disabled, {bind}}}"
     found = warnings_of(tmp_path, f"services: {{web: {{image: i, volumes: [{{{mount}}}]}}}}")
     assert any("`recursive` has no effect beside `selinux`" in each for each in found) is is_lost
+
+
+@pytest.mark.parametrize(
+    ("text", "key"),
+    [
+        ("deploy: {resources: {limits: {memory: 512}}}", "memory"),
+        ("deploy: {resources: {reservations: {memory: '512'}}}", "memory"),
+        ("mem_limit: 512", "mem_limit"),
+        ("mem_reservation: 512", "mem_reservation"),
+        ("mem_limit: 0", ""),
+        ("mem_limit: 536870912", ""),
+        ("mem_reservation: 1M", ""),
+    ],
+)
+def test_memory_without_its_unit_gets_a_warning(tmp_path: Path, text: str, key: str) -> None:
+    found = loaded(tmp_path, f"services:\n  web:\n    image: i\n    {text}\n").warnings
+    expected = [f"`{key}` has no unit, so it means 512 bytes"] if key else []
+    assert [one.message for one in found] == expected
