@@ -200,12 +200,18 @@ def is_in_trouble(view: ServiceView) -> bool:
 
 
 def why_nowhere(look: Look, key: ServiceKey, view: ServiceView) -> str:
-    """Why requests for a published global service fail although it lacks no replica; else empty."""
+    """Why a global service runs nowhere although it lacks no replica; else empty. A drain that
+    stops it is only a problem if it is published."""
     service = look.state.services.get(key)
     if view.desired or service is None or not service.spec.is_global or service.spec.is_job:
         return ""
     if not is_published(service):
-        return ""
+        if not look.state.nodes or look.survey.suitability.count(service.spec.task.placement, 1):
+            return ""
+        return (
+            "it runs on no node: none meets its `placement` and `platform`; compare them with "
+            "`orbctl get nodes`, then correct the manifest or use `orbctl label`"
+        )
     if look.survey.has_other_node(service, than=()):
         return ""  # its replicas are about to be created
     return (

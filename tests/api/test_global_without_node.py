@@ -1,4 +1,4 @@
-"""`status` names a published global service that runs nowhere, although it lacks no replica."""
+"""`status` names a global service that runs nowhere, although it lacks no replica."""
 
 from dataclasses import replace
 
@@ -57,3 +57,19 @@ def test_it_is_named_until_its_node_takes_tasks_again(spec, availability, named)
 
     set_first_node(cluster, Availability.ACTIVE)
     assert problems(cluster) == []
+
+
+UNMET = (
+    "shop.web: it runs on no node: none meets its `placement` and `platform`; compare them with "
+    "`orbctl get nodes`, then correct the manifest or use `orbctl label`"
+)
+
+
+@pytest.mark.parametrize(("spec", "named"), [(PRIVATE, UNMET), (PUBLIC, NAMED)])
+def test_it_is_named_while_no_node_meets_its_constraints(spec, named):
+    cluster = Real(nodes=2)
+    mistyped = replace(spec.task, placement=Placement(constraints=("node.hostname==m1",)))
+    for one, expected in ((spec, []), (replace(spec, task=mistyped), [named]), (spec, [])):
+        cluster.apply_app(one)
+        cluster.run(60, 2_000)
+        assert problems(cluster) == expected

@@ -168,13 +168,12 @@ def untrue(control: Control, agents: Mapping[NodeName, Agent]) -> Iterator[str]:
 
 
 def _global_without_node(state: State) -> int:
-    """The number of published global services whose constraints no node satisfies; `status` names
-    each."""
+    """The number of global services whose constraints no node satisfies; `status` names each."""
     suitability = Suitability(state.nodes)
     return sum(
         not any(suitability.suits(spec.task.placement, node) for node in state.nodes)
         for spec in (service.spec for service in state.services.values())
-        if spec.is_global and not spec.is_job and (spec.ingress or spec.task.ports)
+        if spec.is_global and not spec.is_job
     )
 
 
