@@ -19,7 +19,7 @@ from cli.naming import (
 )
 from cli.other_tools import usual
 from cli.queries import KEPT_MAX, AppliedRelease, Failed, Query
-from cli.release_state import later_rollback
+from cli.release_state import later_rollback, later_undo
 from cli.rollbacks import warn_of_rollback
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen, messages_to_stderr, note
@@ -181,6 +181,11 @@ def wait(scope: Scope, *, name: str, number: int | None, timeout: float) -> None
                 f"release {number} of {app} was {ended}, but release {back.number} has rolled "
                 "it back",
                 remedy=f"`orbctl rollout history {app}` shows why",
+            )
+        elif undo := later_undo(found, number):
+            raise Failed(
+                f"release {number} of {app} was completed, but release {undo.number} has undone it",
+                remedy=f"`orbctl rollout history {app}` shows who did that",
             )
         awaited = AppliedRelease(app=app, release=number or found[0].number, changed=False)
         await wait_for_release(client, environment, awaited, timeout)

@@ -180,6 +180,24 @@ def later_rollback(releases: Sequence[ReleaseView], number: int) -> ReleaseView 
     return next((view for view in past if not _changes_others(view, changed_parts(own))), None)
 
 
+def later_undo(releases: Sequence[ReleaseView], number: int) -> ReleaseView | None:
+    """The `undo` that took back a completed release, unless a later return has brought it back."""
+    own = next((view for view in releases if view.number == number), None)
+    if own is None or own.status != "done":
+        return None
+    without: dict[int, ReleaseView | None] = {}  # by release: the undo because of which it lacks it
+    undo = None
+    for view in sorted(releases, key=lambda view: view.number):
+        if view.number <= number:
+            continue
+        is_other = _changes_others(view, changed_parts(own)) or is_scaled(view) != is_scaled(own)
+        if view.restores and not is_other:
+            is_back = view.restores < number or without.get(view.restores) is not None
+            undo = (undo if view.automatic else view) if is_back else None
+        without[view.number] = undo
+    return undo
+
+
 def is_rollback_of(release: ReleaseView, number: int) -> bool:
     """Whether the release is an automatic return to one before *number*, and came after that."""
     return release.automatic and release.restores < number < release.number

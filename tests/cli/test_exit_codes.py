@@ -223,6 +223,32 @@ def test_a_completed_release_has_failed_if_a_later_rollback_took_it_back(
     assert (result.exit_code, result.stderr.partition("\n")[0]) == (1 if error else 0, error)
 
 
+UNDONE = "error: release 2 of shop was completed, but release {} has undone it"
+
+
+@pytest.mark.parametrize(
+    ("later", "error"),
+    [
+        pytest.param([(1, "web")], UNDONE.format(3), id="undone"),
+        pytest.param([(1, "web"), (0, "api")], UNDONE.format(3), id="then another release"),
+        pytest.param([(1, "api")], "", id="another service was undone"),
+        pytest.param([(0, "web"), (2, "web")], "", id="a later release was undone"),
+        pytest.param([(1, "web"), (2, "web")], "", id="brought back"),
+        pytest.param([(1, "web"), (2, "web"), (3, "web")], UNDONE.format(5), id="undone again"),
+    ],
+)
+def test_a_completed_release_has_failed_while_a_person_has_undone_it(
+    orbctl: Orbctl, cluster: FakeCluster, later: list[tuple[int, str]], error: str
+) -> None:
+    it_is_done(cluster)
+    cluster.releases = [
+        a_release_view(number, restores=restores, parts=(part,), current=number == len(later) + 2)
+        for number, (restores, part) in enumerate([(0, "web"), *later], 2)
+    ][::-1]
+    result = orbctl("wait", "--release", "2")
+    assert (result.exit_code, result.stderr.partition("\n")[0]) == (1 if error else 0, error)
+
+
 @pytest.mark.parametrize(
     ("own", "later", "code"), [("web", "api", 1), ("web", "web", 0), ("db", "api", 0)]
 )
