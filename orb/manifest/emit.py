@@ -109,8 +109,8 @@ def time(length: int) -> str:
 
 def size(amount: int) -> str:
     """An amount of memory, from bytes."""
-    unit, name = next(((u, n) for u, n in _UNITS if amount and amount % u == 0), (1, ""))
-    return f"{amount // unit}{name}"
+    unit, name = next(((u, n) for u, n in _UNITS if amount and amount % u == 0), (1, "b"))
+    return f"{amount // unit}{name}" if amount else "0"
 
 
 def texts(values: tuple[str, ...]) -> list[Value]:
