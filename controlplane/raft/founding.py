@@ -41,6 +41,13 @@ RECOVERED: Final = "recovered"
 """A file that `recover` leaves in the data folder: nodes may be ahead of that data. It is empty, or
 has the index of the entry after which the log broke off."""
 
+AFTER_A_GAP: Final = (
+    "the log had a gap there. If this is a copy that was made while the server ran, that is "
+    "normal, and it has all changes from before the copy: start the server. Otherwise the disk "
+    "has lost data: start it only if you have no complete copy to recover from"
+)
+_AFTER_A_BREAK: Final = "start it only if you have no complete copy to recover from"
+
 logger = Logger("storage")
 
 
@@ -148,7 +155,7 @@ def go_on_alone(
     postponed = PostponedDisk(disk)  # loading repairs the files
     storage = Storage(postponed, RaftSettings().segment_bytes, salt)
     is_shortened = storage.is_shortened()
-    found = storage.load()
+    found = storage.load(up_to_gap=True)
     last = found.entries[-1].index if found.entries else found.anchor[0]
     if last == FIRST_INDEX:
         raise NotFound(
@@ -157,7 +164,7 @@ def go_on_alone(
         )
     newest = found.entries[-1].term if found.entries else found.anchor[1]
     # The log files have the term.
-    lacks_end = bool(found.cut and is_shortened) or found.hard.term < newest
+    lacks_end = found.had_gap or bool(found.cut and is_shortened) or found.hard.term < newest
     noted = _noted_break(disk, found, last)
     broke_at = noted or (last if lacks_end else 0)
     members = _configuration(found)
@@ -173,7 +180,8 @@ def go_on_alone(
     if broke_at and not noted:  # before the repair, which removes the evidence
         _note_break(disk, broke_at)
     postponed.carry_out()
-    _report_end(found, broke_at or last, lacks_end=bool(broke_at))
+    if not found.had_gap:
+        _report_end(found, broke_at or last, lacks_end=bool(broke_at))
     storage.write_identity(found.identity)  # fail now if the file cannot be written
     if not broke_at:
         disk.create(RECOVERED)  # first: the server must not be able to start alone without it
@@ -192,7 +200,7 @@ def go_on_alone(
         raise StorageDamaged(
             f"server {name} is now the only server of its cluster, but the log in its data folder "
             f"breaks off after entry {broke_at:,}",
-            remedy="start it only if you have no complete copy to recover from",
+            remedy=AFTER_A_GAP if found.had_gap else _AFTER_A_BREAK,
         )
     return last
 

@@ -4,7 +4,8 @@ A segment is a header (magic, format, salt, checksum) and frames. A frame is wha
 durable: magic, length, checksum, number, payload. The checksum also covers the segment's random
 salt, so that no command can contain a valid frame. Frame numbers continue over all segments, which
 reveals gaps. A crash can only break the frame that was being written; it is cut off. A broken frame
-before valid ones was durable once, so the log is refused.
+before valid ones was durable once, so the log is refused. Only a recovery may end it at a gap of
+zeros, which a copy gets if the server writes past the place that is being read.
 """
 
 import re
@@ -27,6 +28,8 @@ SEGMENT_MAGIC: Final = b"ORBLOG\r\n"
 FRAME_MAGIC: Final = b"\xf5Orb"
 _HEADER: Final = struct.Struct("<8sHH8sI")
 _FRAME: Final = struct.Struct("<4sIIQ")
+_GAP: Final = bytes(16)
+"""More zeros in a row than the head of a frame has."""
 _PREFIX: Final = "log-"
 _NAME: Final = re.compile(r"log-[0-9]{16}")
 _Count = Annotated[int, Meta(ge=0, le=2**62)]
@@ -75,6 +78,8 @@ class RecoveredLog:
     reset: Reset | None = None
     cut: Cut | None = None
     """The broken end that was cut off."""
+    had_gap: bool = False
+    """Whether that end began with zeros, and had valid frames after them."""
     leftovers: list[str] = field(default_factory=list)
     """Files before a gap, to be deleted if the files after it are enough."""
 
@@ -105,8 +110,9 @@ class Segments:
         self._begun = False
         self._hard = HardState(0, None)
 
-    def load(self) -> RecoveredLog:
-        """Read everything, cut a torn tail. Raises StorageDamaged if the middle is broken."""
+    def load(self, *, up_to_gap: bool = False) -> RecoveredLog:
+        """Read everything, cut a torn tail. Raises StorageDamaged if the middle is broken; with
+        *up_to_gap*, a gap of zeros in the newest file ends the log instead."""
         found = RecoveredLog()
         names = self.names()
         if names:
@@ -120,7 +126,7 @@ class Segments:
             self._forget_before_a_hole(name, found)
             segment = _Segment(name)
             self._segments.append(segment)
-            for payload in self._frames(name, data, last=last, found=found):
+            for payload in self._frames(name, data, found, last=last, up_to_gap=up_to_gap):
                 self._take(name, payload, segment, found)
         self._hard = found.hard
         return found
@@ -261,7 +267,7 @@ class Segments:
             self._sequence = number - 1
 
     def _frames(
-        self, name: str, data: bytes, *, last: bool, found: RecoveredLog
+        self, name: str, data: bytes, found: RecoveredLog, *, last: bool, up_to_gap: bool
     ) -> Iterator[bytes]:
         while (payload := self._frame(data, self._offset, self._sequence + 1)) is not None:
             self._offset += _FRAME.size + len(payload)
@@ -272,7 +278,9 @@ class Segments:
             if last and not rest and len(data) < self._segment_bytes:
                 found.cut = Cut(bytes=0)
             return
-        if not last or self._good_frame_in(data, self._offset):
+        intact = self._next_good_frame(data, self._offset)
+        found.had_gap = up_to_gap and intact is not None and _GAP in data[self._offset : intact]
+        if not last or (intact is not None and not found.had_gap):
             raise _damaged(
                 name, f"it is damaged from byte {self._offset} on, but later data is intact"
             )
@@ -297,13 +305,13 @@ class Segments:
             self._sequence = found - 1
         return payload
 
-    def _good_frame_in(self, data: bytes, offset: int) -> bool:
-        at = data.find(FRAME_MAGIC, offset + 1)
+    def _next_good_frame(self, data: bytes, offset: int) -> int | None:
+        at = data.find(FRAME_MAGIC, offset)
         while at != -1:
             if self._frame(data, at, None) is not None:
-                return True
+                return at
             at = data.find(FRAME_MAGIC, at + 1)
-        return self._frame(data, offset, None) is not None
+        return None
 
     def _take(self, name: str, payload: bytes, segment: _Segment, found: RecoveredLog) -> None:
         try:

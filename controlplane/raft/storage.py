@@ -44,6 +44,8 @@ class Recovered:
     """To be written first, if a snapshot has replaced the content of the log."""
     cut: Cut | None
     """The broken end of the log that was cut off."""
+    had_gap: bool = False
+    """Whether that end began with a gap, and had intact data after it."""
 
 
 class Storage:
@@ -56,12 +58,13 @@ class Storage:
         self._segments = Segments(disk, segment_bytes, salt)
         self.snapshots = Snapshots(disk)
 
-    def load(self) -> Recovered:
-        """Read and align log and snapshot. Raises StorageDamaged if they cannot be trusted."""
+    def load(self, *, up_to_gap: bool = False) -> Recovered:
+        """Read and align log and snapshot. Raises StorageDamaged if they cannot be trusted; for
+        *up_to_gap*, see `Segments.load`."""
         self._disk.sync_names()  # a killed process may have renamed a snapshot without a sync
         identity = self._identity()
         snapshot = self.snapshots.load()
-        log = self._segments.load()
+        log = self._segments.load(up_to_gap=up_to_gap)
         self._warn_of_other_files()
         index, term = (snapshot.index, snapshot.term) if snapshot else (FIRST_INDEX, 0)
         entries = log.entries
@@ -80,7 +83,7 @@ class Storage:
                 replaced = Reset(index, term)
         elif first <= index:
             anchor, kept = (entries[0].index, entries[0].term), entries[1:]
-        return Recovered(log.hard, snapshot, anchor, kept, identity, replaced, log.cut)
+        return Recovered(log.hard, snapshot, anchor, kept, identity, replaced, log.cut, log.had_gap)
 
     def is_shortened(self) -> bool:
         """Whether the newest log file is shorter than it was created; `load` may shorten it."""

@@ -3,13 +3,14 @@
 import os
 import subprocess
 import zlib
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from controlplane.raft.core import Kind
 from controlplane.raft.disk import LOCK, FolderDisk
-from controlplane.raft.founding import recover
+from controlplane.raft.founding import AFTER_A_GAP, recover
 from controlplane.raft.segments import Entry, HardState
 from controlplane.raft.settings import RaftSettings
 from controlplane.raft.snapshots import OWN, MemberRecord, encode_config
@@ -178,3 +179,50 @@ def test_a_write_that_was_under_way_during_a_copy_or_a_crash_is_no_loss(
         3,
         ["an unfinished write was removed, as is normal after a crash or a copy during a write"],
     )
+
+
+def a_slow_copy(folder: Path, into_frame: int) -> None:
+    """A copy that had read the place of entry 5 before the server wrote it and three others."""
+    length = a_copy(folder)
+    for _ in range(4):
+        append(folder, bytes([Kind.REGULAR]) + b"change" * 500)
+    with (folder / LOG).open("r+b") as file:
+        file.seek(length + into_frame)
+        file.write(bytes(4096 - length - into_frame))
+
+
+@pytest.mark.parametrize("into_frame", [0, 6, 100])
+def test_a_copy_that_the_server_has_overtaken_is_recovered_up_to_its_gap(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, into_frame: int
+) -> None:
+    a_slow_copy(tmp_path, into_frame)
+
+    with pytest.raises(StorageDamaged) as failure:  # a disk that loses a block leaves the same gap
+        recovered(tmp_path)
+
+    assert failure.value.message == (
+        "server s1 is now the only server of its cluster, but the log in its data folder breaks "
+        "off after entry 4"
+    )
+    assert (failure.value.remedy, caplog.messages) == (AFTER_A_GAP, [])
+    append(tmp_path, bytes([Kind.REGULAR]) + b"change")
+    assert recovered(tmp_path) == 6
+
+
+def test_a_server_does_not_start_with_a_gap_in_its_log(tmp_path: Path) -> None:
+    a_slow_copy(tmp_path, 0)
+
+    with closing(FolderDisk(tmp_path)) as disk, pytest.raises(StorageDamaged, match="is intact"):
+        Storage(disk, RaftSettings().segment_bytes, lambda: b"saltsalt").load()
+
+
+def test_other_damage_before_intact_data_is_refused_and_changes_no_file(tmp_path: Path) -> None:
+    a_copy(tmp_path)
+    data = (tmp_path / LOG).read_bytes()
+    (tmp_path / LOG).write_bytes(data.replace(b"change", b"chance", 1))
+    before = digests(tmp_path)
+
+    with pytest.raises(StorageDamaged, match="later data is intact"):
+        recovered(tmp_path)
+
+    assert digests(tmp_path) == before
