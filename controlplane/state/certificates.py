@@ -108,9 +108,9 @@ def source_of(state: State, host: str) -> str:
 
 
 def due(state: State, now: Millis) -> list[str]:
-    """The hosts that need a certificate now: new ones, renewals, those that have only failed."""
+    """The hosts that need a certificate now: new ones, renewals, new ones that failed twice."""
     found = [one for one in state.certificates.values() if _is_due(state, one, now)]
-    found.sort(key=lambda one: (one.failures > 0 and not one.digest, one.span.not_after, one.host))
+    found.sort(key=lambda one: (one.failures > 1 and not one.digest, one.span.not_after, one.host))
     return [one.host for one in found]
 
 

@@ -640,6 +640,24 @@ def test_an_error_about_one_certificate_does_not_end_the_server(
     assert after(Scene(), 40).chain().names == (HOST,)
 
 
+def test_a_new_host_gets_its_second_attempt_before_renewals() -> None:
+    scene = Scene(directory_is_set=True)
+
+    async def story() -> None:
+        await scene.declare(HOST)
+        await asyncio.sleep(20)
+        scene.acme.bad.limit_s = 60
+        await scene.declare(HOST, "www.example.com")
+        await asyncio.sleep(20)
+        scene.leads = False
+        await scene.days_later(61)
+        order = kept.due(scene.state, scene.clock.now())
+        found = [(host, scene.state.certificates[host].failures) for host in order]
+        assert found == [("www.example.com", 1), (HOST, 0)]
+
+    play(scene, story)
+
+
 def test_a_renewal_does_not_wait_for_hosts_that_keep_getting_no_certificate() -> None:
     scene = Scene(directory_is_set=True)
     previews = [f"pr-{number}.example.com" for number in range(40)]
