@@ -4,6 +4,7 @@ from dataclasses import replace
 from typing import Final, Protocol
 
 from controlplane.api import checks
+from controlplane.api.awaited_rules import await_rules
 from controlplane.api.checks import (
     ORIGINS_RULES,
     check_declared,
@@ -341,6 +342,7 @@ class Changes:
         if is_repeated and is_done:
             return
         try:
+            await await_rules(self._reading.look, self._clock, FORGETTING_RULES)
             await self._proposer.propose(ForgetUser(user=f"server:{name}"), author=author)
         except OrbError as error:  # the server is removed in any case
             log.warning("a new server of that name would renew the access", name=name, why=error)

@@ -18,6 +18,8 @@ class Greetings:
         self._digest = _digest(own.words)
         self._hellos: dict[str, Hello] = {}
         self._words: dict[str, frozenset[str]] = {}
+        self._removed: dict[str, str] = {}
+        """The folders of removed members by name."""
 
     def hello(self, identity: str, address: str, cut: int | None = None, client: str = "") -> Hello:
         """The greeting of this server."""
@@ -48,6 +50,15 @@ class Greetings:
         for name in self._hellos.keys() - members:
             del self._hellos[name]
             self._words.pop(name, None)
+        self._removed = {name: one for name, one in self._removed.items() if name in members}
+
+    def note_removal(self, peer: str, identity: str) -> None:
+        """Remember the folder of a removed member. Its greeting stays while it is told of that."""
+        self._removed[peer] = identity
+
+    def is_of_removed(self, peer: str) -> bool:
+        """Whether the last greeting under that name came from a removed member."""
+        return self.identity(peer) == self._removed.get(peer)
 
     def for_peer(self, peer: str) -> Known | None:
         """The message that *peer* needs to know what this server can read, if any."""

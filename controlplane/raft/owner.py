@@ -379,7 +379,10 @@ class ClusterLog:
         greetings = self._transport.greetings
         if name == self._server.name:
             return greetings.own
-        return greetings.software(name, self._server.config[name].identity)
+        identity = self._server.config[name].identity
+        if not identity and greetings.is_of_removed(name):
+            return None  # the successor has not greeted yet
+        return greetings.software(name, identity)
 
     def _directory(self, name: str) -> str | None:
         if name == self._server.name:

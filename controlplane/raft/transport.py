@@ -121,6 +121,8 @@ class PeerTransport:
     def set_peers(self, config: Configuration) -> None:
         """Connect to exactly these members, and refuse all others."""
         self._members = config
+        for name in filter(self.has_left, config):
+            self.greetings.note_removal(name, config[name].identity)
         self._known = {name: one.address for name, one in config.items() if name != self._me}
         self.claims.forget(name for name in self._known if not self.has_left(name))
         self.greetings.forget_all_but({**self._guests, **self._known})

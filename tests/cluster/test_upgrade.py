@@ -172,3 +172,37 @@ async def test_a_copy_from_before_the_upgrade_keeps_the_upgraded_nodes(
             assert len(list((tmp_path / "n1").glob("processes/tasks/*"))) == 2  # the first stays
     finally:
         cluster.close()
+
+
+async def test_the_last_released_server_is_replaced_under_its_name_on_another_machine(
+    released: Path, tmp_path: Path
+) -> None:
+    cluster = Cluster(tmp_path)
+    cluster.sources = {"s3": released}
+    cluster.start()
+    try:
+        await patiently(lambda: cluster.digest("s3"))
+        while await cluster.leader() == "s3":
+            await restart(cluster, "s3")
+        async with cluster.client("s1", "s2") as client:
+            await patiently(lambda: servers_are(client, [version("orb"), version("orb"), "0.1.0"]))
+            cluster.kill("s3")
+            cluster.sources.clear()
+            shutil.rmtree(tmp_path / "s3")
+            cluster.join("s3")
+
+            code, told = await cluster.orbctl(
+                "server", "replace", "s3", f"s3={cluster.place('s3')}", "-y"
+            )
+
+            events = await client.get(Query(kind="events"))
+        assert code == 0, told
+        assert [name for name in ("s1", "s2") if "too old" in cluster.log(name)] == []
+        withdrawn = [one.message for one in events if one.kind == "user.forgotten"]  # type: ignore[union-attr]
+        assert withdrawn == ["the certificates of the server s3 are refused from now on"]
+    finally:
+        cluster.close()
+
+
+async def servers_are(client: Client, versions: list[str]) -> bool:
+    return [one.version for one in (await client.status()).servers] == versions
