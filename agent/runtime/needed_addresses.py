@@ -14,6 +14,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from agent.runtime.advertisements import ALWAYS, Advertisements, line_for
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.connections import is_here
 from agent.runtime.lookups import Lookups
@@ -50,11 +51,13 @@ class NeededAddresses:
         servers: Sequence[str] = (),
         proc: Path = Path("/proc"),
         reserved: Callable[[], Mapping[str, str]] = dict,
+        sysctl_files: Path = Path("/etc/sysctl.d"),
     ) -> None:
         """*node* and *servers* are addresses or names. Without *node*, nothing is refused.
         *reserved* returns the networks that Orb routes here, each with the name of its option."""
         self._hosts = {**dict.fromkeys(servers, "a server"), node: "this node"} if node else {}
-        self._tables, self._settings = proc / "net", proc / "sys/net/ipv6/conf"
+        self._tables = proc / "net"
+        self.advertisements: Final = Advertisements(proc / "sys/net/ipv6/conf", sysctl_files)
         self._reserved = reserved
         self._lookups = Lookups[Sequence[_Address]]()
 
@@ -65,7 +68,7 @@ class NeededAddresses:
 
     async def _harm(self, spec: NetworkSpec, pools: Sequence[IpamPool]) -> str:
         is_bridge, options = spec.driver in {"", "bridge"}, spec.driver_opts
-        if is_bridge and (why := self._taken_of_orb(spec, pools) or self._lost_route(spec)):
+        if is_bridge and (why := self._taken_of_orb(spec, pools) or self._keep_route(spec)):
             return why
         if is_bridge and (pools or BRIDGE_NAME in options):
             find: _Find = _taken_by_bridge
@@ -87,29 +90,26 @@ class NeededAddresses:
                     )
         return ""
 
-    def _lost_route(self, spec: NetworkSpec) -> str:
-        """The engine turns on IPv6 forwarding, at which the kernel drops advertised default routes.
-        The agent does not change `accept_ra` itself: at a boot, the engine starts before it."""
-        if not spec.enable_ipv6 or self._setting("all", "forwarding") != "0":
+    def _keep_route(self, spec: NetworkSpec) -> str:
+        """Prepare for IPv6 forwarding, which the engine turns on. Says if the node would lose its
+        default route all the same."""
+        if not spec.enable_ipv6 or self.advertisements.setting("all", "forwarding") != "0":
             return ""
         defaults = (one for one in _ipv6_routes_in(self._tables) if not one.network.prefixlen)
         routes = [one for one in defaults if not one.router.is_unspecified]
+        for route in routes:
+            if route.is_advertised:
+                self.advertisements.keep(route.interface)
         if not routes or any(map(self._outlasts_forwarding, routes)):
             return ""
-        setting = f"net.ipv6.conf.{routes[0].interface.replace('.', '/')}.accept_ra=2"
         return (
             "would turn on IPv6 forwarding: the node would lose its IPv6 default route; remove "
-            f"`enable_ipv6`, or run `sysctl {setting}` on the node and add that setting to "
-            "/etc/sysctl.d"
+            f"`enable_ipv6`, or run `sysctl {line_for(routes[0].interface)}` on the node and add "
+            "that setting to /etc/sysctl.d"
         )
 
     def _outlasts_forwarding(self, route: _Route) -> bool:
-        return not route.is_advertised or self._setting(route.interface, "accept_ra") == "2"
-
-    def _setting(self, interface: str, name: str) -> str:
-        with contextlib.suppress(OSError):
-            return (self._settings / interface / name).read_text().strip()
-        return ""
+        return not route.is_advertised or self.advertisements.setting(route.interface) == ALWAYS
 
     async def _needed(self, routes: Sequence[_Route]) -> _Needed:
         found: dict[_Address, str] = {}

@@ -71,6 +71,11 @@ def answer_to(
     return refusal_of(spec, NeededAddresses("10.5.0.200", servers, folder, OF_ORB.copy), reserved)
 
 
+def without_files(proc: Path) -> NeededAddresses:
+    """Of a node whose agent cannot write settings for the next boot."""
+    return NeededAddresses("192.0.2.1", (), proc, sysctl_files=Path("/dev/null/sysctl.d"))
+
+
 def refusal_of(spec: NetworkSpec, needed: NeededAddresses, reserved: Sequence[str] = ()) -> str:
     networks = Networks(Refusing(), Owner("cluster", "n1"))
     networks.needed = needed
@@ -232,7 +237,7 @@ def test_ipv6_forwarding_does_not_cost_the_node_its_default_route(
     )
     dual = replace(LAN, enable_ipv6=True)
     specs = (dual, LAN, replace(dual, driver="macvlan"))
-    answers = [refusal_of(spec, NeededAddresses("192.0.2.1", (), tmp_path)) for spec in specs]
+    answers = [refusal_of(spec, without_files(tmp_path)) for spec in specs]
     assert answers == [refusal if is_lost else ASKS_THE_ENGINE, ASKS_THE_ENGINE, ASKS_THE_ENGINE]
 
 
@@ -261,7 +266,7 @@ def test_an_advertised_default_route_may_go_if_another_stays(
     for name, content in files.items():
         (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).write_text(content)
-    answer = refusal_of(replace(LAN, enable_ipv6=True), NeededAddresses("192.0.2.1", (), tmp_path))
+    answer = refusal_of(replace(LAN, enable_ipv6=True), without_files(tmp_path))
     assert (answer == ASKS_THE_ENGINE) is stays
 
 

@@ -318,6 +318,7 @@ class Networks:
         if time - self._swept_at < SWEEP_SECONDS:
             return
         self._swept_at = time
+        self.needed.advertisements.restore()
         try:
             unused = await self._known.unused()
         except RuntimeFailure as failure:
