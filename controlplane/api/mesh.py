@@ -3,8 +3,9 @@
 from collections.abc import Iterator
 
 from controlplane.api.look import Look
-from controlplane.state.tables import Node
-from orb.address_blocks import AUTO, effective_way
+from controlplane.reconcilers.blocks import left_out, routes_all
+from controlplane.state.tables import Node, State
+from orb.address_blocks import AUTO, OFF, effective_way, span_of
 from orb.cluster import MeshPeerView, MeshView
 
 NAMED_MAX = 3
@@ -30,6 +31,19 @@ def mesh_of(look: Look, node: Node) -> MeshView | None:
     return MeshView(way=effective_way(way), mtu=part.mtu, trouble=part.trouble, peers=tuple(peers))
 
 
+def why_without_blocks(state: State, node: Node) -> str:
+    """Why a node has no address block although it needs one; empty if it has one or needs none."""
+    if node.blocks or not node.facts.blocks:
+        return ""
+    network = state.container_network
+    if network == OFF:
+        return "`container-network` of the servers is off"
+    if network and routes_all(node, span_of(network)):
+        return f"it reaches {network} already: choose another `container-network` of the servers"
+    remedy = "`orbctl forget` lost nodes, or choose a larger `container-network` of the servers"
+    return f"no block of {network} is free: {remedy}" if network else ""
+
+
 def problems(look: Look) -> Iterator[str]:
     """Nodes whose containers reach others through proxies only."""
     seen = {name: mesh_of(look, node) for name, node in look.state.nodes.items()}
@@ -39,9 +53,10 @@ def problems(look: Look) -> Iterator[str]:
     if look.state.container_way == AUTO and not any(able):
         return  # all nodes lack the same, and no other transport was requested
     troubles: dict[str, list[str]] = {}
+    without = {node.name: why_without_blocks(look.state, node) for node in left_out(look.state)}
     for name, view in sorted(seen.items()):
-        if view is not None and view.trouble:
-            troubles.setdefault(view.trouble, []).append(name)
+        if view is not None and (trouble := view.trouble or without.get(name)):
+            troubles.setdefault(trouble, []).append(name)
     for trouble, names in troubles.items():
         more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
         yield (

@@ -6,17 +6,15 @@ from typing import Final
 
 from controlplane.api.idle_data import with_former_data, with_idle_data
 from controlplane.api.look import Filter, Look, amounts, option_for
-from controlplane.api.mesh import mesh_of
+from controlplane.api.mesh import mesh_of, why_without_blocks
 from controlplane.api.moving_databases import moves
 from controlplane.api.traffic import troubles_of_node
-from controlplane.reconcilers.blocks import routes_all
 from controlplane.reconcilers.drain import is_awaited, why_it_is_kept
 from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.scheduler.process_nodes import PROCESSES
 from controlplane.state import homes
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.tables import Node, State, Task
-from orb.address_blocks import OFF, span_of
 from orb.cluster import Amounts, NodeView
 from orb.ids import ReplicaKey, ServiceKey
 from orb.images import is_identity
@@ -78,19 +76,6 @@ def node_view(look: Look, node: Node) -> NodeView:
         last_images=tuple(_turned_off_with_image(look, node)),
         idle_data=tuple(_idle_data(look, node)),
     )
-
-
-def why_without_blocks(state: State, node: Node) -> str:
-    """Why a node has no address block although it needs one; empty if it has one or needs none."""
-    if node.blocks or not node.facts.blocks:
-        return ""
-    network = state.container_network
-    if network == OFF:
-        return "`container-network` of the servers is off"
-    if network and routes_all(node, span_of(network)):
-        return f"it reaches {network} already: choose another `container-network` of the servers"
-    remedy = "`orbctl forget` lost nodes, or choose a larger `container-network` of the servers"
-    return f"no block of {network} is free: {remedy}" if network else ""
 
 
 def natural(name: str) -> tuple[str, int, str]:

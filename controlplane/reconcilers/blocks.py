@@ -43,6 +43,16 @@ def is_asking(node: Node) -> bool:
     return len(node.blocks) < min(node.facts.blocks, BLOCKS_PER_NODE_MAX)
 
 
+def left_out(state: State) -> Sequence[Node]:
+    """The nodes that need their first block and cannot get one."""
+    waiting = [node for node in state.nodes.values() if is_asking(node) and not node.blocks]
+    if not waiting or state.container_network in {"", OFF}:
+        return ()
+    span = span_of(state.container_network)
+    is_full = Gaps(span, _used(state, span)).take(BLOCK_PREFIXES[-1]) is None
+    return [node for node in waiting if is_full or routes_all(node, span)]
+
+
 def routes_all(node: Node, network: Span) -> bool:
     """Whether a node already routes all of *network*, so that it may reach other machines there."""
     spans = map(span_of, node.facts.routed)

@@ -46,6 +46,37 @@ def test_nodes_are_named_if_others_can_or_if_it_is_asked_for(
     assert [view and view.way for view in views] == ["wireguard"] * len(names)
 
 
+NONE_FREE = (
+    "no block of 10.9.0.0/24 is free: `orbctl forget` lost nodes, or choose a larger "
+    "`container-network` of the servers"
+)
+REACHED = "it reaches 10.9.0.0/24 already: choose another `container-network` of the servers"
+
+
+@pytest.mark.parametrize(
+    ("network", "taken", "routed", "why"),
+    [
+        ("10.9.0.0/24", "10.9.0.0/24", (), NONE_FREE),
+        ("10.9.0.0/24", "10.9.0.0/26", ("10.0.0.0/8",), REACHED),
+        ("10.9.0.0/24", "10.9.0.0/26", (), ""),
+        ("off", "10.9.0.0/24", (), ""),
+    ],
+    ids=["full", "routed", "about to get one", "off"],
+)
+def test_a_node_that_gets_no_block_is_named(
+    network: str, taken: str, routed: tuple[str, ...], why: str
+) -> None:
+    first, late = replace(a_node("n1"), blocks=(taken,)), a_node("n2")
+    state = a_state_with(first, replace(late, facts=replace(late.facts, blocks=1, routed=routed)))
+    state.container_way, state.container_network = "auto", network
+    mesh = Mesh(state)
+    mesh.heard(first.name, pb.MeshPart(mtu=1420))
+    mesh.heard(late.name, pb.MeshPart())
+
+    told = list(problems(replace(a_look(state), mesh=mesh)))
+    assert told == ([f"the container network of n2: {why}; {EFFECT}"] if why else [])
+
+
 @pytest.mark.parametrize(
     ("blocks", "version", "endpoint"),
     [(1, "0.1.0", ""), (1, "0.2.0", "10.0.0.1"), (0, "0.1.0", None)],
