@@ -4,7 +4,7 @@ import asyncio
 import base64
 import json
 import threading
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +14,7 @@ import pytest
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
-from agent.runtime.containers.images import Images, OfImage, error_in
+from agent.runtime.containers.images import WITHOUT_LAYERS, Images, OfImage, error_in
 from agent.runtime.containers.registry_errors import is_about_image, is_passing
 from orb.spec import ContainerSpec
 from tests.virtual_time import run
@@ -196,6 +196,45 @@ def test_the_containerd_store_gets_a_second_tag_for_an_image_that_a_build_would_
         run(Images(engine).reserve("sha256:1", "shop-web"))
 
     assert [each.tagged for each in engines] == [[("sha256:1", "shop-web", "latest-orb-next")], []]
+
+
+class Loading(Engine):
+    """An engine that loads an image, and then shows these layers."""
+
+    def __init__(self, root: dict[str, object]) -> None:
+        self.images = {"sha256:1": {"Id": "sha256:1", "RepoTags": [], "RootFS": root}}
+
+    async def connect(self) -> docker.APIClient:
+        return docker.APIClient(base_url="unix:///nowhere", version="1.51")
+
+    async def upload(self, *_: Any, **__: Any) -> bytes:
+        return b'{"stream":"Loaded image ID: sha256:1\\n"}'
+
+    async def read(self, call: Callable[..., Any], *named: Any, **__: Any) -> Any:
+        return [] if call.__name__ == "containers" else self.images.get(named[0])
+
+    async def change(self, call: Callable[..., Any], *named: Any, **__: Any) -> Any:
+        assert call.__name__ == "remove_image"
+        del self.images[named[0]]
+
+
+async def an_archive() -> AsyncIterator[bytes]:
+    yield b""
+
+
+def test_an_image_that_arrives_without_its_content_does_not_stay() -> None:
+    """Else no task of it could start on this node, even once the registry answers again."""
+    engine = Loading({})
+
+    with pytest.raises(RuntimeFailure) as failure:
+        run(Images(engine).load(an_archive()))
+
+    assert (str(failure.value), failure.value.temporary) == (WITHOUT_LAYERS, False)
+    assert engine.images == {}
+
+
+def test_an_image_may_have_no_layers() -> None:
+    assert run(Images(Loading({"Type": "layers"})).load(an_archive())) == ("sha256:1",)
 
 
 class Asked(docker.APIClient):

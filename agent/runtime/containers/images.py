@@ -43,6 +43,10 @@ COMPARED_MAX: Final = 1_000
 _LOADED: Final = re.compile(r"Loaded image(?: ID)?: (\S+)")
 READ_BYTES: Final = 256 * 1024
 """Bytes of an archive that are read at a time."""
+WITHOUT_LAYERS: Final = (
+    "the sender's Docker Engine has exported it without layers; use a registry, or build it with "
+    "buildx"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,7 +207,14 @@ class Images:
                 if error := error_in(step):
                     raise refusal(error)
                 said += str(step.get("stream", ""))
-        return tuple(dict.fromkeys(_LOADED.findall(said)))
+        loaded = tuple(dict.fromkeys(_LOADED.findall(said)))
+        for identity in loaded:
+            # The containerd store takes an archive without content. Nothing would replace such an
+            # image later, as it counts as present.
+            if (await self._inspect_named(identity) or {}).get("RootFS") == {}:
+                await self.remove(identity, "")
+                raise RuntimeFailure(WITHOUT_LAYERS)
+        return loaded
 
     async def tag(self, identity: str, image: str) -> None:
         """Make the name refer to this image. Raises RuntimeFailure."""
