@@ -16,6 +16,7 @@ import docker.errors
 from agent.runtime.base import RuntimeFailure, without_room
 from agent.runtime.containers.engine import ARCHIVE_SECONDS_MAX, Engine, closing, refusal
 from agent.runtime.containers.host_config import exposed_ports
+from agent.runtime.containers.image_config import ImageConfigs, lacks_content
 from agent.runtime.containers.image_folder import image_folder
 from agent.runtime.containers.image_health import healthcheck_of
 from agent.runtime.containers.image_tags import NEXT, ImageTags, base_name, protects
@@ -80,6 +81,7 @@ class Images:
         self._brought: dict[str, OfImage] = {}
         """The settings of images, which never change; dropped when no container uses the image."""
         self._tags = ImageTags(engine, self)
+        self._configs = ImageConfigs(engine)
 
     async def have(
         self, spec: TaskSpec, environment: str = DEFAULT_ENVIRONMENT, service: str = ""
@@ -211,7 +213,7 @@ class Images:
         for identity in loaded:
             # The containerd store takes an archive without content. Nothing would replace such an
             # image later, as it counts as present.
-            if (await self._inspect_named(identity) or {}).get("RootFS") == {}:
+            if lacks_content(await self._inspect_named(identity) or {}):
                 await self.remove(identity, "")
                 raise RuntimeFailure(WITHOUT_LAYERS)
         return loaded
@@ -279,7 +281,12 @@ class Images:
         if image not in self._brought:
             if (found := await self._inspect(image)) is None:
                 return OfImage()
-            config = found["Config"] or {}
+            try:
+                config = await self._configs.of(found)
+            except RuntimeFailure as failure:
+                if failure.temporary:
+                    raise
+                return OfImage()  # a full disk must not keep containers from being stopped
             self._brought[image] = OfImage(
                 healthcheck_of(config.get("Healthcheck") or {}),
                 config.get("StopSignal") or "",
@@ -299,9 +306,8 @@ class Images:
         return tuple(sorted({plain_target(join("/", folder)) for folder in folders}))
 
     async def _config(self, container: ContainerSpec) -> Mapping[str, Any]:
-        """The image's configuration for containers, which OCI makes optional."""
-        found = await self._inspect(await self.name_of(container))
-        return (found or {}).get("Config") or {}
+        """The image's configuration for containers."""
+        return await self._configs.of(await self._inspect(await self.name_of(container)) or {})
 
     def keep(self, used: Iterable[str]) -> None:
         """Drop the settings of all other images."""
