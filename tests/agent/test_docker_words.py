@@ -49,3 +49,11 @@ def test_a_full_disk_is_no_reason_to_stay_on_the_node() -> None:
     full = refusal("mkdir /var/lib/docker/overlay2/1f-init: no space left on device", 500)
     other = refusal("Bind for 0.0.0.0:80 failed", 500)
     assert (full.path_missing, other.path_missing) == (True, False)
+
+
+def test_a_taken_port_that_docker_28_has_chosen_itself_is_recognised() -> None:
+    why = "failed to bind host port for 192.0.2.1::172.18.0.2:80/tcp: address already in use"
+
+    failure = refusal(why, 500)
+
+    assert (failure.taken_port, failure.no_room) == (0, True)

@@ -71,7 +71,8 @@ _PORT_TAKEN: Final = re.compile(
 )
 """Another program, or another container, uses the port. The second line is of Docker 28 and
 later."""
-_SOME_PORT_TAKEN: Final = "socket: address already in use"
+_SOME_PORT_TAKEN: Final = re.compile(r"(?:socket|bind host port for \S+): address already in use")
+"""The same without a number. Docker 28 names none if it has chosen the port itself."""
 
 _DISK_FULL: Final = "no space left on device"
 
@@ -99,7 +100,7 @@ def refusal(explanation: str, status: int = 0, *, temporary: bool = False) -> Ru
     node may have room."""
     failure = RuntimeFailure(in_short(explanation), status=status, temporary=temporary)
     taken = _PORT_TAKEN.search(explanation)
-    if is_taken := taken or _SOME_PORT_TAKEN in explanation:
+    if is_taken := taken or _SOME_PORT_TAKEN.search(explanation):
         failure.taken_port = int(taken[1] or taken[2]) if taken else 0
     return without_room(failure) if is_taken or _DISK_FULL in explanation else failure
 
