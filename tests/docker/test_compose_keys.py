@@ -100,10 +100,10 @@ HOST_KEYS: Final[Sequence[tuple[str, Mapping[str, object]]]] = [
     ("cgroup: private", {"CgroupnsMode": "private"}),
     ("runtime: runc", {"Runtime": "runc"}),
     (
-        "ulimits: {nproc: 100, nofile: {soft: 20, hard: 40}}",
+        "ulimits: {nproc: 100, nofile: {soft: 200, hard: 400}}",
         {
             "Ulimits": [
-                {"Name": "nofile", "Soft": 20, "Hard": 40},
+                {"Name": "nofile", "Soft": 200, "Hard": 400},
                 {"Name": "nproc", "Soft": 100, "Hard": 100},
             ]
         },
