@@ -79,6 +79,7 @@ class Ended(Engine):
         b"cannot exec in a deleted state: unknown\r\n",
         b"cannot exec in a stopped state: unknown\r\n",
         b"OCI runtime exec failed: exec failed: cannot exec in a stopped container: unknown\r\n",
+        b"OCI runtime exec failed: exec failed: cannot exec in a stopped container\r\n",
     ],
 )
 def test_a_command_that_comes_after_the_end_of_its_container_says_so(text: bytes, pid: int) -> None:

@@ -28,7 +28,7 @@ AHEAD_BYTES_MAX: Final = 64 * 1024
 REST_BYTES_MAX: Final = 8 * 1024 * 1024
 """The same once the command has ended. The engine holds about 1.5 MB then."""
 END_POLL_SECONDS: Final = 0.25
-_TOO_LATE: Final = re.compile(rb"[\w :]*cannot exec in a (?:stopped|deleted) \w+: unknown\s*")
+_TOO_LATE: Final = re.compile(rb"[\w :]*cannot exec in a (?:stopped|deleted) \w+(?:: unknown)?\s*")
 """What the engine writes in place of a command's output if the container has ended meanwhile."""
 _NOT_BEGUN: Final = b"error: the command could not be started: the container has just ended\r\n"
 
