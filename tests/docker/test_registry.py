@@ -14,7 +14,7 @@ import docker.errors
 import pytest
 
 from agent.runtime.containers.engine import Engine
-from agent.runtime.containers.images import Images
+from agent.runtime.containers.images import CONTAINERD, Images
 from orb.images import Login, pinned_name
 from orb.spec import ContainerSpec, TaskSpec
 from orb.tls import cluster_mark
@@ -170,7 +170,8 @@ async def test_a_prune_spares_the_last_three_images_of_each_service(
 
     engine.images.prune()
 
-    assert [await images.is_there(pin, "") for pin in pins] == [True, False, True, True, True]
+    stays = CONTAINERD in str(engine.info()["DriverStatus"])  # there, a digest counts as a name
+    assert [await images.is_there(pin, "") for pin in pins] == [True, stays, True, True, True]
     for pin, name in zip(pins, names, strict=True):
         await images.remove(pin, pinned_name(name, pin))
     assert engine.images.list(f"{registry.host}/team/app") == []
