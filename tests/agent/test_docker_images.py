@@ -237,6 +237,16 @@ def test_an_image_may_have_no_layers() -> None:
     assert run(Images(Loading({"Type": "layers"})).load(an_archive())) == ("sha256:1",)
 
 
+def test_an_image_that_the_containerd_store_has_pulled_by_digest_is_removed() -> None:
+    """A prune spares it there, so such images would fill the disk."""
+    engine, pin = Loading({}), "nginx@sha256:1"
+    engine.images = {pin: {"Id": "sha256:1", "RepoTags": [pin], "RepoDigests": [pin]}}
+
+    run(Images(engine).remove(pin, "nginx:1@sha256:1"))
+
+    assert engine.images == {}
+
+
 class Asked(docker.APIClient):
     """A client that notes the passwords with which it would ask a registry."""
 

@@ -237,7 +237,9 @@ class Images:
         """
         if (found := await self._inspect(pin)) is None:
             return False
-        identity, tags = str(found["Id"]), list(found.get("RepoTags") or ())
+        # The containerd store lists the digest of a pull among the tags.
+        tags = [tag for tag in found.get("RepoTags") or () if not digest_in(tag)]
+        identity = str(found["Id"])
         api = await self._engine.connect()
         made = {"ancestor": identity}
         if await self._engine.read(api.containers, all=True, limit=1, filters=made):
