@@ -47,7 +47,7 @@ from orb import logs, telemetry
 from orb.clock import Clock, SystemClock
 from orb.concurrency import run_until_first_ends
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
-from orb.file_permissions import keep_folder_private
+from orb.file_permissions import LOCK, keep_folder_private
 from orb.ids import NodeName
 from orb.logs import Logger
 from orb.open_files import raise_limit
@@ -59,6 +59,8 @@ STATUS_EVERY_MS: Final = 5_000
 MIB: Final = 1024 * 1024
 LOCK_TRIES: Final = 20
 LOCK_PAUSE_S: Final = 0.1
+FOLDERS: Final = ("configs", "damaged", "disks", "images", "mesh", "processes", "proxy", "tasks")
+"""Those in the data folder."""
 
 LEAVE: Final = "leave"
 CHANGE_CLUSTER: Final = "change-cluster"
@@ -270,8 +272,8 @@ def _only_one(data: Path, sleep: Callable[[float], None] = time.sleep) -> IO[byt
     """
     try:
         data.mkdir(mode=0o700, parents=True, exist_ok=True)
-        keep_folder_private(data)
-        lock = (data / "lock").open("wb")
+        keep_folder_private(data, FOLDERS)
+        lock = (data / LOCK).open("wb")
     except OSError as error:
         raise NotFound(f"the folder {data} cannot be used: {error}") from error
     for _ in range(LOCK_TRIES):

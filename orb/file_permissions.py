@@ -5,6 +5,7 @@ import os
 import pwd
 import shlex
 import stat
+from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
@@ -15,12 +16,16 @@ OWNER: Final = 0o700
 OTHERS: Final = 0o007
 KEY_RIGHTS: Final = 0o740
 """The group may read a key: some machines keep the keys of all services this way."""
+LOCK: Final = "lock"
+"""An empty file in each data folder that was used; the process that has locked it owns the
+folder."""
 
 log = Logger("private")
 
 
-def keep_folder_private(folder: Path) -> None:
-    """Deny other users access to a data folder. Raises InvalidInput or OSError."""
+def keep_folder_private(folder: Path, own: Collection[str] = ()) -> None:
+    """Deny other users access to a data folder, in which the program creates the folders *own*.
+    Raises InvalidInput or OSError."""
     rights = stat.S_IMODE(folder.stat().st_mode)
     if not rights & ~OWNER & 0o777:
         return
@@ -29,7 +34,19 @@ def keep_folder_private(folder: Path) -> None:
             f"all users share the folder {folder}: they could read and replace its files",
             remedy="set `data` to a separate folder",
         )
+    if not (folder / LOCK).is_file() and (others := _folders_in(folder).difference(own)):
+        raise InvalidInput(
+            f"`data` is {folder}, which contains other folders, such as {min(others)}: Orb "
+            "keeps its folder private, and would lock their users out",
+            remedy="set `data` to a separate folder, which may be inside of this one",
+        )
     _restrict(folder, rights, OWNER)
+
+
+def _folders_in(folder: Path) -> set[str]:
+    """Their names, except those that an empty disk or home folder has."""
+    names = {path.name for path in folder.iterdir() if os.path.isdir(path)}  # noqa: PTH112 - it never raises
+    return {name for name in names if name != "lost+found" and not name.startswith(".")}
 
 
 def keep_key_private(key: Path) -> None:

@@ -14,11 +14,9 @@ from msgspec import msgpack
 
 from controlplane.raft.log import DISPLACED
 from orb.errors import Conflict
-from orb.file_permissions import keep_folder_private
+from orb.file_permissions import LOCK, keep_folder_private
 from orb.logs import Logger
 
-LOCK: Final = "lock"
-"""An empty file; the process that has locked it owns the folder."""
 _ITSELF: Final = "."
 _CLOSED: Final = -1
 

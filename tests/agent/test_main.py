@@ -54,6 +54,15 @@ def test_bad_options_end_it_with_2_and_the_way_out() -> None:
     ]
 
 
+def test_an_empty_path_is_not_the_current_folder() -> None:
+    code, said = run("--name", "n1", "--servers", "127.0.0.1:9", "--data", "")
+
+    assert (code, said.splitlines()[0]) == (
+        2,
+        "orb-agent: the option --data: is empty: write a path, or leave the option out",
+    )
+
+
 def test_missing_certificates_are_named(tmp_path: Path) -> None:
     code, said = run(*options(tmp_path, tmp_path / "nowhere"))
 

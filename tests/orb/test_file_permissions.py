@@ -30,12 +30,38 @@ def test_a_folder_that_all_users_share_is_refused_and_left_as_it_is(tmp_path: Pa
     assert mode(tmp_path) == 0o1777
 
 
+def test_a_folder_that_contains_those_of_others_is_refused_and_left_as_it_is(
+    tmp_path: Path,
+) -> None:
+    for name in ("postgresql", "lock", "tasks"):  # /var has a folder `lock`
+        (tmp_path / name).mkdir()
+    tmp_path.chmod(0o755)
+    with pytest.raises(InvalidInput, match="contains other folders, such as lock"):
+        keep_folder_private(tmp_path, ["tasks"])
+    assert mode(tmp_path) == 0o755
+
+
+@pytest.mark.parametrize(
+    ("folders", "files"), [(["lost+found", ".zfs"], []), (["tasks"], ["node"]), (["old"], ["lock"])]
+)
+def test_an_empty_disk_and_a_folder_that_was_used_before_become_private(
+    tmp_path: Path, folders: list[str], files: list[str]
+) -> None:
+    for name in folders:
+        (tmp_path / name).mkdir()
+    for name in files:
+        (tmp_path / name).touch()
+    tmp_path.chmod(0o755)
+    keep_folder_private(tmp_path, ["tasks"])
+    assert mode(tmp_path) == 0o700
+
+
 def test_a_folder_whose_rights_cannot_be_corrected_is_refused_with_the_remedy() -> None:
     # Nobody can change the rights of a process's own folder in /proc.
     with pytest.raises(InvalidInput) as caught:
-        keep_folder_private(Path("/proc/self/net"))
-    assert "other users can read or change /proc/self/net (mode 555)" in caught.value.message
-    assert caught.value.remedy == "run `chmod 500 /proc/self/net` as its owner"
+        keep_folder_private(Path("/proc/self/net/stat"))
+    assert "other users can read or change /proc/self/net/stat (mode 555)" in caught.value.message
+    assert caught.value.remedy == "run `chmod 500 /proc/self/net/stat` as its owner"
 
 
 @pytest.mark.parametrize(("wide", "right"), [(0o644, 0o640), (0o666, 0o640), (0o440, 0o440)])

@@ -9,13 +9,14 @@ from pathlib import Path
 import pytest
 
 from controlplane.raft.core import Kind
-from controlplane.raft.disk import LOCK, FolderDisk
+from controlplane.raft.disk import FolderDisk
 from controlplane.raft.founding import AFTER_A_GAP, recover
 from controlplane.raft.segments import Entry, HardState
 from controlplane.raft.settings import RaftSettings
 from controlplane.raft.snapshots import OWN, MemberRecord, encode_config
 from controlplane.raft.storage import Storage
 from orb.errors import Conflict, NotFound, StorageDamaged
+from orb.file_permissions import LOCK
 from tests.raft.world import World
 
 MEMBER = MemberRecord("s1:1", votes=True)
