@@ -9,7 +9,7 @@ from ipaddress import IPv4Network
 from typing import Final, Protocol
 
 from agent.mesh.commands import Commands, MeshFailure
-from agent.mesh.plan import Plan
+from agent.mesh.plan import NO_SERVICES, Plan
 from agent.mesh.table import Holder, Table, table_name, table_of
 from agent.runtime.base import RuntimeFailure
 from orb.address_blocks import PART_PREFIX
@@ -140,9 +140,10 @@ def _passing(network: IPv4Network, services: IPv4Network) -> Iterator[tuple[str,
     to, accept = ("-d", str(network)), ("-j", "ACCEPT")
     yield (*to, "-s", str(network), *accept)
     yield (*to, "-m", "conntrack", "!", "--ctstate", "DNAT", *accept)
-    yield (*to, "-m", "conntrack", "--ctorigdst", str(services), *accept)
+    if services != NO_SERVICES:
+        yield (*to, "-m", "conntrack", "--ctorigdst", str(services), *accept)
     # The caller may be behind another bridge of the engine, such as an external network.
-    for asked in (services, network):
+    for asked in (network,) if services == NO_SERVICES else (services, network):
         answer = ("-m", "conntrack", "--ctorigdst", str(asked), "--ctdir", "REPLY")
         yield ("-s", str(network), *answer, *accept)
 

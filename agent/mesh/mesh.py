@@ -24,6 +24,7 @@ from agent.mesh.reach import Reach
 from agent.mesh.requirements import have_bridges, have_settings, have_trust, obstacle
 from agent.mesh.routes import (
     drop_routes,
+    drop_service_route,
     have_address,
     have_card,
     have_neighbours,
@@ -249,6 +250,9 @@ class Mesh:
         """Remove the routes into ranges that the plan no longer has, while the traces still name
         them. Other routes with our mark may belong to another cluster on this machine."""
         traces = recall(self._folder)
+        if traces and traces.service_range != plan.service_range:
+            with contextlib.suppress(MeshFailure):  # there is none with our mark
+                await drop_service_route(traces.service_range, self._commands)
         if traces and (former := sorted({*traces.ranges} - {*plan.ranges})):
             try:
                 await drop_routes(former, self._commands, but=plan.ranges)

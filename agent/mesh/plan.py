@@ -14,6 +14,8 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address
 from itertools import pairwise
 from typing import Final
 
+NO_SERVICES: Final = IPv4Network("0.0.0.4/30")
+"""The range of services while this machine has none: no packet goes there."""
 PORT: Final = 51_820
 """The default UDP port of the tunnel between nodes."""
 WEIGHT_FULL: Final = 100

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from agent.mesh import wireguard
 from agent.mesh.commands import Commands, MeshFailure, parsed
-from agent.mesh.plan import MTU_MIN, Peer, Plan, Way
+from agent.mesh.plan import NO_SERVICES, MTU_MIN, Peer, Plan, Way
 from agent.mesh.port import Port, taking
 from agent.mesh.table import card_name
 from orb.address_blocks import blocks_with
@@ -196,6 +196,8 @@ async def have_routes(plan: Plan, card: str, commands: Commands) -> None:
 async def have_service_route(plan: Plan, commands: Commands) -> None:
     """Make the machine accept packets for services: those that the firewall does not send to a task
     go to its proxy, or are refused. Raises MeshFailure."""
+    if plan.service_range == NO_SERVICES:
+        return
     services = str(plan.service_range)
     if not parsed(await commands.run(*_SHOW, "table", "local", services)):
         local = ("local", services, "dev", "lo", "table", "local", "proto", PROTOCOL)

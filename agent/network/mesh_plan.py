@@ -10,7 +10,7 @@ from ipaddress import IPv4Address, IPv4Network, collapse_addresses, ip_address
 from itertools import chain
 from typing import Final
 
-from agent.mesh.plan import Peer, Plan, Way
+from agent.mesh.plan import NO_SERVICES, Peer, Plan, Way
 from agent.mesh.plan import Zone as PlannedZone
 from agent.network.kernel_services import NOTHING_LED, Leading, Reached, services_of
 from agent.network.mixed_callers import mixed_callers, outer_callers
@@ -19,7 +19,6 @@ from agent.runtime.zones import OnZone, Zone
 from orb.address_blocks import blocks_with, effective_way
 from orb.ids import ReplicaKey, ServiceKey, TaskId
 from orb.logs import Logger
-from orb.routes import SERVICE_NETWORK
 from orb.v1 import agent_pb2 as pb
 
 NODES_MAX: Final = 20_000
@@ -217,7 +216,7 @@ def plan_of(ground: Ground, table: MeshTable, routes: Table | None) -> Plan:
         version=ground.version,
         way=ground.way,
         ranges=ranges,
-        service_range=IPv4Network(routes.network if routes else SERVICE_NETWORK),
+        service_range=IPv4Network(routes.network) if routes else NO_SERVICES,
         address=blocks[0][1],
         blocks=blocks,
         peers=peers,

@@ -81,6 +81,8 @@ class ServiceNetwork:
         self._chance = chance
         self._wanted = ""
         self._has_route = False
+        self._in_use: set[str] = set()
+        """The networks that others used at the last attempt to take them."""
         self._clusters: tuple[str, ...] = ()
         """Other clusters that had the network at the last attempt."""
         self._lock: socket.socket | None = None
@@ -117,6 +119,10 @@ class ServiceNetwork:
     def trouble(self) -> str:
         """Why containers here do not find services, if a user must act; else empty."""
         return self._trouble if self.has_containers else ""
+
+    def own_table(self) -> Table | None:
+        """The known services, unless others use their network: it must not be led away then."""
+        return None if self.table is None or self.table.network in self._in_use else self.table
 
     async def have(self, network: str) -> None:
         """Make this machine answer at the addresses of *network*, as far as it permits that."""
@@ -269,12 +275,14 @@ class ServiceNetwork:
             self._clusters = tuple(_other_clusters(network, self._mark))
         others = (*overlaps(network), *self._clusters)
         if other := next(iter(others), "") or await self._server_in(network):
+            self._in_use.add(network)
             self._trouble = (
                 f"containers here do not find services: their network {network} is in use "
                 f"({other}); choose another `service-network` of the servers"
             )
             self._say(self._trouble)
             return False
+        self._in_use.discard(network)
         self._trouble = ""
         why = await _add_route(network)
         return self._cannot(why) if why else True

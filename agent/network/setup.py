@@ -164,7 +164,7 @@ def make(
             blocks=blocks,
             clock=clock,
             endpoint=lambda: asyncio.to_thread(_own_ip, config),
-            routes=lambda: services.table,
+            routes=services.own_table,
             wake=reporter.wake.set,
             store=MeshStore(config.data / MESH_FOLDER, mark),
             peers_changed=network.look_again,

@@ -1,5 +1,6 @@
 """Running containers keep their services when the servers get another `service-network`."""
 
+import asyncio
 import os
 from pathlib import Path
 
@@ -80,3 +81,38 @@ async def test_names_and_former_addresses_lead_to_services_after_each_change(
         lab.cluster.start_agent("n1")
         await reach(NETWORK)
         assert "service-network" not in (await lab.cluster.orbctl("status"))[1]
+
+
+async def test_nodes_stay_reachable_if_the_network_is_their_own(
+    tmp_path: Path, engine: docker.DockerClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("ORB_SERVER_SERVICE_NETWORK", NETWORK)
+    monkeypatch.setenv("ORB_SERVER_MESH", "vxlan")
+    path = tmp_path / "compose.yaml"
+    path.write_text(APP.replace("web: {<<: *here}", 'web: {<<: *here, ports: ["8081:80"]}'))
+    async with a_lab(tmp_path, engine) as lab:
+        code, said = await lab.cluster.orbctl("apply", "-f", str(path), "--timeout=90")
+        assert code == 0, said + lab.cluster.log("n1")
+        node = (await lab.place_of("web", 80)).partition(":")[0]
+
+        def change(network: str) -> None:
+            lab.cluster.kill("s1")
+            monkeypatch.setenv("ORB_SERVER_SERVICE_NETWORK", network)
+            lab.cluster.start("s1")
+
+        async def is_named() -> bool:
+            return (await lab.cluster.orbctl("status"))[1].count("is in use") == 2
+
+        async def finds_services() -> bool:
+            return await lab.get("web/1", f"{NAME}:80") == "ok"
+
+        change(f"{node.rsplit('.', 2)[0]}.0.0/16")
+        await patiently(is_named)
+        # It ends once the firewall of the node has the new routes.
+        code, said = await lab.cluster.orbctl("scale", "shop.plain=2")
+        assert code == 0, said
+        _, writer = await asyncio.wait_for(asyncio.open_connection(node, 8081), 30)
+        writer.close()
+
+        change(NETWORK)
+        await patiently(finds_services)

@@ -83,6 +83,8 @@ def test_a_network_that_servers_are_in_is_left_to_them() -> None:
         await services.have("10.252.0.0/24")
         assert (services.network, has_route("10.252.0.0/24")) == (LOOPBACK_NETWORK, False)
         assert "is in use (the server 10.252.0.7)" in services.trouble
+        services.know(replace(a_table(), network="10.252.0.0/24"))
+        assert services.own_table() is None
         services.release()
 
     asyncio.run(main())
