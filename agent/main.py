@@ -22,6 +22,7 @@ os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # gRPC's own messages do not fo
 
 from agent.agent import Agent, AgentParts
 from agent.changed_address import lost_addresses, missing_address, start_again, until_changed
+from agent.changed_runtime import check_runtime
 from agent.cluster import NODE_FILE, DiskCluster, check_authority, check_node, forget
 from agent.config import AgentConfig, RuntimeKind, read_config
 from agent.facts import MachineFacts, Offer, UsageMeter
@@ -108,6 +109,7 @@ def _check_folder(config: AgentConfig) -> None:
     check_node(config.data, config.name)
     uses_docker = previous_runtime(config.data) is RuntimeKind.DOCKER
     check_authority(config.data, cluster_of(config.certs), uses_docker=uses_docker)
+    check_runtime(config)
 
 
 def _leave(config: AgentConfig) -> int:

@@ -24,10 +24,14 @@ def previous_runtime(data: Path) -> RuntimeKind | None:
     if known:
         is_process = known[0].startswith(PROCESS_MARK)
         return RuntimeKind.PROCESS if is_process else RuntimeKind.DOCKER
+    return RuntimeKind.DOCKER if remembered(data) == RuntimeKind.DOCKER.value else None
+
+
+def remembered(data: Path) -> str:
+    """The name of the last agent's runtime; empty: unknown."""
     with contextlib.suppress(OSError):
-        if (data / FILE).read_text(errors="replace").strip() == RuntimeKind.DOCKER.value:
-            return RuntimeKind.DOCKER
-    return None
+        return (data / FILE).read_text(errors="replace").strip()
+    return ""
 
 
 def remember(data: Path, runtime: str) -> None:
