@@ -125,10 +125,12 @@ def make(
     """Build the node's network for the cluster *mark*. TLS keys are kept in the folder *keys*;
     None: the machine has no folder in memory."""
     contents, blocks = Contents(reporter.wake.set), Blocks(reporter.wake.set)
+    folder = config.data / PROXY_FOLDER
     if config.proxy is ProxyKind.OFF:
+        if folder.exists():  # that of an earlier agent would keep its ports, with outdated routes
+            HaproxyProcess(folder).kill()
         return Made(NoNetwork(), None, contents, blocks, NoMeshing())
     certificates = DiskCertificates(keys, contents)
-    folder = config.data / PROXY_FOLDER
     log_socket = f"orb-{mark}-{config.name}"
     chance = Random()  # noqa: S311 - it numbers queries to the node's own resolvers
     servers = [server.host for server in config.servers]
