@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from agent.mesh import wireguard
 from agent.mesh.commands import Commands, MeshFailure, parsed
-from agent.mesh.plan import NO_SERVICES, MTU_MIN, Peer, Plan, Way
+from agent.mesh.plan import MTU_MIN, NO_SERVICES, Peer, Plan, Way
 from agent.mesh.port import Port, taking
 from agent.mesh.table import card_name
 from orb.address_blocks import blocks_with

@@ -70,15 +70,13 @@ class ServiceNetwork:
         self._mark = mark
         self.proxy: Path | None = None
         """The folder of this agent's proxy."""
-        self._servers = servers
-        self._firewall = firewall
+        self._servers, self._firewall = servers, firewall
         self._moved = MovedPorts(firewall) if firewall else None
         self._opened_at = -OPEN_SECONDS
         self._changes = Changes()
         self._having = asyncio.Lock()
-        self._clock = clock
+        self._clock, self._chance = clock, chance
         self.callers = callers
-        self._chance = chance
         self._wanted = ""
         self._has_route = False
         self._in_use: set[str] = set()
