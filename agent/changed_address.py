@@ -13,7 +13,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from agent.network.addresses import is_loopback
+from agent.network.addresses import is_loopback, objection
 from agent.runtime.connections import is_here
 from orb.clock import Clock
 from orb.errors import NotFound
@@ -35,9 +35,18 @@ def lost_addresses() -> set[str]:
     return set(os.environ.get(_LOST, "").split())
 
 
-def missing_address(address: str, has: Callable[[str], bool] = is_here) -> Callable[[], str]:
+def missing_address(
+    address: str, has: Callable[[str], bool] = is_here, *, has_engine: bool = False
+) -> Callable[[], str]:
     """A function that returns the problem while this machine lacks its *address*, which may be set
-    in the configuration. One that it does not have at first may be that of a router."""
+    in the configuration. One that it does not have at first may be that of a router, unless
+    the machine *has_engine*: that binds the ports of containers to it."""
+    if has_engine and not has(address):
+        never = (
+            f"the machine does not have the address {address}, so containers with ports cannot "
+            "start: correct `address` of the agent"
+        )
+        return lambda: never if objection(address, 0) else ""  # it may be allowed to bind any
     why = (
         f"the machine no longer has the address {address}, at which other nodes reach it: give it "
         "back, or change `address` of the agent"

@@ -131,3 +131,16 @@ def test_a_machine_without_its_configured_address_says_so() -> None:
     assert (f"no longer has the address {OLD}" in own(), of_router()) == (True, "")
     there.add(OLD)
     assert own() == ""
+
+
+def test_a_machine_with_an_engine_names_an_address_that_it_never_had() -> None:
+    """Running containers do not notice the slip, but their successors fail."""
+    wrong, usable = (
+        missing_address(address, lambda _: False, has_engine=True)
+        for address in (OTHER, "127.0.0.1")
+    )
+    assert usable() == ""
+    assert wrong() == (
+        f"the machine does not have the address {OTHER}, so containers with ports cannot start: "
+        "correct `address` of the agent"
+    )
