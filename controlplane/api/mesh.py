@@ -1,6 +1,7 @@
 """Views of the container network."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 
 from controlplane.api.look import Look
 from controlplane.reconcilers.blocks import left_out, routes_all
@@ -45,7 +46,13 @@ def why_without_blocks(state: State, node: Node) -> str:
 
 
 def problems(look: Look) -> Iterator[str]:
-    """Nodes whose containers reach others through proxies only."""
+    """Nodes whose containers reach others through proxies only, or miss other machines."""
+    if inside := next(_inside(look), ""):
+        yield (
+            f"the `container-network` {look.state.container_network} contains the address of "
+            f"{inside}, so containers do not reach other machines in it; set another one on "
+            "all servers"
+        )
     seen = {name: mesh_of(look, node) for name, node in look.state.nodes.items()}
     able = (
         view for view in seen.values() if view and view.mtu and (view.peers or not view.trouble)
@@ -63,3 +70,15 @@ def problems(look: Look) -> Iterator[str]:
             f"the container network of {', '.join(names[:NAMED_MAX])}{more}: {trouble}; until "
             "then, names such as `2.db` may not lead to replicas there"
         )
+
+
+def _inside(look: Look) -> Iterator[str]:
+    """The nodes whose own address is in the part of the network that nodes reserve."""
+    if look.mesh is None or not look.state.container_way:
+        return
+    for reserved in map(span_of, look.mesh.ranges()):
+        for name in sorted(look.state.nodes):
+            if (part := look.mesh.part_of(name)) is not None:
+                with suppress(ValueError):  # it has no IPv4 address
+                    if span_of(f"{part.endpoint}/32").overlaps(reserved):
+                        yield f"{name} ({part.endpoint})"

@@ -119,7 +119,7 @@ class Mesh:
         if self._last_of:
             self._last = max(self._last, _last_address(blocks, self._last_of))
 
-    def _ranges(self) -> list[str]:
+    def ranges(self) -> list[str]:
         """The part of the network that nodes reserve."""
         network = self._state.container_network
         if network in {"", OFF}:
@@ -332,7 +332,7 @@ class Mesh:
                     full=is_full,
                     more=not is_last,
                     way=way,
-                    ranges=self._ranges(),
+                    ranges=self.ranges(),
                     set=found[start : start + NODES_PER_MESSAGE_MAX],
                     remove=gone if is_last else (),
                 )

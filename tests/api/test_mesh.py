@@ -78,6 +78,25 @@ def test_a_node_that_gets_no_block_is_named(
 
 
 @pytest.mark.parametrize(
+    ("endpoint", "is_inside"),
+    [("10.9.1.11", True), ("10.9.200.11", False), ("2001:db8::1", False), ("", False)],
+)
+def test_a_container_network_that_hides_the_machines_is_named(
+    endpoint: str, *, is_inside: bool
+) -> None:
+    state = a_state_with(replace(a_node("n1"), blocks=("10.9.0.0/26",)))
+    state.container_way, state.container_network = "auto", "10.9.0.0/16"
+    mesh = Mesh(state)
+    mesh.heard(NodeName("n1"), pb.MeshPart(mtu=1420, endpoint=endpoint))
+    told = (
+        "the `container-network` 10.9.0.0/16 contains the address of n1 (10.9.1.11), so containers "
+        "do not reach other machines in it; set another one on all servers"
+    )
+
+    assert list(problems(replace(a_look(state), mesh=mesh))) == [told] * is_inside
+
+
+@pytest.mark.parametrize(
     ("blocks", "version", "endpoint"),
     [(1, "0.1.0", ""), (1, "0.2.0", "10.0.0.1"), (0, "0.1.0", None)],
     ids=["returned to the first release", "restarted", "never upgraded"],
