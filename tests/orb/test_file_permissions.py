@@ -58,10 +58,11 @@ def test_an_empty_disk_and_a_folder_that_was_used_before_become_private(
 
 def test_a_folder_whose_rights_cannot_be_corrected_is_refused_with_the_remedy() -> None:
     # Nobody can change the rights of a process's own folder in /proc.
+    folder = Path("/proc/self/net")
     with pytest.raises(InvalidInput) as caught:
-        keep_folder_private(Path("/proc/self/net/stat"))
-    assert "other users can read or change /proc/self/net/stat (mode 555)" in caught.value.message
-    assert caught.value.remedy == "run `chmod 500 /proc/self/net/stat` as its owner"
+        keep_folder_private(folder, [path.name for path in folder.iterdir()])
+    assert "other users can read or change /proc/self/net (mode 555)" in caught.value.message
+    assert caught.value.remedy == "run `chmod 500 /proc/self/net` as its owner"
 
 
 @pytest.mark.parametrize(("wide", "right"), [(0o644, 0o640), (0o666, 0o640), (0o440, 0o440)])
