@@ -127,9 +127,7 @@ def make(
     contents, blocks = Contents(reporter.wake.set), Blocks(reporter.wake.set)
     folder = config.data / PROXY_FOLDER
     if config.proxy is ProxyKind.OFF:
-        if folder.exists():  # that of an earlier agent would keep its ports, with outdated routes
-            HaproxyProcess(folder).kill()
-        return Made(NoNetwork(), None, contents, blocks, NoMeshing())
+        return _without_proxy(folder, contents, blocks)
     certificates = DiskCertificates(keys, contents)
     log_socket = f"orb-{mark}-{config.name}"
     chance = Random()  # noqa: S311 - it numbers queries to the node's own resolvers
@@ -176,6 +174,13 @@ def make(
     services.known, services.members = meshing.change, meshing.members
     services.by_kernel = lambda: kernel.leads
     return Made(network, services, contents, blocks, meshing, (folder / ROUTES_FILE).exists())
+
+
+def _without_proxy(folder: Path, contents: Contents, blocks: Blocks) -> Made:
+    """Ends the proxy of an earlier agent, which would keep its ports with outdated routes."""
+    if folder.exists():
+        HaproxyProcess(folder).kill()
+    return Made(NoNetwork(), None, contents, blocks, NoMeshing())
 
 
 def _neighbours(
