@@ -29,7 +29,8 @@ FRAME_MAGIC: Final = b"\xf5Orb"
 _HEADER: Final = struct.Struct("<8sHH8sI")
 _FRAME: Final = struct.Struct("<4sIIQ")
 _GAP: Final = bytes(16)
-"""More zeros in a row than the head of a frame has."""
+"""The start of a gap. It is where a frame should begin, because the copy has met the end of the log
+there. Zeros that begin within a frame are a lost block."""
 _PREFIX: Final = "log-"
 _NAME: Final = re.compile(r"log-[0-9]{16}")
 _Count = Annotated[int, Meta(ge=0, le=2**62)]
@@ -278,9 +279,9 @@ class Segments:
             if last and not rest and len(data) < self._segment_bytes:
                 found.cut = Cut(bytes=0)
             return
-        intact = self._next_good_frame(data, self._offset)
-        found.had_gap = up_to_gap and intact is not None and _GAP in data[self._offset : intact]
-        if not last or (intact is not None and not found.had_gap):
+        goes_on = self._good_frame_in(data, self._offset)
+        found.had_gap = up_to_gap and goes_on and data.startswith(_GAP, self._offset)
+        if not last or (goes_on and not found.had_gap):
             raise _damaged(
                 name, f"it is damaged from byte {self._offset} on, but later data is intact"
             )
@@ -305,13 +306,13 @@ class Segments:
             self._sequence = found - 1
         return payload
 
-    def _next_good_frame(self, data: bytes, offset: int) -> int | None:
+    def _good_frame_in(self, data: bytes, offset: int) -> bool:
         at = data.find(FRAME_MAGIC, offset)
         while at != -1:
             if self._frame(data, at, None) is not None:
-                return at
+                return True
             at = data.find(FRAME_MAGIC, at + 1)
-        return None
+        return False
 
     def _take(self, name: str, payload: bytes, segment: _Segment, found: RecoveredLog) -> None:
         try:

@@ -192,11 +192,10 @@ def a_slow_copy(folder: Path, into_frame: int) -> None:
         file.write(bytes(4096 - length - into_frame))
 
 
-@pytest.mark.parametrize("into_frame", [0, 6, 100])
 def test_a_copy_that_the_server_has_overtaken_is_recovered_up_to_its_gap(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture, into_frame: int
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    a_slow_copy(tmp_path, into_frame)
+    a_slow_copy(tmp_path, 0)
 
     with pytest.raises(StorageDamaged) as failure:  # a disk that loses a block leaves the same gap
         recovered(tmp_path)
@@ -221,6 +220,18 @@ def test_other_damage_before_intact_data_is_refused_and_changes_no_file(tmp_path
     a_copy(tmp_path)
     data = (tmp_path / LOG).read_bytes()
     (tmp_path / LOG).write_bytes(data.replace(b"change", b"chance", 1))
+    before = digests(tmp_path)
+
+    with pytest.raises(StorageDamaged, match="later data is intact"):
+        recovered(tmp_path)
+
+    assert digests(tmp_path) == before
+
+
+@pytest.mark.parametrize("into_frame", [6, 100])
+def test_a_lost_block_does_not_pass_for_the_gap_of_a_copy(tmp_path: Path, into_frame: int) -> None:
+    """The changes after it may be much older than the copy."""
+    a_slow_copy(tmp_path, into_frame)
     before = digests(tmp_path)
 
     with pytest.raises(StorageDamaged, match="later data is intact"):
