@@ -8,6 +8,7 @@ from typing import Final
 from controlplane.dispatcher.sessions import Claim
 from controlplane.state.homes import tracked_volumes
 from controlplane.state.tables import State
+from orb.data_folders import main_folders
 from orb.host_paths import is_everywhere
 from orb.ids import NodeName
 from orb.lifecycle import TaskState
@@ -53,8 +54,10 @@ def paths_in_doubt(state: State, facts: NodeFacts, now: Claim) -> tuple[str, ...
         return ()
     owners = {one.key.owner for one in state.replicas.values() if one.bound == facts.name}
     specs = (state.services[owner].spec for owner in owners if owner in state.services)
-    mounts = (one for spec in specs if not spec.is_global for one in spec.task.container.mounts)
-    return tuple(sorted({one.source for one in mounts if _may_have_data(one)}))
+    tasks = [spec.task for spec in specs if not spec.is_global]
+    created = {one.source for task in tasks for one in task.container.mounts if _may_have_data(one)}
+    # With `create_host_path: false`, a database would still start on an empty mount point.
+    return tuple(sorted(created.union(*map(main_folders, tasks))))
 
 
 def _may_have_data(mount: Mount) -> bool:

@@ -101,9 +101,9 @@ def test_bound_folders_are_in_doubt_with_another_folder_or_without_a_volume() ->
     assert paths_in_doubt(state, bare, Claim("bbbb-2222", "")) == ()
 
 
-def a_service_that_binds(source: str, target: str) -> State:
+def a_service_that_binds(source: str, target: str, *, creates: bool = True) -> State:
     """One that runs on n1."""
-    bind = Mount(kind=MountKind.BIND, source=source, target=target, create_host_path=True)
+    bind = Mount(kind=MountKind.BIND, source=source, target=target, create_host_path=creates)
     service = a_service("db", spec=a_service_spec("db", task=a_task_spec(mounts=(bind,))))
     replica = replace(a_replica("db/1"), bound=N1)
     return a_state_with(a_node_of(FIRST), service, replica, a_task(1, "db/1", node="n1"))
@@ -125,6 +125,14 @@ def test_no_replica_waits_for_a_folder_of_temporary_files(
     state = a_service_that_binds(source, target)
     doubted = paths_in_doubt(state, some_facts("n1"), Claim("bbbb-2222", ""))
     assert doubted == ((source,) if has_data else ())
+
+
+@pytest.mark.parametrize(("target", "doubted"), [("/var/lib/mysql", ("/mnt/a",)), ("/pages", ())])
+def test_the_folder_of_a_database_is_in_doubt_although_no_node_may_create_it(
+    target: str, doubted: tuple[str, ...]
+) -> None:
+    state = a_service_that_binds("/mnt/a", target, creates=False)
+    assert paths_in_doubt(state, some_facts("n1"), Claim("bbbb-2222", "")) == doubted
 
 
 def test_a_task_of_a_deleted_service_keeps_no_machine_away() -> None:
