@@ -105,7 +105,8 @@ def _of_app(known: ReleaseState, release: ReleaseView) -> str:
         failing = {view.service for view in known.rollouts or () if view.health == "failing"}
         return "down" if failing & _unchanged_parts(known) else "done"
     views = [view for view in known.rollouts or () if view.release == known.number]
-    if any(view.health == "failing" for view in views):
+    # A view from before the end of the release may tell of a replica that it has repaired since.
+    if any(view.health == "failing" and view.status != "rolling" for view in views):
         return "down"
     if views and all(view.health for view in views):
         return "done" if all(view.health == "healthy" for view in views) else ""

@@ -100,6 +100,21 @@ def test_a_reader_that_goes_away_does_not_change_the_result_of_a_release(
     assert (done.returncode, DOWN.failure in done.stderr) == (code, bool(code))
 
 
+def test_a_failure_from_before_the_end_of_the_release_does_not_count(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    """The news that it is done may come before that of the replica which it has repaired."""
+    it_is_done(cluster)
+    cluster.rollouts = [replace(DOWN, status="rolling")]
+
+    def it_is_healthy(after: FakeCluster) -> None:
+        after.rollouts = [a_service_that("healthy")]
+
+    assert orbctl("apply", "--timeout", "1s").exit_code == 3
+    cluster.steps.append(it_is_healthy)
+    assert orbctl("apply").exit_code == 0
+
+
 def test_it_stays_until_the_app_has_been_watched(orbctl: Orbctl, cluster: FakeCluster) -> None:
     it_is_done(cluster)
     cluster.rollouts = [a_service_that("watched")]
