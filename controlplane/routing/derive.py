@@ -15,13 +15,7 @@ from controlplane.routing.moved_entry_points import (
     is_reached,
     is_served,
 )
-from controlplane.routing.renumbered import (
-    Numbered,
-    numbered_anew,
-    renumbered,
-    undeclared,
-    with_new_numbers,
-)
+from controlplane.routing.renumbered import Numbered, numbered_anew, renumbered, with_new_numbers
 from controlplane.state import certificates, claims
 from controlplane.state.former_revisions import app_spec_of
 from controlplane.state.indexes import may_serve
@@ -190,43 +184,32 @@ def _targets(state: State, service: Service, moved: MovedEntryPoints) -> tuple[T
     shares = weights(state, service) if len(revisions) > 1 or is_in_steps(service) else {}
     weighed = target_weights(shares, [task.revision for task in tasks])
     numbers = {revision: renumbered(state, service, revision) for revision in revisions}
-    unused = {one: undeclared(state, service, one, numbers[one]) for one in revisions}
     return tuple(
         _target(
-            state,
-            task,
-            numbers[task.revision],
-            unused[task.revision],
-            WEIGHT_FULL if weighed is None else weighed[at],
+            state, task, numbers[task.revision], WEIGHT_FULL if weighed is None else weighed[at]
         )
         for at, task in enumerate(tasks)
     )
 
 
-def _target(
-    state: State,
-    task: Task,
-    numbers: Mapping[Numbered, Numbered],
-    unused: Mapping[Numbered, Numbered],
-    weight: int,
-) -> Target:
+def _target(state: State, task: Task, numbers: Mapping[Numbered, Numbered], weight: int) -> Target:
     ports = state.spec_of(task).ports
     return Target(
         task=task.id,
         number=task.replica.number,
         revision=task.revision,
         node=task.node or NodeName(""),
-        ports=tuple(_reached(state, task, with_new_numbers(task.ports, numbers, unused))),
+        ports=tuple(_reached(state, task, numbers)),
         weight=weight,
         proxy_protocol=numbered_anew((p.target for p in ports if p.proxy_protocol), numbers),
         http2=numbered_anew((p.target for p in ports if p.http2), numbers),
     )
 
 
-def _reached(state: State, task: Task, ports: Iterable[BoundPort]) -> Iterator[BoundPort]:
+def _reached(state: State, task: Task, numbers: Mapping[Numbered, Numbered]) -> Iterator[BoundPort]:
     """The ports of a task as other nodes reach them; the node's address replaces a wildcard."""
     address = "" if task.node is None else state.nodes[task.node].facts.address
-    for port in ports:
+    for port in with_new_numbers(task.ports, numbers):
         if port.protocol not in PROTOCOLS:
             continue
         yield replace(port, address=address) if port.address in _WILDCARDS else port

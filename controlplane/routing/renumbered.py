@@ -6,10 +6,7 @@ from dataclasses import replace
 from controlplane.routing.moved_entry_points import ByEntryPoint, EntryPoint, entry_points_of
 from controlplane.routing.new_paths import above
 from controlplane.state import externals
-from controlplane.state.former_revisions import has_been_good
 from controlplane.state.tables import Service, State
-from orb.colocation import service_in
-from orb.ids import ServiceKey
 from orb.spec import ServiceSpec
 from orb.work import BoundPort
 
@@ -59,43 +56,12 @@ def _wider(where: EntryPoint, ports: Mapping[EntryPoint, Numbered | None]) -> Nu
     return next((ports[one] for one in rules if one in ports), None)
 
 
-def undeclared(
-    state: State, service: Service, revision: int, numbers: Mapping[Numbered, Numbered]
-) -> Mapping[Numbered, Numbered]:
-    """Those of the *numbers* whose new port the *revision* has not used. Its tasks may have it all
-    the same, because their image names it, and yet not listen there. None if the service returns
-    to a good version with the same container: then the port of these tasks was the mistake.
-    None either if a sidecar listens for them: its new version may have the new port."""
-    if not numbers or is_joined(state, service):
-        return {}
-    former = spec_at(state, service, revision)
-    is_same = former.task.container == service.spec.task.container
-    if is_same and has_been_good(state, service.key, service.spec):
-        return {}
-    used = set(entry_points_of(former).values())
-    return {now: before for now, before in numbers.items() if now not in used}
-
-
-def is_joined(state: State, service: Service) -> bool:
-    """Whether a sidecar may be the one that listens."""
-    ties = state.ties.get(service.key.owner)
-    names = () if ties is None else ties.followers.get(service.key.service, ())
-    others = (state.services[ServiceKey(*service.key.owner, name)].spec.task for name in names)
-    return any(service_in(one.container.networking.mode) == service.key.service for one in others)
-
-
 def with_new_numbers(
-    ports: tuple[BoundPort, ...],
-    numbers: Mapping[Numbered, Numbered],
-    unused: Mapping[Numbered, Numbered],
+    ports: tuple[BoundPort, ...], numbers: Mapping[Numbered, Numbered]
 ) -> Iterator[BoundPort]:
-    """The ports of a task, plus a copy of each renumbered one with its new number. The copy
-    replaces a port with that number if it is *unused*."""
-    had = {(port.container, port.protocol) for port in ports}
-    replaced = {now for now, before in unused.items() if before in had}
-    kept = [port for port in ports if (port.container, port.protocol) not in replaced]
-    yield from kept
-    bound = {(port.container, port.protocol): port for port in kept}
+    """The ports of a task, plus a copy of each renumbered one with its new number."""
+    yield from ports
+    bound = {(port.container, port.protocol): port for port in ports}
     for now, before in numbers.items():
         if now not in bound and before in bound:
             yield replace(bound[before], container=now[0])

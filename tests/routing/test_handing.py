@@ -4,11 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from agent.network.route_ports import bound_ports
 from controlplane.dispatcher.routes import Routes
 from controlplane.routing.derive import route_of
 from controlplane.state.tables import Service, State, Task
-from orb.container import Networking
 from orb.ids import ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.routes import Listen, Route, Rule
@@ -196,68 +194,3 @@ def test_old_tasks_answer_at_the_number_that_a_release_gives_their_port() -> Non
         [(90, 32_002)],
     ]
     assert route.rules == (Rule(host="shop.example", target=91),)
-
-
-def naming_90(before: ServiceSpec, after: ServiceSpec) -> State:
-    """A release with an old task that has port 90 beside port 80, as if its image named it."""
-    old = task(1, "web/1")
-    old = replace(old, ports=(*old.ports, replace(old.ports[0], container=90, host=32_090)))
-    return state_after(before, [a_service(spec=after, revision=2)], old)
-
-
-def answering_at_90(state: State) -> tuple[int, int]:
-    """The ports of the container and the node to which proxies send requests for port 90."""
-    (old,) = the_route(state, WEB).targets
-    found = bound_ports(old, "tcp")[90]
-    return found.container, found.host
-
-
-AT_90 = replace(OUTSIDE, target=90)
-HOST_80, HOST_90 = replace(HOST, port=80), replace(HOST, port=90)
-
-
-@pytest.mark.parametrize(
-    ("before", "after"),
-    [
-        (spec("web", OUTSIDE), spec("web", AT_90)),
-        (spec("web", INSIDE, host=HOST), spec("web", Port(target=90), host=HOST)),
-        (spec("web", host=HOST_80), spec("web", Port(target=90), host=HOST_90)),
-    ],
-)
-def test_old_tasks_answer_at_their_own_port_if_only_their_image_names_the_new_one(
-    before: ServiceSpec, after: ServiceSpec
-) -> None:
-    assert answering_at_90(naming_90(before, after)) == (80, 32_001)
-
-
-@pytest.mark.parametrize(
-    "before",
-    [
-        spec("web", OUTSIDE, Port(target=90)),
-        spec("web", OUTSIDE, host=HOST_90),
-    ],
-)
-def test_old_tasks_keep_the_new_port_if_their_version_has_declared_it(before: ServiceSpec) -> None:
-    after = replace(spec("web", AT_90), ingress=before.ingress)
-    assert answering_at_90(naming_90(before, after)) == (90, 32_090)
-
-
-@pytest.mark.parametrize(
-    ("image", "answering"), [("app:same", (90, 32_090)), ("app:other", (80, 32_001))]
-)
-def test_undoing_a_wrong_port_takes_effect_at_once(image: str, answering: tuple[int, int]) -> None:
-    """Not if the tasks run another program: their port may be right for that."""
-    good = a_service_spec(task=a_task_spec(image="app:same", ports=(AT_90,)))
-    state = naming_90(a_service_spec(task=a_task_spec(image=image, ports=(OUTSIDE,))), good)
-    releases = state.releases[WEB.owner]
-    releases[0] = replace(releases[1], number=0, spec=an_app_spec(good))
-    assert answering_at_90(state) == answering
-
-
-def test_old_tasks_keep_the_new_port_if_a_new_sidecar_may_listen_there() -> None:
-    made = a_task_spec()
-    joining = replace(made.container, networking=Networking(mode="service:web"))
-    proxy = a_service_spec("proxy", task=replace(made, container=joining))
-    (old,) = naming_90(spec("web", OUTSIDE), spec("web", AT_90)).tasks.values()
-    services = [a_service(spec=spec("web", AT_90), revision=2), a_service("proxy", spec=proxy)]
-    assert answering_at_90(state_after(spec("web", OUTSIDE), services, old)) == (90, 32_090)
