@@ -15,7 +15,7 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from agent.network.addresses import own_ipv4, why_not
+from agent.network.addresses import why_not
 from agent.network.dns_server import PORT, Dns, fallbacks
 from agent.network.kept_port import let_go
 from agent.network.moved_ports import MovedPorts
@@ -23,8 +23,8 @@ from agent.network.names import Members, Names, no_members, not_led
 from agent.network.proxy.left_proxies import close_left, is_served
 from agent.network.route_table import Table
 from agent.network.service_firewall import Changes, close_to, open_to, shifted
+from agent.network.used_networks import IP_SECONDS, other_use
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.blocks import ROUTE_PREFIX_MIN
 from agent.runtime.firewall import Firewall
 from agent.runtime.names import Callers, NoCallers, Resolver
 from agent.runtime.programs import run_program
@@ -35,7 +35,6 @@ LOOPBACK_NETWORK: Final = "127.210.0.0/16"
 """Replaces the services' network where the agent may not add routes."""
 TRY_AGAIN_SECONDS: Final = 2.0
 """The interval of attempts to take the network: another agent of this machine may have ended."""
-IP_SECONDS: Final = 5.0
 OPEN_SECONDS: Final = 20.0
 """How often the route and the firewall rules are checked if the kernel reports no change: other
 programs may delete them, or give up the network."""
@@ -271,8 +270,8 @@ class ServiceNetwork:
         # The agent of another cluster leaves its route while it restarts.
         if not (self._clusters and _is_local(_first(network))):
             self._clusters = tuple(_other_clusters(network, self._mark))
-        others = (*overlaps(network), *self._clusters)
-        if other := next(iter(others), "") or await self._server_in(network):
+        cluster = next(iter(self._clusters), "")
+        if other := cluster or await other_use(network) or await self._server_in(network):
             self._in_use.add(network)
             self._trouble = (
                 f"containers here do not find services: their network {network} is in use "
@@ -374,19 +373,3 @@ def _other_clusters(text: str, mark: str) -> Iterator[str]:
         with contextlib.suppress(ValueError):  # any program may use such a name
             if other != mark and ipaddress.IPv4Network(served).overlaps(network):
                 yield "another cluster on this machine"
-
-
-def overlaps(text: str, routes: Path = Path("/proc/net/route")) -> Iterator[str]:
-    """The addresses and routes of this machine within the network; ours is in another routing
-    table. Default routes do not count, nor their halves, which VPNs add."""
-    network = ipaddress.IPv4Network(text)
-    for address in own_ipv4():
-        if ipaddress.IPv4Address(address) in network:
-            yield address
-    with contextlib.suppress(OSError):
-        for line in routes.read_text().splitlines()[1:]:
-            words = line.split()
-            target, mask = (int(words[place], 16).to_bytes(4, "little") for place in (1, 7))
-            route = ipaddress.IPv4Network((target, str(ipaddress.IPv4Address(mask))), strict=False)
-            if route.prefixlen >= ROUTE_PREFIX_MIN and route.overlaps(network):
-                yield f"{route} on {words[0]}"

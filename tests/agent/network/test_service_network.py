@@ -146,6 +146,25 @@ async def test_a_network_is_not_taken_while_the_agent_of_another_cluster_restart
     assert found == (network, "", LOOPBACK_NETWORK)
 
 
+@pytest.mark.parametrize("was_taken", [True, False])
+async def test_a_route_that_came_later_does_not_take_the_network_from_the_next_agent(
+    *, was_taken: bool
+) -> None:
+    network = a_network()
+    first, second = (ServiceNetwork("test", SystemClock(), Containers(), Random(1)) for _ in "12")
+    if was_taken:
+        await first.have(network)
+        first.release()
+    of_vpn = ("blackhole", network)
+    await asyncio.to_thread(subprocess.run, ("ip", "route", "add", *of_vpn), check=True)
+    await second.have(network)
+    found = (second.network, bool(second.trouble))
+    second.release()
+    await asyncio.to_thread(subprocess.run, ("ip", "route", "del", *of_vpn), check=True)
+    await asyncio.to_thread(drop_route, network)
+    assert found == ((network, False) if was_taken else (LOOPBACK_NETWORK, True))
+
+
 async def test_a_route_that_others_delete_comes_back() -> None:
     network = a_network()
     services = ServiceNetwork("test", SystemClock(), Containers(), Random(1))

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from agent.network.service_network import overlaps
+from agent.network.used_networks import overlaps
 
 ROUTES = """\
 Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT
