@@ -1,5 +1,6 @@
 """Address blocks: each node has some of its own, from which its containers get their addresses."""
 
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final, NamedTuple
@@ -55,6 +56,16 @@ def span_of(network: str) -> Span:
     """The first and last address of a network. Raises ValueError."""
     read = IPv4Network(network)
     return Span(int(read.network_address), int(read.broadcast_address))
+
+
+def networks_of(hosts: Iterable[str]) -> Iterator[str]:
+    """A network of one address for each of *hosts* that is an IPv4 address."""
+    for host in hosts:
+        try:
+            span_of(f"{host}/32")
+        except ValueError:
+            continue
+        yield f"{host}/32"
 
 
 def used_part(network: str, last: int) -> str:

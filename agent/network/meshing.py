@@ -3,7 +3,7 @@ the plan with `agent.mesh`."""
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -59,6 +59,7 @@ class MeshingParts:
     wake: Callable[[], None]
     """Called when there is a message for the servers."""
     kernel: KernelWays
+    servers: Sequence[str] = ()
     store: MeshStore | None = None
     peers_changed: Callable[[], None] = lambda: None
     """Called when other nodes have started or stopped answering."""
@@ -259,8 +260,7 @@ class NodeMeshing:
         self._trouble, self._is_starting = self._trouble_of(state), False
         self._assumed &= {peer.name for peer in state.peers if peer.answers is None}
         if state.is_by_other or state.version == plan.version:
-            self._stuck = ""
-            self._reached = wanted
+            self._stuck, self._reached = "", wanted
             self._version = version if self._is_told else 0
             zones.mtu, zones.ranges = state.mtu, tuple(map(str, plan.ranges))
             self._parts.blocks.note_reserved(plan.ranges)
@@ -305,8 +305,7 @@ class NodeMeshing:
 
     def _plan(self, way: Way) -> Plan | None:
         """The plan; None: this node has no block yet. Raises ValueError."""
-        blocks = self._parts.blocks.known
-        if not blocks:
+        if not (blocks := self._parts.blocks.known):
             return None
         here, routes = machine(), self._parts.routes()
         zones = self._table.on_machine(self._parts.blocks.zones.here, here)
@@ -320,6 +319,7 @@ class NodeMeshing:
             zones=zones,
             tasks=self._parts.blocks.zones.tasks,
             is_alone=self._is_alone,
+            machines=(self._endpoint, *self._parts.servers),
             leading=self._parts.kernel.leading(
                 routes if self._table.way else None, self.direct, self._table.running(zones)
             ),

@@ -5,9 +5,10 @@ them. `leave` removes them when the agent is gone for good.
 """
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from ipaddress import IPv4Network
 from pathlib import Path
 from random import Random
 from typing import Final
@@ -40,9 +41,10 @@ from agent.network.server_ports import ServerPorts
 from agent.network.service_network import ServiceNetwork, drop_route
 from agent.network.store import DiskRoutes, MeshStore
 from agent.reporter import Reporter
-from agent.runtime.blocks import Blocks
+from agent.runtime.blocks import Blocks, reached
 from agent.runtime.firewall import Firewall
 from agent.runtime.names import Addresses, NoCallers, Resolver
+from orb.address_blocks import networks_of
 from orb.clock import Clock
 from orb.ids import ServiceKey
 from orb.routes import Route
@@ -124,14 +126,14 @@ def make(
 ) -> Made:
     """Build the node's network for the cluster *mark*. TLS keys are kept in the folder *keys*;
     None: the machine has no folder in memory."""
-    contents, blocks = Contents(reporter.wake.set), Blocks(reporter.wake.set)
+    servers = [server.host for server in config.servers]
+    contents, blocks = Contents(reporter.wake.set), _blocks(servers, reporter)
     folder = config.data / PROXY_FOLDER
     if config.proxy is ProxyKind.OFF:
         return _without_proxy(folder, contents, blocks)
     certificates = DiskCertificates(keys, contents)
     log_socket = f"orb-{mark}-{config.name}"
     chance = Random()  # noqa: S311 - it numbers queries to the node's own resolvers
-    servers = [server.host for server in config.servers]
     firewall = Firewall() if Firewall().is_ours else None
     balancers = Balancers(config.proxy_behind, config.proxy_behind_http)
     services = ServiceNetwork(mark, clock, NoCallers(), chance, servers, firewall)
@@ -165,6 +167,7 @@ def make(
             clock=clock,
             endpoint=lambda: asyncio.to_thread(_own_ip, config),
             routes=services.own_table,
+            servers=servers,
             wake=reporter.wake.set,
             store=MeshStore(config.data / MESH_FOLDER, mark),
             peers_changed=network.look_again,
@@ -174,6 +177,11 @@ def make(
     services.known, services.members = meshing.change, meshing.members
     services.by_kernel = lambda: kernel.leads
     return Made(network, services, contents, blocks, meshing, (folder / ROUTES_FILE).exists())
+
+
+def _blocks(servers: Sequence[str], reporter: Reporter) -> Blocks:
+    """No block may hide a server, also if only the default route leads there."""
+    return Blocks(reporter.wake.set, lambda: (*reached(), *map(IPv4Network, networks_of(servers))))
 
 
 def _without_proxy(folder: Path, contents: Contents, blocks: Blocks) -> Made:

@@ -50,8 +50,8 @@ def problems(look: Look) -> Iterator[str]:
     if inside := next(_inside(look), ""):
         yield (
             f"the `container-network` {look.state.container_network} contains the address of "
-            f"{inside}, so containers do not reach other machines in it; set another one on "
-            "all servers"
+            f"{inside}, so blocks of containers may hide other machines in it; set another one "
+            "on all servers"
         )
     seen = {name: mesh_of(look, node) for name, node in look.state.nodes.items()}
     able = (

@@ -89,8 +89,8 @@ def test_a_container_network_that_hides_the_machines_is_named(
     mesh = Mesh(state)
     mesh.heard(NodeName("n1"), pb.MeshPart(mtu=1420, endpoint=endpoint))
     told = (
-        "the `container-network` 10.9.0.0/16 contains the address of n1 (10.9.1.11), so containers "
-        "do not reach other machines in it; set another one on all servers"
+        "the `container-network` 10.9.0.0/16 contains the address of n1 (10.9.1.11), so blocks of "
+        "containers may hide other machines in it; set another one on all servers"
     )
 
     assert list(problems(replace(a_look(state), mesh=mesh))) == [told] * is_inside

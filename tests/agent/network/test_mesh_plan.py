@@ -311,6 +311,23 @@ def test_neighbouring_blocks_of_a_former_network_are_one_range() -> None:
     assert tuple(map(str, ranges)) == ("10.9.0.0/16", "10.8.0.0/20", "10.8.16.64/26")
 
 
+def test_of_a_network_that_contains_machines_only_the_blocks_are_reserved() -> None:
+    """Else the node would lose its servers, and could not be told of a better network."""
+
+    def ranges(machine: str, peer: str) -> list[str]:
+        other = a_node("n3", "10.9.0.64/26", "there")
+        other.part.endpoint = peer
+        plan = plan_of(replace(ground(), machines=(machine,)), a_mesh(other), ROUTES)
+        return list(map(str, plan.ranges))
+
+    blocks = ["10.9.0.0/25", "10.9.1.0/26"]
+    assert [
+        ranges("10.9.7.1", "192.0.2.7"),
+        ranges("192.0.2.8", "10.9.7.1"),
+        ranges("s1.example.com", "2001:db8::1"),
+    ] == [blocks, blocks, ["10.9.0.0/16"]]
+
+
 def test_machines_with_one_key_lose_it_and_do_not_hold_up_the_plans_of_others() -> None:
     """As a clone that got another name, but has kept the folder with the key."""
     shared, own = "A" * 43 + "=", "B" * 42 + "A="
