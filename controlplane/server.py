@@ -330,6 +330,7 @@ def _open(
         software=software,
         can_read=partial(can_read, machine.state),
         acme_directory=digest_of_directory(config.acme_directory),
+        mesh=config.mesh,
     )
 
 

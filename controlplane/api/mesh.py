@@ -47,6 +47,7 @@ def why_without_blocks(state: State, node: Node) -> str:
 
 def problems(look: Look) -> Iterator[str]:
     """Nodes whose containers reach others through proxies only, or miss other machines."""
+    yield from _of_options(look)
     if inside := next(_inside(look), ""):
         yield (
             f"the `container-network` {look.state.container_network} contains the address of "
@@ -69,6 +70,20 @@ def problems(look: Look) -> Iterator[str]:
         yield (
             f"the container network of {', '.join(names[:NAMED_MAX])}{more}: {trouble}; until "
             "then, names such as `2.db` may not lead to replicas there"
+        )
+
+
+def _of_options(look: Look) -> Iterator[str]:
+    """Servers that would choose different ways for packets."""
+    names: dict[str, list[str]] = {}
+    for member in look.agreement.members:
+        if member.mesh:
+            names.setdefault(member.mesh, []).append(member.name)
+    if len(set(map(effective_way, names))) > 1:
+        found = "; ".join(f"{way} on {', '.join(names[way])}" for way in names)
+        yield (
+            f"the servers have different values of `mesh` ({found}): that of the leader applies, "
+            "and only auto and wireguard encrypt; set the same on all"
         )
 
 

@@ -13,8 +13,10 @@ DIGEST_CHARACTERS: Final = 16
 class Greetings:
     """The last greeting of each member, including disconnected ones."""
 
-    def __init__(self, own: Software = FIRST_RELEASE, directory: str | None = None) -> None:
-        self.own, self._directory = own, directory
+    def __init__(
+        self, own: Software = FIRST_RELEASE, directory: str | None = None, mesh: str = ""
+    ) -> None:
+        self.own, self._directory, self._mesh = own, directory, mesh
         self._digest = _digest(own.words)
         self._hellos: dict[str, Hello] = {}
         self._words: dict[str, frozenset[str]] = {}
@@ -33,6 +35,7 @@ class Greetings:
             self._digest,
             client,
             directory=self._directory,
+            mesh=self._mesh,
         )
 
     def note(self, peer: str, said: Hello | Known) -> None:
@@ -70,7 +73,7 @@ class Greetings:
     def software(self, peer: str, identity: str = "") -> Software | None:
         """The program of *peer*. None until it is fully reported, or if the last greeting under
         that name came from another folder than the one with *identity*."""
-        hello, words = self._hello_of(peer, identity), self._words.get(peer)
+        hello, words = self.hello_of(peer, identity), self._words.get(peer)
         if hello is None or words is None:
             return None
         return Software(hello.version, hello.rules, words)
@@ -100,17 +103,13 @@ class Greetings:
         hello = self._hellos.get(peer)
         return hello.dialled if hello else ""
 
-    def directory(self, peer: str, identity: str) -> str | None:
-        """The digest of the ACME directory in *peer*'s configuration; None if not reported."""
-        hello = self._hello_of(peer, identity)
-        return None if hello is None else hello.directory
-
     def cut(self, peer: str, identity: str) -> Cut | None:
         """What *peer* cut off the end of its log when it started; None if nothing is known."""
-        hello = self._hello_of(peer, identity)
+        hello = self.hello_of(peer, identity)
         return None if hello is None or hello.cut is None else Cut(hello.cut)
 
-    def _hello_of(self, peer: str, identity: str) -> Hello | None:
+    def hello_of(self, peer: str, identity: str) -> Hello | None:
+        """The last greeting of *peer*, unless it came from another folder than *identity*."""
         hello = self._hellos.get(peer)
         return None if hello is None or identity not in {"", hello.identity} else hello
 

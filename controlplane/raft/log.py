@@ -80,6 +80,8 @@ class Member:
     """When the certificate expires that it has shown to the server that answers."""
     directory: str | None = None
     """A digest of the ACME directory in its configuration; empty without one, None if unknown."""
+    mesh: str = ""
+    """The option `mesh` in its configuration; empty if unknown."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -178,6 +178,8 @@ class Hello(Struct, frozen=True, array_like=True, tag=0):
     expects: Annotated[str, Meta(max_length=64)] = ""
     """The identity of the receiver's folder in the sender's log; empty if the receiver is no member
     there, or if the sender does not know or report it."""
+    mesh: Annotated[str, Meta(max_length=64)] = ""
+    """The option `mesh` of the sender; empty if its program does not report it."""
 
 
 _encoder: Final = msgpack.Encoder()

@@ -18,7 +18,7 @@ from controlplane.raft.log import (
     Role,
     Software,
 )
-from controlplane.raft.messages import Message
+from controlplane.raft.messages import Hello, Message
 from controlplane.raft.server import Server
 from controlplane.raft.snapshots import Configuration
 from controlplane.raft.transport import PeerTransport
@@ -353,6 +353,7 @@ class ClusterLog:
         else:
             role = self._role() if name == server.name else Role.FOLLOWER
         progress, software = server.progress.get(name), self._software(name)
+        hello = self._hello(name)
         return Member(
             ServerName(name),
             address,
@@ -371,7 +372,8 @@ class ClusterLog:
             has_lost_folder=server.has_lost_folder(name),
             cut=self._cut(name),
             certificate_ends=self._transport.certificate_ends(name),
-            directory=self._directory(name),
+            directory=hello.directory if hello else None,
+            mesh=hello.mesh if hello else "",
         )
 
     def _software(self, name: str) -> Software | None:
@@ -384,11 +386,10 @@ class ClusterLog:
             return None  # the successor has not greeted yet
         return greetings.software(name, identity)
 
-    def _directory(self, name: str) -> str | None:
+    def _hello(self, name: str) -> Hello | None:
         if name == self._server.name:
-            return self._transport.hello.directory
-        identity = self._server.config[name].identity
-        return self._transport.greetings.directory(name, identity)
+            return self._transport.hello
+        return self._transport.greetings.hello_of(name, self._server.config[name].identity)
 
     def _cut(self, name: str) -> Cut | None:
         if name == self._server.name:

@@ -282,13 +282,14 @@ def open_log(  # noqa: PLR0913 - the whole surroundings of a server, by keyword
     software: Software = FIRST_RELEASE,
     can_read: CanRead = lambda _software: True,
     acme_directory: str | None = None,
+    mesh: str = "",
 ) -> ClusterLog:
     """Recover the data in *directory* and return the log; must be called on the running event loop.
 
     *peers* has the peer address (host:port) of all servers for a first start, including this one,
     and *clients* their addresses for orbctl and agents; later the log determines the members. With
     *join* this server is new in a running cluster, and waits to be added. *acme_directory* is a
-    digest that the other servers are told.
+    digest that the other servers are told, as they are of the option *mesh*.
 
     Raises StorageDamaged, StorageFull, InvalidInput, or Conflict if the folder is in use.
     """
@@ -301,8 +302,7 @@ def open_log(  # noqa: PLR0913 - the whole surroundings of a server, by keyword
         disk = FolderDisk(directory)
     storage = Storage(disk, settings.segment_bytes, lambda: rng.randbytes(8))
     transport = PeerTransport(name, bind, (server_tls, client_tls), rng)
-    transport.greetings = Greetings(software, acme_directory)
-    transport.configured = first
+    transport.greetings, transport.configured = Greetings(software, acme_directory, mesh), first
     workers = [ThreadWorker(f"{what} of {name}", loop) for what in ("log", "snapshots")]
     around = Surroundings(
         clock=loop.time,

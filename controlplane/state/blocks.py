@@ -10,12 +10,14 @@ from controlplane.state.own_commands import GiveBlocks, SetContainerNetwork
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import State
 from orb.address_blocks import (
+    AUTO,
     BLOCK_PREFIXES,
     BLOCKS_PER_NODE_MAX,
     OFF,
     WAYS,
     Span,
     container_network,
+    effective_way,
     span_of,
 )
 from orb.ids import NodeName
@@ -41,6 +43,10 @@ def set_network(state: State, stamp: Stamp, command: SetContainerNetwork) -> Ans
     if old[0] not in {"", network}:
         told = "get no more blocks" if network == OFF else f"get further blocks from {network}"
         events.record(state, stamp, "network.changed", f"nodes {told} for their containers")
+    if old[2] and effective_way(old[2]) != (way := effective_way(command.way)):
+        how = "encrypted" if way == effective_way(AUTO) else "not encrypted"
+        told = f"`mesh` is {command.way or OFF} now, as on {stamp.author}: packets are {how}"
+        events.record(state, stamp, "network.changed", told)
     return Applied(number=1)
 
 

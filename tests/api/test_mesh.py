@@ -9,7 +9,7 @@ from controlplane.api.mesh import mesh_of, problems
 from controlplane.dispatcher.mesh import Mesh
 from orb.ids import NodeName
 from orb.v1 import agent_pb2 as pb
-from tests.api.looks import a_look
+from tests.api.looks import a_look, a_member, an_agreement
 from tests.factories import a_node, a_state_with
 from tests.serving import Agent, Serving, serve, until
 
@@ -120,3 +120,17 @@ def test_an_agent_of_the_first_release_takes_its_node_out_of_the_network(
         return None if part is None else part.endpoint
 
     assert serve(tmp_path, story) == endpoint
+
+
+def test_servers_with_different_ways_for_packets_are_named() -> None:
+    def told_of(*ways: str) -> list[str]:
+        members = [replace(a_member(f"s{at}"), mesh=way) for at, way in enumerate(ways, 1)]
+        return list(problems(replace(a_look(a_state_with()), agreement=an_agreement(members))))
+
+    assert told_of("auto", "wireguard", "") == []
+    assert told_of("auto", "vxlan", "auto") == [
+        (
+            "the servers have different values of `mesh` (auto on s1, s3; vxlan on s2): that of "
+            "the leader applies, and only auto and wireguard encrypt; set the same on all"
+        )
+    ]

@@ -65,3 +65,15 @@ def test_the_network_of_blocks_can_be_changed_for_new_ones() -> None:
         Refused("a block of /30: /20 to /27 will do"),
     ]
     assert restored(chunks(state)).container_network == "off"
+
+
+def test_another_way_for_packets_is_an_event() -> None:
+    state = State()
+    for way in ("", "auto", "wireguard", "vxlan", "auto", ""):
+        do(state, SetContainerNetwork(network="10.9.0.0/16", way=way))
+
+    assert [event.message for event in state.events] == [
+        "`mesh` is vxlan now, as on leader: packets are not encrypted",
+        "`mesh` is auto now, as on leader: packets are encrypted",
+        "`mesh` is off now, as on leader: packets are not encrypted",
+    ]
