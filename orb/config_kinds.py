@@ -101,7 +101,9 @@ def _string(value: object) -> str:
 def _path(value: object) -> Path:
     path = _string(value)
     if not path:  # it would be the current folder, which is `/` under systemd
-        raise ValueError("is empty: write a path, or leave the option out")
+        raise ValueError(
+            "is empty: write a path (`.` is the current folder), or leave the option out"
+        )
     try:
         return Path(path).expanduser()
     except RuntimeError:

@@ -38,7 +38,10 @@ def keep_folder_private(folder: Path, own: Collection[str] = ()) -> None:
         raise InvalidInput(
             f"`data` is {folder}, which contains other folders, such as {min(others)}: Orb "
             "keeps its folder private, and would lock their users out",
-            remedy="set `data` to a separate folder, which may be inside of this one",
+            remedy=(
+                "set `data` to a separate folder, which may be inside of this one; if it has data "
+                "of Orb already and nobody else needs it, give it the mode 700 instead"
+            ),
         )
     _restrict(folder, rights, OWNER)
 

@@ -59,7 +59,10 @@ def test_an_empty_path_is_not_the_current_folder() -> None:
 
     assert (code, said.splitlines()[0]) == (
         2,
-        "orb-agent: the option --data: is empty: write a path, or leave the option out",
+        (
+            "orb-agent: the option --data: is empty: write a path (`.` is the current folder), or "
+            "leave the option out"
+        ),
     )
 
 

@@ -36,8 +36,9 @@ def test_a_folder_that_contains_those_of_others_is_refused_and_left_as_it_is(
     for name in ("postgresql", "lock", "tasks"):  # /var has a folder `lock`
         (tmp_path / name).mkdir()
     tmp_path.chmod(0o755)
-    with pytest.raises(InvalidInput, match="contains other folders, such as lock"):
+    with pytest.raises(InvalidInput, match="contains other folders, such as lock") as caught:
         keep_folder_private(tmp_path, ["tasks"])
+    assert caught.value.remedy.endswith("nobody else needs it, give it the mode 700 instead")
     assert mode(tmp_path) == 0o755
 
 
