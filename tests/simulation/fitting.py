@@ -38,6 +38,7 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
     if home is None and (
         _gets_data_on_unfit_node(state, service, task)
         or _has_no_node_with_its_sharers(state, task.replica)
+        or _has_no_room_with_its_sharers(state, task.replica)
     ):
         return True
     shared = set() if home else _homes_of_sharers(state, task.replica)
@@ -97,6 +98,29 @@ def _has_no_node_with_its_sharers(state: State, key: ReplicaKey) -> bool:
         if is_due and home and used and home not in used and any(map(has_it, state.tasks_at(home))):
             return True
     return False
+
+
+def _has_no_room_with_its_sharers(state: State, key: ReplicaKey) -> bool:
+    """Whether it is one of several replicas that must stop for a new shared volume, and no node has
+    room for their successors together, even after all have stopped."""
+    keys = (key, *colocation.sharing(state, key))
+    due = {
+        one: service.spec.task.reservations
+        for one in keys
+        if (service := state.services[one.owner]).is_open
+        for task in state.tasks_in(one)
+        if task.wanted and task.node and task.revision != service.revision
+    }
+    if key not in due or len(due) < 2 or any(homes.data_home(state, one) for one in keys):
+        return False
+
+    def held(node: NodeName) -> Resources:
+        others = (task for task in state.tasks_at(node) if task.replica not in due)
+        return sum((state.spec_of(task).reservations for task in others), Resources())
+
+    needed = sum(due.values(), Resources())
+    nodes = (node for node in state.nodes.values() if node.schedulable)
+    return not any(needed.fits(node.facts.capacity - held(node.name)) for node in nodes)
 
 
 def nodes_with_its_data(state: State, key: ReplicaKey) -> set[NodeName]:

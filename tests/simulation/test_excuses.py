@@ -133,3 +133,14 @@ def test_the_volume_of_another_app_only_binds_a_waiting_task_whose_sharers_follo
         ReportTasks(node=NodeName("n2"), reports=(Report(task=store, state=TaskState.RUNNING),))
     )
     assert allowed(cluster, "db/1") == expected
+
+
+@pytest.mark.parametrize(("cpus", "expected"), [(33, True), (32, False)])
+def test_new_sharers_for_which_no_node_has_room_together(cpus: int, *, expected: bool) -> None:
+    cluster = Real()
+    apply(cluster, "shop", service("a", cpus=cpus), service("db", cpus=cpus))
+    cluster.run(10)
+    apply(cluster, "shop", service("a", FILES, cpus=cpus), service("db", FILES, cpus=cpus))
+    cluster.apply_all(decide(View(state=cluster.state, heard=cluster.heard), cluster.now))
+    assert oldest(cluster, "db/1").revision == 1
+    assert is_excused(cluster, "db/1") is expected
