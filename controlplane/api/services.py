@@ -153,7 +153,8 @@ def counting(look: Look, service: Service) -> Iterator[Count | None]:
             yield None
         key = ReplicaKey(*service.key, number)
         if is_kept is not None:
-            if not is_kept(key):
+            if not is_kept(key):  # work that runs once may finish on a node that it must leave
+                count.running += any(map(_runs, state.tasks_in(key)))
                 continue
             count.desired += 1
         tasks = state.tasks_of_replica.get(key, ())
@@ -163,6 +164,10 @@ def counting(look: Look, service: Service) -> Iterator[Count | None]:
         if not (len(tasks) == 1 and _is_at_rest(state.tasks[next(iter(tasks))], service, count)):
             _add(look, service, [state.tasks[task] for task in tasks], count)
     yield count
+
+
+def _runs(task: Task) -> bool:
+    return task.wanted and task.state is TaskState.RUNNING
 
 
 def _kept(look: Look, service: Service) -> Callable[[ReplicaKey], bool]:
@@ -208,12 +213,13 @@ def why_nowhere(look: Look, key: ServiceKey, view: ServiceView) -> str:
     if not is_published(service):
         if not look.state.nodes or look.survey.suitability.count(service.spec.task.placement, 1):
             return ""
+        verb = "can start" if view.running else "runs"
         return (
-            "it runs on no node: none meets its `placement` and `platform`; compare them with "
+            f"it {verb} on no node: none meets its `placement` and `platform`; compare them with "
             "`orbctl get nodes`, then correct the manifest or use `orbctl label`"
         )
-    if look.survey.has_other_node(service, than=()):
-        return ""  # its replicas are about to be created
+    if view.running or look.survey.has_other_node(service, than=()):
+        return ""  # it still serves, or its replicas are about to be created
     return (
         "it runs on no node, so its requests fail: no node that takes tasks suits it; see "
         "`orbctl get nodes`, then use `orbctl uncordon` or `orbctl label`"

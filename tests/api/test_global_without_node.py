@@ -6,10 +6,10 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.status import status
-from controlplane.state.commands import SetAvailability
+from controlplane.state.commands import SetAvailability, SetLabels
 from orb.ids import NodeName
 from orb.lifecycle import Availability
-from orb.spec import Ingress, Mode, Placement
+from orb.spec import Ingress, Mode, Placement, RestartCondition, RestartPolicy
 from tests.api.looks import a_look
 from tests.factories import a_service_spec, a_volume
 from tests.reconcilers.test_joiners import Real
@@ -73,3 +73,23 @@ def test_it_is_named_while_no_node_meets_its_constraints(spec, named):
         cluster.apply_app(one)
         cluster.run(60, 2_000)
         assert problems(cluster) == expected
+
+
+@pytest.mark.parametrize(
+    ("rules", "named"),
+    [((), [UNMET.replace("it runs on no node", "it can start on no node")]), (RULES, [])],
+)
+def test_work_that_may_finish_on_a_node_that_it_must_leave_counts_as_running(rules, named):
+    cluster = Real(nodes=1)
+    placement = Placement(constraints=("node.labels.use != db",))
+    once = RestartPolicy(condition=RestartCondition.NONE)
+    spec = a_service_spec(mode=Mode.GLOBAL, placement=placement)
+    cluster.apply_app(replace(spec, restart=once, ingress=rules))
+    cluster.run(10, 2_000)
+
+    cluster.do(SetLabels(node=NodeName("n1"), labels={"use": "db"}))
+    cluster.run(10, 2_000)
+    counts = status(a_look(cluster.state), Filter()).services
+    assert cluster.living() == ["web/1@n1 r1 RUNNING"]
+    assert [counts[one] for one in ("desired", "running", "ready")] == [0, 1, 0]
+    assert problems(cluster) == named
