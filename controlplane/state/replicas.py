@@ -65,6 +65,7 @@ KEEPS_FAILURES_RULES: Final = 3
 COUNTS_ALL_ATTEMPTS_RULES: Final = 2
 """Since these rules, as many failures are stored as `max_attempts` needs."""
 
+_PLACED: Final = (TaskState.ASSIGNED, TaskState.PREPARING)
 _MADE: Final = (TaskState.STARTING, TaskState.RUNNING)
 
 
@@ -152,9 +153,18 @@ def _share_home(state: State, replica: Replica) -> None:
     """Give replicas that share data with this one the same home."""
     for key in colocation.sharing(state, replica.key) if state.ties else ():
         other = state.replicas.get(key)
-        if other is not None and other.home is None:
+        if other is not None and other.home is None and not _starts_apart(state, key, replica.home):
             shared = replace(other, home=replica.home, home_since=replica.home_since)
             indexes.put_replica(state, shared)
+
+
+def _starts_apart(state: State, key: ReplicaKey, home: NodeName | None) -> bool:
+    """Whether its task is about to create data on another node, which then becomes its home. It was
+    placed before a release made the replica share a volume."""
+    return state.rules >= SHARES_NEW_DATA_RULES and any(
+        task.wanted and task.state in _PLACED and task.node != home and _gets_data(state, task)
+        for task in state.tasks_in(key)
+    )
 
 
 def _may_have_run(state: State, task: Task) -> bool:
@@ -321,11 +331,14 @@ def reap(state: State, command: ReapReplicas) -> Answer:
 
 def _has_data(state: State, task: Task) -> bool:
     """Whether its container was created with local data, which ties the replica to the node."""
+    return (task.state in _MADE or bool(task.container_id)) and _gets_data(state, task)
+
+
+def _gets_data(state: State, task: Task) -> bool:
     service = state.services.get(task.replica.owner)
     if service is not None and homes.has_other_data(state, service, task):
         return False
-    made = task.state in _MADE or bool(task.container_id)
-    return made and homes.ties_to_node(state, task)
+    return homes.ties_to_node(state, task)
 
 
 def _counts_as_failure(state: State, task: Task) -> bool:
