@@ -182,14 +182,15 @@ class _Push:
 
     async def run(self, parts: Parts, requests: AsyncIterator[pb.PushImageInput]) -> None:
         """Send the image from the caller to the first seed, and from there to the others."""
-        answers = await self._ask()
+        asked = _nodes(self._images, self._suits)[:ASKED_FIRST]
+        answers = await self._ask(asked)
         holders = [node for node, found in answers.items() if found.pin]
         for node in holders:
             self._images.hold(self._start.pin, node)
         others = _best_first(self._state, answers)
         if not holders:
             if not others:
-                raise self._no_receiver()
+                raise self._no_receiver([node for node in asked if node not in answers])
             await self._from_person(parts, others[0], requests)
             holders.append(others.pop(0))
         for node in others[: max(0, SEEDS - len(holders))]:
@@ -198,14 +199,17 @@ class _Push:
         done = pb.ImageHolders(nodes=holders)
         await self._write(pb.PushImageOutput(done=done))
 
-    async def _ask(self) -> dict[NodeName, agent_pb2.ImageFound]:
-        nodes = _nodes(self._images, self._suits)[:ASKED_FIRST]
+    async def _ask(self, nodes: Sequence[NodeName]) -> dict[NodeName, agent_pb2.ImageFound]:
         ask = agent_pb2.AskImage(pin=self._start.pin, image=self._start.image)
         answers = await self._images.questions.ask_all(nodes, ask)
         return {answer.node: answer.found for answer in answers}
 
-    def _no_receiver(self) -> Conflict:
-        """The error if no node can receive the image; names a suitable node that is cordoned."""
+    def _no_receiver(self, silent: Sequence[NodeName]) -> Conflict | Unavailable:
+        """The error if no node can receive the image; names a suitable node that is cordoned. If
+        one is *silent*, the caller tries again: its engine may only be busy."""
+        for name in silent:
+            if (one := self._state.nodes.get(name)) and one.availability is Availability.ACTIVE:
+                return Unavailable(f"the engine of {name} does not answer in time")
         closed = [
             node.name
             for node in self._state.nodes.values()

@@ -11,7 +11,7 @@ import pytest
 from controlplane.api.images import find_images, push_image
 from controlplane.dispatcher.image_questions import Questions
 from controlplane.state.tables import State
-from orb.errors import Conflict
+from orb.errors import Conflict, Unavailable
 from orb.ids import NodeName
 from orb.lifecycle import Availability, NodeStatus
 from orb.v1 import agent_pb2
@@ -117,6 +117,32 @@ def test_nobody_is_told_to_wait_for_a_platform_that_no_node_has() -> None:
     assert refusal.value.remedy == (
         "give the service the `platform` of your nodes, and build the image again"
     )
+
+
+class Slow(Agents):
+    """Agents that need *seconds* to look at their engines, and reach no registry."""
+
+    def __init__(self, seconds: float) -> None:
+        super().__init__(a_state_with(a_node("n1")))
+        self._seconds = seconds
+
+    def tell(self, node: NodeName, message: agent_pb2.ServerMessage) -> None:
+        asked = message.ask_image
+        found = agent_pb2.ImageFound(question=asked.question)
+        found.pin, found.why = ("", "no route") if asked.registry else (PIN, "")
+        seconds = 0 if asked.registry else self._seconds
+        asyncio.get_running_loop().call_later(seconds, self.questions.answered, node, found)
+
+
+def test_a_push_to_a_busy_engine_may_be_repeated() -> None:
+    agents = Slow(6)
+
+    async def said() -> AsyncIterator[pb.PushImageInput]:
+        yield pb.PushImageInput(start=pb.PushImageStart(image="app", pin=PIN))
+
+    with pytest.raises(Unavailable) as refusal:
+        run(push_image(agents.parts, cast("Any", agents), said(), cast("Any", SlowStream())))
+    assert refusal.value.message == "the engine of n1 does not answer in time"
 
 
 @pytest.mark.parametrize("loaded_on", ["", "n1", "n2"])
