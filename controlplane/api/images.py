@@ -9,6 +9,7 @@ from controlplane.api.look import Look
 from controlplane.api.nodes import with_last_image
 from controlplane.api.reading import Parts, Reading
 from controlplane.dispatcher import logins
+from controlplane.dispatcher.image_questions import Answer
 from controlplane.dispatcher.image_transfers import SourceFailed, is_loaded, words_of
 from controlplane.dispatcher.images import Images
 from controlplane.dispatcher.relays import SinkRelay
@@ -97,33 +98,44 @@ class _Finder:
     async def _answer(self, question: pb.ImageQuestion) -> pb.ImageAnswer:
         """Ask the nodes' engines, then the registry; with `always` only the registry.
 
-        Engines hold copies, which may be older than the image in the registry.
+        Engines hold copies, which may be older than the image in the registry. If the name stays
+        unknown, slow nodes get more time: the containerd image store does not show where an image
+        is from, so its agent asks the registry, which a firewall may keep from answering.
         """
-        said, copy = [], pb.ImageAnswer()
-        if question.pull_policy != "always":
-            found = await self._on_nodes(question)
-            if is_identity(found.pin) or (found.pin and question.pull_policy == "never"):
-                return found
-            copy = found
-            said.append(found.why)
-        if question.pull_policy != "never":
-            found = await self._in_registry(question)
-            if found.pin:
-                return found
-            said.append(found.why)
-        return copy if copy.pin else pb.ImageAnswer(why="; ".join(said))
-
-    async def _on_nodes(self, question: pb.ImageQuestion) -> pb.ImageAnswer:
         ask = agent_pb2.AskImage(image=question.image, platform=question.platform)
+        copy, of_registry, slow = pb.ImageAnswer(), pb.ImageAnswer(), list[NodeName]()
+        if question.pull_policy != "always":
+            answers = await self._on_nodes(ask)
+            copy = self._agreed(answers, self._without_engine)
+            if is_identity(copy.pin):
+                return copy
+            if not any(answer.found.pin for answer in answers):
+                slow = _silent(self._nodes, answers, self._without_engine)
+        if question.pull_policy != "never":
+            of_registry = await self._in_registry(question)
+            if of_registry.pin:
+                return of_registry
+        if slow:
+            answers = await self._images.questions.ask_all(slow, ask, is_patient=True)
+            copy = self._agreed(answers, [*self._without_engine, *_silent(slow, answers)])
+        why = "; ".join(each.why for each in (copy, of_registry) if each.why)
+        return copy if copy.pin else pb.ImageAnswer(why=why)
+
+    async def _on_nodes(self, ask: agent_pb2.AskImage) -> list[Answer]:
         answers = await self._images.questions.ask_all(self._nodes[:ASKED_FIRST], ask)
         if not any(answer.found.pin for answer in answers):
-            answers = await self._images.questions.ask_all(self._nodes[ASKED_FIRST:], ask)
+            answers += await self._images.questions.ask_all(self._nodes[ASKED_FIRST:], ask)
+        return answers
+
+    @staticmethod
+    def _agreed(answers: Sequence[Answer], silent: Sequence[NodeName]) -> pb.ImageAnswer:
+        """The image that the nodes have under the name, or why there is none."""
         pins: dict[str, list[str]] = {}
         for answer in answers:
             if answer.found.pin:
                 pins.setdefault(answer.found.pin, []).append(answer.node)
-        if not pins and self._without_engine:
-            why = f"the engine of {self._without_engine[0]} does not answer"
+        if not pins and silent:
+            why = f"the engine of {silent[0]} does not answer"
             return pb.ImageAnswer(why=f"no node that answers has it under that name ({why})")
         if not pins:
             return pb.ImageAnswer(why="no node has it under that name")
@@ -310,6 +322,14 @@ def _nodes(images: Images, suits: Callable[[NodeName], bool] = lambda _: True) -
             remedy="`orbctl get nodes` shows them; `orbctl status` what is wrong",
         )
     return [node for node in nodes if suits(node)]
+
+
+def _silent(
+    nodes: Sequence[NodeName], answers: Sequence[Answer], excused: Sequence[NodeName] = ()
+) -> list[NodeName]:
+    """The nodes that have not answered."""
+    others = {*excused, *(answer.node for answer in answers)}
+    return [node for node in nodes if node not in others]
 
 
 def _best_first(state: State, answers: dict[NodeName, agent_pb2.ImageFound]) -> list[NodeName]:

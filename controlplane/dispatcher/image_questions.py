@@ -47,9 +47,12 @@ class Questions:
         self._last = 0
         self._room = asyncio.Semaphore(QUESTIONS_MAX)
 
-    async def ask(self, node: NodeName, question: pb.AskImage) -> pb.ImageFound:
-        """The agent's answer. Raises Unavailable on a timeout."""
-        within = REGISTRY_WITHIN_S if question.registry else HERE_WITHIN_S
+    async def ask(
+        self, node: NodeName, question: pb.AskImage, *, is_patient: bool = False
+    ) -> pb.ImageFound:
+        """The agent's answer. *is_patient*: wait as long as for a registry. Raises Unavailable on a
+        timeout."""
+        within = REGISTRY_WITHIN_S if question.registry or is_patient else HERE_WITHIN_S
         async with self._room:
             with self._asked(node, question) as answer:
                 try:
@@ -61,14 +64,16 @@ class Questions:
                         remedy=f"look at the node with `orbctl describe {node}`",
                     ) from None
 
-    async def ask_all(self, nodes: Iterable[NodeName], question: pb.AskImage) -> list[Answer]:
+    async def ask_all(
+        self, nodes: Iterable[NodeName], question: pb.AskImage, *, is_patient: bool = False
+    ) -> list[Answer]:
         """The answers that arrive in time, in the order of *nodes*."""
 
         async def one(node: NodeName) -> Answer | None:
             own = pb.AskImage()
             own.CopyFrom(question)
             try:
-                return Answer(node, await self.ask(node, own))
+                return Answer(node, await self.ask(node, own, is_patient=is_patient))
             except Unavailable:
                 return None
 

@@ -16,6 +16,7 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import WITHOUT_LAYERS, Images, OfImage, error_in
 from agent.runtime.containers.registry_errors import is_about_image, is_passing
+from controlplane.dispatcher.image_questions import REGISTRY_WITHIN_S
 from orb.spec import ContainerSpec
 from tests.virtual_time import run
 
@@ -245,6 +246,29 @@ def test_an_image_that_the_containerd_store_has_pulled_by_digest_is_removed() ->
     run(Images(engine).remove(pin, "nginx:1@sha256:1"))
 
     assert engine.images == {}
+
+
+class BehindFirewall(Loading):
+    """An engine whose questions to registries are dropped."""
+
+    async def pulls(self) -> docker.APIClient:
+        return await self.connect()
+
+    async def pull(self, *_: Any, **__: Any) -> Any:
+        await asyncio.Event().wait()
+
+
+def test_an_image_of_the_containerd_store_is_found_although_its_registry_is_silent() -> None:
+    """That store gives every image the digest of a registry."""
+    engine, identity = BehindFirewall({}), f"sha256:{'a' * 64}"
+    found = {"Id": identity, "RepoDigests": [f"app@{identity}"]}
+    engine.images = {"app:1": {**found, "Os": "linux", "Architecture": "amd64"}}
+
+    async def story() -> tuple[str, str]:
+        async with asyncio.timeout(REGISTRY_WITHIN_S):
+            return await Images(engine).find("app:1", "")
+
+    assert run(story()) == (identity, "linux/amd64")
 
 
 class Asked(docker.APIClient):

@@ -134,6 +134,27 @@ class Slow(Agents):
         asyncio.get_running_loop().call_later(seconds, self.questions.answered, node, found)
 
 
+SILENT = "no node that answers has it under that name (the engine of n1 does not answer)"
+
+
+@pytest.mark.parametrize(
+    ("policy", "seconds", "answer"),
+    [
+        ("never", 13, pb.ImageAnswer(pin=PIN)),
+        ("missing", 13, pb.ImageAnswer(pin=PIN)),
+        ("never", 60, pb.ImageAnswer(why=SILENT)),
+        ("missing", 60, pb.ImageAnswer(why=f"{SILENT}; docker.io said to n1: no route")),
+    ],
+)
+def test_a_slow_node_gets_more_time_before_an_image_counts_as_missing(
+    policy: str, seconds: float, answer: pb.ImageAnswer
+) -> None:
+    agents = Slow(seconds)
+    request = pb.FindImagesRequest(questions=[pb.ImageQuestion(image="app", pull_policy=policy)])
+
+    assert list(run(find_images(agents.parts, cast("Any", agents), request)).answers) == [answer]
+
+
 def test_a_push_to_a_busy_engine_may_be_repeated() -> None:
     agents = Slow(6)
 
@@ -171,5 +192,4 @@ def test_an_engine_that_does_not_answer_is_named_when_an_image_is_not_found() ->
         request = pb.FindImagesRequest(questions=[question])
         return await find_images(agents.parts, cast("Any", agents), request)
 
-    why = "no node that answers has it under that name (the engine of n1 does not answer)"
-    assert list(run(story()).answers) == [pb.ImageAnswer(why=why)]
+    assert list(run(story()).answers) == [pb.ImageAnswer(why=SILENT)]

@@ -41,6 +41,8 @@ CONTAINERD: Final = "io.containerd.snapshotter"
 """Shows in the engine's status that containerd stores its images."""
 COMPARED_MAX: Final = 1_000
 """Images whose layers are compared to find common ones; the newest are used."""
+ORIGIN_SECONDS_MAX: Final = 12
+"""A registry that is silent for this long lacks a local image: the servers wait for the answer."""
 _LOADED: Final = re.compile(r"Loaded image(?: ID)?: (\S+)")
 READ_BYTES: Final = 256 * 1024
 """Bytes of an archive that are read at a time."""
@@ -159,11 +161,10 @@ class Images:
         return f"{repository_of(image)}@{found['Descriptor']['digest']}"
 
     async def _is_in_registry(self, image: str) -> bool:
-        try:
-            await self.in_registry(image, None)
-        except RuntimeFailure:
-            return False
-        return True
+        with suppress(RuntimeFailure, TimeoutError):
+            async with asyncio.timeout(ORIGIN_SECONDS_MAX):
+                return bool(await self.in_registry(image, None))
+        return False
 
     async def size(self, identity: str) -> int:
         """The approximate size of its archive in bytes. Raises RuntimeFailure."""
