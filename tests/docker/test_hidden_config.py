@@ -6,8 +6,12 @@ from typing import Any
 import docker
 import pytest
 
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.image_config import ImageConfigs
 from agent.runtime.containers.runtime import DockerRuntime
 from orb.ids import TaskId
+from tests.docker.engines import HOST
 from tests.docker.test_docker_runtime import IMAGE, LONG, assignment, on
 
 pytestmark = pytest.mark.docker
@@ -52,3 +56,25 @@ def test_tasks_keep_their_data_and_get_the_ports_and_the_health_check_of_the_ima
     on(cluster, steps)
 
     assert engine.api.containers(all=True, filters={"ancestor": image}) == []
+
+
+async def test_a_prune_at_the_wrong_moment_does_not_hide_the_volumes_of_the_image(
+    image: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    inspect = docker.APIClient.inspect_container
+
+    def pruned(api: docker.APIClient, container: str) -> dict[str, Any]:
+        monkeypatch.undo()
+        api.remove_container(container, v=True)
+        return inspect(api, container)
+
+    monkeypatch.setattr(docker.APIClient, "inspect_container", pruned)
+    engine, hidden = Engine(HOST), {"Id": image, "RootFS": {}}
+    configs = ImageConfigs(engine)
+    try:
+        with pytest.raises(RuntimeFailure) as failure:
+            await configs.of(hidden)
+        assert failure.value.temporary
+        assert (await configs.of(hidden))["Volumes"] == {"/db": {}}
+    finally:
+        await engine.close()

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import docker.errors
 
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
 
 KNOWN_MAX: Final = 100
@@ -57,6 +58,9 @@ def _of_container(api: docker.APIClient, image: str) -> Mapping[str, Any]:
         made = create(body | added)
     try:
         config = api.inspect_container(made["Id"])["Config"]
-        return {key: value for key, value in config.items() if key not in added}
+    except docker.errors.NotFound as missing:  # a prune; the image is still there
+        raise RuntimeFailure(str(missing.explanation), temporary=True) from missing
     finally:
-        api.remove_container(made["Id"], v=True)
+        with suppress(docker.errors.NotFound):
+            api.remove_container(made["Id"], v=True)
+    return {key: value for key, value in config.items() if key not in added}
