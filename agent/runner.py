@@ -1,23 +1,21 @@
 """Runs one task through its life on this machine: choose the next action, do it, report, repeat."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from contextlib import AbstractContextManager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from agent import verdict
-from agent.files import Files
-from agent.images import Images
+from agent.hidden_containers import end_hidden
 from agent.lifecycle import ENDED_IN_START, Phase, Step, ending, next_step, phase_of
 from agent.probing import Prober, ingress_of
-from agent.reporter import Reporter
-from agent.runtime.base import Running, Runtime, RuntimeFailure
-from agent.store import Kept, Store
+from agent.runner_tools import Tools
+from agent.runtime.base import Running, RuntimeFailure
+from agent.store import Kept
 from agent.task_record import TaskRecord
-from agent.task_reports import Lacks, explained, run_of, unexpected, with_facts, with_hint
+from agent.task_reports import explained, run_of, unexpected, with_facts, with_hint
 from orb import telemetry
-from orb.clock import Clock
 from orb.concurrency import run_until_first_ends, run_until_set
 from orb.lifecycle import TERMINAL, Desired, TaskState
 from orb.logs import Logger
@@ -34,25 +32,6 @@ CHECK_AGAIN_MS: Final = 100
 joins."""
 
 log = Logger("runner")
-
-
-@dataclass(frozen=True, slots=True)
-class Tools:
-    """What every runner works with."""
-
-    runtime: Runtime
-    clock: Clock
-    reporter: Reporter
-    store: Store
-    files: Files
-    images: Images
-    lacks: Lacks
-    request_listing: Callable[[], None]
-    """Requests a listing of the containers soon; the result is passed to `Runner.observe`."""
-    are_volumes_free: Callable[[Assignment], Awaitable[bool]]
-    """Whether no older task of the same replica may still use this task's volumes."""
-    missing_joined_service: Callable[[Assignment], str]
-    """The service whose container this task joins and that does not run yet; empty if all run."""
 
 
 class Runner:
@@ -342,7 +321,12 @@ class Runner:
         await self._tools.runtime.stop(self.task, container.declared_stop_signal, grace_ms)
         self._outlasted |= round((clock.monotonic() - began) * 1000) >= grace_ms
 
+    async def _end_if_hidden(self) -> None:
+        if self._container is None:
+            await end_hidden(self._record, self._tools.clock)
+
     async def _remove(self) -> None:
+        await self._end_if_hidden()
         await self._tools.runtime.remove(self.task)
         if self._assignment.spec.container.files:
             await self._tools.files.remove(self.task)
@@ -356,6 +340,7 @@ class Runner:
         return self._tools.clock.monotonic() - self._record.ended_s < FILES_AFTER_END_MS / 1000
 
     async def _conclude(self) -> None:
+        await self._end_if_hidden()
         seen = self._container  # the container may be removed meanwhile
         end = ending(self._wanted, seen, self._condemned)
         message = await explained(

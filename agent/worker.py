@@ -11,7 +11,8 @@ from agent.files import Files
 from agent.images import Images
 from agent.main_processes import MainProcesses
 from agent.reporter import Reporter
-from agent.runner import RETRY_FIRST_MS, RETRY_MAX_MS, Runner, Tools
+from agent.runner import RETRY_FIRST_MS, RETRY_MAX_MS, Runner
+from agent.runner_tools import Tools
 from agent.runtime.base import Running, Runtime, RuntimeFailure
 from agent.store import Kept, Store
 from agent.task_reports import Lacks, recalled

@@ -1,0 +1,32 @@
+"""The parts of an agent that all runners share."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+from agent.files import Files
+from agent.images import Images
+from agent.reporter import Reporter
+from agent.runtime.base import Runtime
+from agent.store import Store
+from agent.task_reports import Lacks
+from orb.clock import Clock
+from orb.work import Assignment
+
+
+@dataclass(frozen=True, slots=True)
+class Tools:
+    """What every runner works with."""
+
+    runtime: Runtime
+    clock: Clock
+    reporter: Reporter
+    store: Store
+    files: Files
+    images: Images
+    lacks: Lacks
+    request_listing: Callable[[], None]
+    """Requests a listing of the containers soon; the result is passed to `Runner.observe`."""
+    are_volumes_free: Callable[[Assignment], Awaitable[bool]]
+    """Whether no older task of the same replica may still use this task's volumes."""
+    missing_joined_service: Callable[[Assignment], str]
+    """The service whose container this task joins and that does not run yet; empty if all run."""

@@ -1,0 +1,96 @@
+"""Containers that still run although their engine no longer lists them."""
+
+import asyncio
+import os
+import shutil
+import signal
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from agent import hidden_containers
+from agent.hidden_containers import HIDDEN
+from agent.store import Kept
+from orb.lifecycle import TaskState
+from orb.work import Report
+from tests.agent.builders import an_assignment
+from tests.agent.test_worker import Bench, with_bench
+
+CONTAINER = "c" * 64
+REMOVED = (TaskState.FAILED, "its container was removed from outside")
+STUCK = f"{HIDDEN}; if the agent cannot stop it, run `kill 10` as root on its node"
+TERM, KILL = signal.SIGTERM, signal.SIGKILL
+
+
+async def at_once(call: Callable[..., object], *arguments: object) -> object:
+    """Virtual time does not wait for threads."""
+    return call(*arguments)
+
+
+class Machine:
+    """The processes 10 and 11 of the container, which end by the signal *fatal*, and others."""
+
+    def __init__(self, folder: Path, patch: pytest.MonkeyPatch, fatal: int) -> None:
+        self.sent: list[tuple[int, int]] = []
+        self._folder, self._fatal = folder, fatal
+        for pid, group, stat in (
+            (10, CONTAINER, "S 1"),
+            (11, CONTAINER, "S 10"),
+            (12, CONTAINER, "Z 1"),
+            (13, "d" * 64, "S 1"),
+        ):
+            (folder / str(pid)).mkdir()
+            (folder / f"{pid}/cgroup").write_text(f"0::/system.slice/docker-{group}.scope\n")
+            (folder / f"{pid}/stat").write_text(f"{pid} (a) b) {stat} 0 0\n")
+        patch.setattr(hidden_containers, "PROCESSES", folder)
+        patch.setattr(os, "kill", self._kill)
+        patch.setattr(asyncio, "to_thread", at_once)
+
+    def _kill(self, pid: int, number: int) -> None:
+        self.sent.append((pid, number))
+        if (pid, number) == (10, self._fatal):
+            for each in ("10", "11"):
+                shutil.rmtree(self._folder / each)
+
+
+def left_running(bench: Bench) -> None:
+    report = Report(task=an_assignment(1).task, state=TaskState.RUNNING, ready=True)
+    bench.store.keep(Kept(an_assignment(1), replace(report, container_id=CONTAINER)))
+
+
+@pytest.mark.parametrize(
+    ("fatal", "sent"), [(TERM, [(10, TERM)]), (KILL, [(10, KILL), (10, TERM), (11, KILL)])]
+)
+def test_a_hidden_container_is_stopped_before_its_task_has_ended(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fatal: int, sent: list[tuple[int, int]]
+) -> None:
+    machine = Machine(tmp_path, monkeypatch, fatal)
+
+    async def story(bench: Bench) -> None:
+        left_running(bench)
+        async with bench.working():
+            await asyncio.sleep(60)
+            last = bench.reporter.last(1)
+            assert ((last.state, last.message), sorted(machine.sent)) == (REMOVED, sent)
+
+    with_bench(story)
+
+
+@pytest.mark.parametrize("is_assigned", [True, False])
+def test_a_task_does_not_end_while_its_hidden_container_cannot_be_stopped(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_assigned: bool
+) -> None:
+    Machine(tmp_path, monkeypatch, fatal=0)
+
+    async def story(bench: Bench) -> None:
+        left_running(bench)
+        async with bench.working() as worker:
+            worker.take([an_assignment(1)] if is_assigned else [])
+            await asyncio.sleep(600)
+            (kept,) = bench.store.load()
+            last = kept.report
+            assert (last.state, last.ready, last.message) == (TaskState.RUNNING, False, STUCK)
+
+    with_bench(story)
