@@ -14,9 +14,10 @@ from agent.mesh.plan import NO_SERVICES, Peer, Plan, Way
 from agent.mesh.plan import Zone as PlannedZone
 from agent.network.kernel_services import NOTHING_LED, Leading, Reached, services_of
 from agent.network.mixed_callers import mixed_callers, outer_callers
+from agent.network.reserved_ranges import without_machines
 from agent.network.route_table import Table
 from agent.runtime.zones import OnZone, Zone
-from orb.address_blocks import blocks_with, effective_way, networks_of, span_of
+from orb.address_blocks import blocks_with, effective_way
 from orb.ids import ReplicaKey, ServiceKey, TaskId
 from orb.logs import Logger
 from orb.v1 import agent_pb2 as pb
@@ -207,7 +208,11 @@ def plan_of(ground: Ground, table: MeshTable, routes: Table | None) -> Plan:
     peers = () if ground.is_alone else _without_shared_keys(tuple(_peers(others, ground.way)))
     zones = tuple(_zones(ground.zones, table))
     reached = Reached(ground.leading, frozenset(map(str, blocks)) | ground.leading.direct)
-    known = _without_machines(table.ranges, (*ground.machines, *(n.part.endpoint for n in others)))
+    known = without_machines(
+        table.ranges,
+        machines=(*ground.machines, *(node.part.endpoint for node in others)),
+        blocks=(*map(str, blocks), *(block for node in others for block in node.blocks)),
+    )
     ranges = _ranges(known, [*blocks, *(block for one in peers for block in one.blocks)])
     callers = tuple(_callers(ground, beside))
     mixed = mixed_callers(callers, routes, ranges) if routes else {}
@@ -269,13 +274,6 @@ def _some_tasks(routes: Table, peers: Sequence[Peer]) -> dict[IPv4Address, tuple
 
 def _networks(texts: Iterable[str]) -> tuple[IPv4Network, ...]:
     return tuple(dict.fromkeys(map(IPv4Network, texts)))
-
-
-def _without_machines(ranges: Iterable[str], machines: Iterable[str]) -> Iterator[str]:
-    """The ranges that contain none of the addresses *machines*. Of another one only the blocks are
-    reserved: this node would not reach the rest of that LAN any more, nor would its containers."""
-    spans = list(map(span_of, networks_of(machines)))
-    return (one for one in ranges if not any(map(span_of(one).overlaps, spans)))
 
 
 def _ranges(known: Iterable[str], blocks: Iterable[IPv4Network]) -> tuple[IPv4Network, ...]:

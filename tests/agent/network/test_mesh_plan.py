@@ -322,10 +322,34 @@ def test_of_a_network_that_contains_machines_only_the_blocks_are_reserved() -> N
 
     blocks = ["10.9.0.0/25", "10.9.1.0/26"]
     assert [
+        ranges("10.9.0.129", "192.0.2.7"),
+        ranges("192.0.2.8", "10.9.0.255"),
         ranges("10.9.7.1", "192.0.2.7"),
-        ranges("192.0.2.8", "10.9.7.1"),
+        ranges("10.9.0.70", "192.0.2.7"),
         ranges("s1.example.com", "2001:db8::1"),
-    ] == [blocks, blocks, ["10.9.0.0/16"]]
+        ranges("127.0.0.1", ""),
+    ] == [
+        blocks,
+        blocks,
+        ["10.9.0.0/23"],
+        ["10.9.0.0/26", "10.9.0.64/26", "10.9.1.0/26"],
+        ["10.9.0.0/16"],
+        ["10.9.0.0/16"],
+    ]
+
+
+def test_one_machine_in_the_network_does_not_make_a_range_of_each_block() -> None:
+    """Removed nodes leave gaps, and every range costs all nodes five firewall rules."""
+    others = [a_node(f"m{at}", f"10.9.{at}.0/26", f"m{at}") for at in range(2, 128)]
+    others[0].part.endpoint = "10.9.200.1"
+    assert plan_of(ground(), a_mesh(*others), ROUTES).ranges == (IPv4Network("10.9.0.0/17"),)
+
+
+def test_the_block_of_a_node_without_a_tunnel_stays_reserved_beside_machines() -> None:
+    """Else packets of open connections would take the default route, without encryption."""
+    apart = pb.MeshNode(name="n3", blocks=["10.9.8.0/26"])
+    plan = plan_of(replace(ground(), machines=("10.9.7.1",)), a_mesh(apart), ROUTES)
+    assert list(map(str, plan.ranges)) == ["10.9.0.0/23", "10.9.8.0/26"]
 
 
 def test_machines_with_one_key_lose_it_and_do_not_hold_up_the_plans_of_others() -> None:
