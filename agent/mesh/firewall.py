@@ -48,6 +48,14 @@ class Firewall:
         """The chains of the table, as `nft` listed them after the last change."""
         self._swept: set[IPv4Network] = set()
         """The ranges for which the rule of older agents was removed."""
+        self._former: set[tuple[str, ...]] = set()
+        """The engine's rules for earlier ranges that may still be there."""
+
+    def note_former(self, ranges: Iterable[IPv4Network], services: IPv4Network) -> None:
+        """Note the ranges of an earlier plan. Their rules go once those of the next one are there:
+        they would accept packets that the table no longer filters."""
+        parts = (part for network in ranges for part in _with_smaller(network))
+        self._former.update(rule for part in parts for rule in _passing(part, services))
 
     async def put(self, plan: Plan, *, is_changed: bool = False, is_watched: bool = False) -> None:
         """Apply the table of the plan; only differences are sent. *is_changed*: another program has
@@ -93,6 +101,10 @@ class Firewall:
                         for part in _with_smaller(network):
                             await self._forwarding.drop_forwarding(*_passing_all(part))
                         self._swept.add(network)
+                wanted = (rule for one in plan.ranges for rule in _passing(one, plan.service_range))
+                for rule in sorted(self._former.difference(wanted)):
+                    await self._forwarding.drop_forwarding(*rule)
+                self._former.clear()
             except RuntimeFailure as failure:
                 raise MeshFailure(str(failure)) from failure
 

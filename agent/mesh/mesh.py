@@ -254,6 +254,7 @@ class Mesh:
             with contextlib.suppress(MeshFailure):  # there is none with our mark
                 await drop_service_route(traces.service_range, self._commands)
         if traces and (former := sorted({*traces.ranges} - {*plan.ranges})):
+            self._firewall.note_former(former, traces.service_range)
             try:
                 await drop_routes(former, self._commands, but=plan.ranges)
             except MeshFailure as failure:  # the network works all the same

@@ -5,7 +5,7 @@ import json
 import os
 import signal
 from collections import Counter
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from subprocess import Popen
 from typing import Any
@@ -348,3 +348,17 @@ def test_the_rule_of_an_older_agent_that_accepted_all_packets_is_removed(tmp_pat
         rules = machine.run("iptables", "-S", "DOCKER-USER").splitlines()
 
     assert older not in rules
+
+
+def test_the_rules_of_former_ranges_are_removed(tmp_path: Path) -> None:
+    """They would accept what the table no longer filters, also after the node has left."""
+    with machines(1, tmp_path) as [machine]:
+        cluster = Cluster([machine])
+        cluster.put()
+        first = traces(machine)["rules"].splitlines()
+        ranges = (IPv4Network("10.234.0.0/20"), IPv4Network("10.8.0.0/26"))
+        cluster.put(ranges=ranges)
+        cluster.put()
+        last = traces(machine)["rules"].splitlines()
+
+    assert (len(first), sorted(last)) == (5, sorted(first))
