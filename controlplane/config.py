@@ -70,6 +70,11 @@ def _directory(text: str) -> str:
     parts = urlsplit(text)
     if parts.scheme != "https" or not parts.netloc or not text.isprintable():
         raise ValueError(f"{text[:80]!r} is no address that begins with https://")
+    try:
+        _ = urlsplit(text.strip()).port
+    except ValueError:
+        raise ValueError(f"the port of {text[:80]!r} is no number up to 65535") from None
+    # Requests ignore spaces around it. Without them it would be another issuer than before.
     return text
 
 

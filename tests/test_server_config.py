@@ -79,6 +79,14 @@ def test_an_acme_directory_is_asked_over_https_only() -> None:
         read_config(["--name=s1", "--acme-ca=/nowhere.pem"], {})
 
 
+def test_an_acme_directory_is_refused_only_for_a_port_that_cannot_work() -> None:
+    for port in ("44e", "99999"):
+        with pytest.raises(InvalidInput, match="is no number up to 65535"):
+            read_config(["--name=s1", f"--acme-directory=https://ca.example.org:{port}/d"], {})
+    for url in ("https://ca.example.org:14000 ", "https://[2001:db8::1]:8443/d "):
+        assert read_config(["--name=s1", f"--acme-directory={url}"], {}).acme_directory == url
+
+
 def test_metrics_are_for_this_machine_unless_people_say_otherwise() -> None:
     def listener(*arguments: str) -> Address | None:
         return read_config(["--name=s1", *arguments], {}).metrics_listen

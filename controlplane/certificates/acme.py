@@ -100,7 +100,8 @@ class Acme:
 
     async def register(self) -> str:
         """Find or create the account of this key, and return its URL. Raises AcmeTrouble."""
-        contact = {"contact": [f"mailto:{self._email}"]} if self._email else {}
+        email = self._email.strip().removeprefix("mailto:")
+        contact = {"contact": [f"mailto:{email}"]} if email else {}
         self.account = ""
         body: dict[str, object] = {"termsOfServiceAgreed": True, **contact}
         where = await self._resource("newAccount")

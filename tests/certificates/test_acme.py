@@ -49,6 +49,13 @@ def test_a_certificate_is_had_by_an_account_that_proves_the_name() -> None:
     assert len(directory.fetched) == 1
 
 
+@pytest.mark.parametrize("email", ["mailto:ops@example.com", "ops@example.com "])
+def test_the_contact_may_be_written_as_a_link(email: str) -> None:
+    directory = well()
+    run(Acme(outside(directory), directory.directory, KEY, email).register())
+    assert [one["contact"] for one in directory.accounts.values()] == [["mailto:ops@example.com"]]
+
+
 def test_the_proof_is_asked_for_only_when_the_proxies_know() -> None:
     directory = well()
 
