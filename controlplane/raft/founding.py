@@ -39,7 +39,8 @@ equal when a data folder of one is added to the other."""
 
 RECOVERED: Final = "recovered"
 """A file that `recover` leaves in the data folder: nodes may be ahead of that data. It is empty, or
-has the index of the entry after which the log broke off."""
+has the index of the entry after which the log broke off, and then `_GAP` if it had one there."""
+_GAP: Final = b" gap"
 
 AFTER_A_GAP: Final = (
     "the log had a gap there. If this is a copy that was made while the server ran, that is "
@@ -165,7 +166,8 @@ def go_on_alone(
     newest = found.entries[-1].term if found.entries else found.anchor[1]
     # The log files have the term.
     lacks_end = found.had_gap or bool(found.cut and is_shortened) or found.hard.term < newest
-    noted = _noted_break(disk, found, last)
+    noted, noted_gap = _noted_break(disk, found, last)
+    had_gap = found.had_gap or (noted_gap and not lacks_end)
     broke_at = noted or (last if lacks_end else 0)
     members = _configuration(found)
     for other, known in members.items():
@@ -178,9 +180,9 @@ def go_on_alone(
                 ),
             )
     if broke_at and not noted:  # before the repair, which removes the evidence
-        _note_break(disk, broke_at)
+        _note_break(disk, broke_at, had_gap=had_gap)
     postponed.carry_out()
-    if not found.had_gap:
+    if not had_gap:
         _report_end(found, broke_at or last, lacks_end=bool(broke_at))
     storage.write_identity(found.identity)  # fail now if the file cannot be written
     if not broke_at:
@@ -200,27 +202,29 @@ def go_on_alone(
         raise StorageDamaged(
             f"server {name} is now the only server of its cluster, but the log in its data folder "
             f"breaks off after entry {broke_at:,}",
-            remedy=AFTER_A_GAP if found.had_gap else _AFTER_A_BREAK,
+            remedy=AFTER_A_GAP if had_gap else _AFTER_A_BREAK,
         )
     return last
 
 
-def _note_break(disk: Disk, index: int) -> None:
+def _note_break(disk: Disk, index: int, *, had_gap: bool) -> None:
     """Record durably that the log breaks off after the entry at *index*. Raises OSError."""
     disk.create(RECOVERED)
-    disk.write(RECOVERED, 0, f"{index}\n".encode())
+    disk.write(RECOVERED, 0, b"%d%s\n" % (index, _GAP if had_gap else b""))
     disk.sync(RECOVERED)
     disk.sync_names()
 
 
-def _noted_break(disk: Disk, found: Recovered, last: int) -> int:
-    """The entry after which an earlier run found the log broken off. 0 if it did not, or if the
-    server has continued since: a leader adds other entries than those of `recover`."""
+def _noted_break(disk: Disk, found: Recovered, last: int) -> tuple[int, bool]:
+    """The entry after which an earlier run found the log broken off, and whether at a gap. 0 if it
+    did not, or if the server has continued since: a leader adds other entries than `recover`."""
     note = disk.read(RECOVERED).strip() if RECOVERED in disk.names() else b""
-    index = int(note) if note.isdigit() else 0
+    digits = note.removesuffix(_GAP)
+    index = int(digits) if digits.isdigit() else 0
     later = (entry for entry in found.entries if entry.index > index)
     is_unused = all(entry.command[0] == Kind.MEMBERSHIP for entry in later)
-    return index if is_unused and found.anchor[0] <= index <= last else 0
+    is_valid = is_unused and found.anchor[0] <= index <= last
+    return (index, digits != note) if is_valid else (0, False)
 
 
 def _report_end(found: Recovered, last: int, *, lacks_end: bool) -> None:

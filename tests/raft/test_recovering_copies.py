@@ -205,8 +205,12 @@ def test_a_copy_that_the_server_has_overtaken_is_recovered_up_to_its_gap(
         "off after entry 4"
     )
     assert (failure.value.remedy, caplog.messages) == (AFTER_A_GAP, [])
+    with pytest.raises(StorageDamaged) as again:
+        recovered(tmp_path)
+    assert (again.value.message, again.value.remedy) == (failure.value.message, AFTER_A_GAP)
+    assert caplog.messages == []
     append(tmp_path, bytes([Kind.REGULAR]) + b"change")
-    assert recovered(tmp_path) == 6
+    assert recovered(tmp_path) == 7
 
 
 def test_a_server_does_not_start_with_a_gap_in_its_log(tmp_path: Path) -> None:
