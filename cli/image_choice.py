@@ -101,6 +101,9 @@ def of_cluster(
 ) -> Pin:
     """The image that the servers name, unless Orb has copied it over the name of one that runs:
     all environments share the names on a node."""
+    same = [one.digest for one in running if _digest(one.digest) == answer.pin]
+    if question.pull_policy == "never" and same and answer.pin not in same:
+        return Pin(same[0])  # a node gives the ID if the registry does not confirm the image
     is_foreign = answer.received and all(one.digest != answer.pin for one in running)
     if is_foreign and (own := next((one for one in running if one.suits(question)), None)):
         return Pin(own.digest, own.platform, is_shadowed=True)
@@ -163,10 +166,12 @@ def over_copy_of_nodes(
 
 def _replaced(copy: Pin, running: Sequence[str]) -> str:
     """A running image of a registry that *copy* would replace; empty if there is none, or if *copy*
-    is an ID that was deployed on purpose."""
-    if is_identity(copy.digest) and copy.digest in running:
+    is an ID that was deployed on purpose. The ID of the same image would replace its tasks too."""
+    is_id = is_identity(copy.digest)
+    if is_id and copy.digest in running:
         return ""
-    return next((one for one in reversed(running) if "@" in one and not copy.is_same(one)), "")
+    pulled = (one for one in reversed(running) if "@" in one)
+    return next((one for one in pulled if is_id or not copy.is_same(one)), "")
 
 
 def not_updated(image: str, answer: ImageAnswer) -> str:

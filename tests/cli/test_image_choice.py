@@ -350,3 +350,20 @@ def test_a_private_image_whose_id_is_its_digest_is_updated_by_its_registry(
     write(home, "image: team/app:1")
     assert orbctl("apply").exit_code == 0
     assert pinned(cluster) == (newer, "")
+
+
+@pytest.mark.parametrize("name", ["reg.example/app", "postgres"])
+@pytest.mark.parametrize(
+    "case", [("missing", "", "a"), ("missing", "a", "a"), ("missing", "b", "b"), ("never", "", "a")]
+)
+@pytest.mark.usefixtures("engine")
+def test_an_image_of_a_registry_does_not_become_an_id_because_a_node_cannot_confirm_its_origin(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, name: str, case: tuple[str, str, str]
+) -> None:
+    policy, answer, deployed = case
+    image, pins = f"{name}:1", {digit: f"{name}@sha256:{digit * 64}" for digit in "ab"}
+    runs(cluster, image, pins["a"])
+    cluster.images[image] = pb.ImageAnswer(pin=f"sha256:{'a' * 64}", platform="linux/amd64")
+    cluster.registries[image] = pb.ImageAnswer(pin=pins.get(answer, ""), why="timeout")
+    write(home, f"image: {image}", f"pull_policy: {policy}")
+    assert (orbctl("apply").exit_code, pinned(cluster)) == (0, (pins[deployed], ""))
