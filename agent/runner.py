@@ -7,7 +7,6 @@ from dataclasses import replace
 from typing import Final
 
 from agent import verdict
-from agent.hidden_containers import end_hidden
 from agent.lifecycle import ENDED_IN_START, Phase, Step, ending, next_step, phase_of
 from agent.probing import Prober, ingress_of
 from agent.runner_tools import Tools
@@ -323,7 +322,7 @@ class Runner:
 
     async def _end_if_hidden(self) -> None:
         if self._container is None:
-            await end_hidden(self._record, self._tools.clock)
+            await self._tools.hidden.end(self._record)
 
     async def _remove(self) -> None:
         await self._end_if_hidden()

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from agent.files import Files
+from agent.hidden_containers import HiddenContainers
 from agent.images import Images
 from agent.reporter import Reporter
 from agent.runtime.base import Runtime
@@ -24,6 +25,7 @@ class Tools:
     files: Files
     images: Images
     lacks: Lacks
+    hidden: HiddenContainers
     request_listing: Callable[[], None]
     """Requests a listing of the containers soon; the result is passed to `Runner.observe`."""
     are_volumes_free: Callable[[Assignment], Awaitable[bool]]

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from agent.files import Files
+from agent.hidden_containers import HiddenContainers
 from agent.images import Images
 from agent.main_processes import MainProcesses
 from agent.reporter import Reporter
@@ -59,6 +60,7 @@ class Worker:
             files=files,
             images=images,
             lacks=Lacks(),
+            hidden=HiddenContainers(clock),
             request_listing=self._wake.set,
             are_volumes_free=self._are_volumes_free,
             missing_joined_service=self._missing_joined_service,

@@ -20,7 +20,7 @@ from tests.agent.test_worker import Bench, with_bench
 
 CONTAINER = "c" * 64
 REMOVED = (TaskState.FAILED, "its container was removed from outside")
-STUCK = f"{HIDDEN}; if the agent cannot stop it, run `kill 10` as root on its node"
+STUCK = f"{HIDDEN}; if the agent cannot stop it, run `kill 10` as root on its node, or reboot"
 TERM, KILL = signal.SIGTERM, signal.SIGKILL
 
 
@@ -55,9 +55,9 @@ class Machine:
                 shutil.rmtree(self._folder / each)
 
 
-def left_running(bench: Bench) -> None:
-    report = Report(task=an_assignment(1).task, state=TaskState.RUNNING, ready=True)
-    bench.store.keep(Kept(an_assignment(1), replace(report, container_id=CONTAINER)))
+def left_running(bench: Bench, number: int = 1, container: str = CONTAINER) -> None:
+    report = Report(task=an_assignment(number).task, state=TaskState.RUNNING, ready=True)
+    bench.store.keep(Kept(an_assignment(number), replace(report, container_id=container)))
 
 
 @pytest.mark.parametrize(
@@ -92,5 +92,28 @@ def test_a_task_does_not_end_while_its_hidden_container_cannot_be_stopped(
             (kept,) = bench.store.load()
             last = kept.report
             assert (last.state, last.ready, last.message) == (TaskState.RUNNING, False, STUCK)
+
+    with_bench(story)
+
+
+def test_many_vanished_containers_share_the_looks_at_all_processes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    machine, looks = Machine(tmp_path, monkeypatch, TERM), list[object]()
+
+    async def slowly(call: Callable[..., object], *arguments: object) -> object:
+        looks.append(call)
+        await asyncio.sleep(1)
+        return call(*arguments)
+
+    monkeypatch.setattr(asyncio, "to_thread", slowly)
+
+    async def story(bench: Bench) -> None:
+        for number in range(1, 51):
+            left_running(bench, number, f"{number:064x}")
+        async with bench.working():
+            await asyncio.sleep(60)
+            ends = {(one.report.state, one.report.message) for one in bench.store.load()}
+            assert (ends, len(looks), machine.sent) == ({REMOVED}, 2, [])
 
     with_bench(story)
