@@ -193,7 +193,8 @@ class Units:
         if there := [t for t in tasks if t.node is not None and not t.ended]:
             first = max(there, key=lambda one: has_its_data(self.state, one))
             request.home = first.node
-            request.home_reason = f"its data is with {display_name(first.replica)}"
+            verb = "is" if has_its_data(self.state, first) else "is to be"
+            request.home_reason = f"its data {verb} with {display_name(first.replica)}"
             return request
         home = request.home or closest_data_node(self.state, task.replica)
         if home is None and (joined := joined_by_sharers(self.state, task.replica)) is not None:
