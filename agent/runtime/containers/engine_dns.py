@@ -1,15 +1,13 @@
 """What the Docker Engine adds to the DNS settings of containers. Its API does not tell."""
 
-import contextlib
-import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from agent.runtime.containers.engine_settings import command_of_engine, config_of, values_of
 from agent.runtime.names import MachineDns, machine_dns
 
-CONFIG: Final = "/etc/docker/daemon.json"
 FILE: Final = "/etc/resolv.conf"
 HIDDEN: Final = (
     "find no service by its short name: their Docker Engine sets `ndots`; set it in their "
@@ -32,10 +30,10 @@ def inherited_dns(root: Path = Path("/")) -> MachineDns:
     The engine's options count only with `ndots`. It may not have read its file yet, and a container
     would then get that option from the machine unnoticed.
     """
-    machine, words = machine_dns(root / FILE.lstrip("/")), _command_of_engine(root / "proc")
-    config = _config(root / next(_values(words, "--config-file"), CONFIG).lstrip("/"))
-    options = (*_values(words, "--dns-opt"), *_texts(config.get("dns-opts")))
-    search = (*_values(words, "--dns-search"), *_texts(config.get("dns-search")))
+    machine, words = machine_dns(root / FILE.lstrip("/")), command_of_engine(root / "proc")
+    config = config_of(words, root)
+    options = (*values_of(words, "--dns-opt"), *_texts(config.get("dns-opts")))
+    search = (*values_of(words, "--dns-search"), *_texts(config.get("dns-search")))
     return MachineDns(
         options if any("ndots" in option for option in options) else machine.options,
         tuple(domain for domain in search if domain != ".") if search else machine.search,
@@ -56,30 +54,6 @@ def fault_of(inspected: Mapping[str, Any]) -> str:
     networks = inspected["NetworkSettings"]["Networks"].values()
     has_ipv6 = any(network.get("GlobalIPv6Address") for network in networks)
     return ASKED_BESIDE if has_ipv6 and _IPV6_SERVER.search(text) else ""
-
-
-def _command_of_engine(processes: Path) -> Sequence[str]:
-    """The words of the engine in the agent's network namespace; empty: the agent sees none."""
-    for process in processes.glob("[0-9]*"):
-        with contextlib.suppress(OSError):  # it has ended, or belongs to another user
-            is_engine = (process / "comm").read_bytes() == b"dockerd\n"
-            if is_engine and (process / "ns/net").samefile(processes / "self/ns/net"):
-                return (process / "cmdline").read_text(errors="replace").split("\0")
-    return ()
-
-
-def _values(words: Sequence[str], flag: str) -> Iterator[str]:
-    """The values of a flag, in both notations."""
-    for before, word in zip(("", *words), words, strict=False):
-        if before == flag or word.startswith(f"{flag}="):
-            yield word.removeprefix(f"{flag}=")
-
-
-def _config(path: Path) -> Mapping[str, object]:
-    with contextlib.suppress(OSError, ValueError):
-        if isinstance(found := json.loads(path.read_bytes()), dict):
-            return found
-    return {}
 
 
 def _texts(value: object) -> Sequence[str]:

@@ -54,6 +54,7 @@ from agent.runtime.containers.pauses import pauses_of
 from agent.runtime.containers.split_networks import split_of
 from agent.runtime.containers.streams import Relayed
 from agent.runtime.containers.taken_ports import Adjust, past_taken_ports
+from agent.runtime.containers.task_slice import in_slice
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
 from agent.runtime.containers.unconnected_networks import UnconnectedNetworks
 from agent.runtime.containers.volumes import Volumes
@@ -329,6 +330,7 @@ class DockerRuntime:
         body = container_body(*known, self._volumes.of(assignment.replica.owner.owner))
         body = with_files(body, assignment, self._places)
         body = with_joined(by_engine(body) if self._openings else body, container, joined)
+        body = await in_slice(self._engine, body)
         body = {**body, "Image": await self._images.name_of(container)}
         name = self._owner.container(assignment.replica, assignment.task)
         create, platform = api.create_container_from_config, assignment.spec.placement.platform

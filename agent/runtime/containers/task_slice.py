@@ -1,0 +1,72 @@
+"""Gives the containers of tasks a systemd slice of their own.
+
+An engine with the systemd driver puts containers into `system.slice`. There, each service of the
+machine has a CPU weight of 100, and a task without a reservation one of 4. In their own slice, all
+tasks together weigh as much as all services, as they do with the other driver.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.engine_settings import command_of_engine, config_of, values_of
+from orb.logs import Logger
+
+SLICE: Final = "orb.slice"
+UNITS: Final = "run/systemd/system"
+UNIT: Final = "[Unit]\nDescription=Tasks of Orb\nDefaultDependencies=no\n"
+"""With the default dependencies, a shutdown begins with SIGTERM to all processes in the slice,
+before the agent has ended and the engine can send the `stop_signal`."""
+SERVICES: Final = "sys/fs/cgroup/system.slice"
+LIMITS: Final = ("cpu.max", "cpuset.cpus", "cpuset.mems", "io.max", "memory.high", "memory.max")
+
+log = Logger("docker")
+
+
+async def in_slice(
+    engine: Engine, body: Mapping[str, Any], root: Path = Path("/")
+) -> Mapping[str, Any]:
+    """The body of a new container, with the slice unless somebody has chosen another place."""
+    host = body["HostConfig"]
+    if "CgroupParent" in host or not engine.host.startswith("unix://"):
+        return body
+    if not await asyncio.to_thread(_is_left_to_us, root):
+        return body
+    info = await engine.read((await engine.connect()).info)
+    is_systemd = (info.get("CgroupDriver"), info.get("CgroupVersion")) == ("systemd", "2")
+    if not is_systemd or "name=rootless" in (info.get("SecurityOptions") or ()):
+        return body
+    try:
+        _define(root / UNITS / SLICE)
+    except OSError as error:
+        log.warning("the task gets little CPU beside busy services: it has no slice", why=error)
+        return body
+    return {**body, "HostConfig": {**host, "CgroupParent": SLICE}}
+
+
+def _is_left_to_us(root: Path) -> bool:
+    """Whether the agent sees systemd and the engine, and no task would escape the operator's
+    limits: those of the engine's `cgroup-parent`, or of `system.slice`."""
+    if not (root / UNITS).is_dir() or not (words := command_of_engine(root / "proc")):
+        return False
+    if any(values_of(words, "--cgroup-parent")) or config_of(words, root).get("cgroup-parent"):
+        return False
+    return not any(_is_limit(root / SERVICES / name) for name in LIMITS)
+
+
+def _is_limit(file: Path) -> bool:
+    try:
+        return file.read_text().split()[:1] not in ([], ["max"])
+    except OSError:  # its controller is not in use
+        return False
+
+
+def _define(unit: Path) -> None:
+    """systemd reads the file when the slice is first used; an empty one would forbid the slice."""
+    if not unit.exists():
+        partial = unit.with_name(f".{unit.name}.partial")
+        partial.write_text(UNIT)
+        partial.chmod(0o644)
+        partial.replace(unit)
