@@ -54,7 +54,7 @@ from agent.runtime.containers.pauses import pauses_of
 from agent.runtime.containers.split_networks import split_of
 from agent.runtime.containers.streams import Relayed
 from agent.runtime.containers.taken_ports import Adjust, past_taken_ports
-from agent.runtime.containers.task_slice import in_slice
+from agent.runtime.containers.task_slice import define_slice, in_slice
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
 from agent.runtime.containers.unconnected_networks import UnconnectedNetworks
 from agent.runtime.containers.volumes import Volumes
@@ -152,6 +152,7 @@ class DockerRuntime:
             if found:  # another writer may have started since it was created
                 declared = await self._images.volumes(assignment.spec.container)
                 await self._writers.refuse(assignment, declared)
+                await define_slice(self._engine)  # the machine may have rebooted, too
             async with self._or_removed(identity, assignment, was_left=found is not None):
                 await self._networks.connect(identity, networks)
                 await self._engine.change(api.start, identity)

@@ -30,20 +30,25 @@ async def in_slice(
 ) -> Mapping[str, Any]:
     """The body of a new container, with the slice unless somebody has chosen another place."""
     host = body["HostConfig"]
-    if "CgroupParent" in host or not engine.host.startswith("unix://"):
+    if "CgroupParent" in host or not await define_slice(engine, root):
         return body
-    if not await asyncio.to_thread(_is_left_to_us, root):
-        return body
+    return {**body, "HostConfig": {**host, "CgroupParent": SLICE}}
+
+
+async def define_slice(engine: Engine, root: Path = Path("/")) -> bool:
+    """Define the slice until the next boot if tasks are to use it; return whether they are."""
+    if not engine.host.startswith("unix://") or not await asyncio.to_thread(_is_left_to_us, root):
+        return False
     info = await engine.read((await engine.connect()).info)
     is_systemd = (info.get("CgroupDriver"), info.get("CgroupVersion")) == ("systemd", "2")
     if not is_systemd or "name=rootless" in (info.get("SecurityOptions") or ()):
-        return body
+        return False
     try:
         _define(root / UNITS / SLICE)
     except OSError as error:
         log.warning("the task gets little CPU beside busy services: it has no slice", why=error)
-        return body
-    return {**body, "HostConfig": {**host, "CgroupParent": SLICE}}
+        return False
+    return True
 
 
 def _is_left_to_us(root: Path) -> bool:
