@@ -1,6 +1,7 @@
 """Which container is a task's, and what happens to others that carry its labels."""
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -323,3 +324,27 @@ def test_events_of_a_broken_connection_end_without_an_error(error: OSError) -> N
         return await Events(Engine("unix:///nowhere"), OWNER, bool, lambda: None)._hears(reader)
 
     assert not run(hears())
+
+
+def test_the_slice_is_defined_before_a_container_of_an_earlier_boot_starts(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    steps: list[str] = []
+
+    class Starting(Listing):
+        async def change(self, call: Callable[..., Any], *given: Any, **_: Any) -> Any:
+            steps.append(f"{call.__name__} {given[0]}")
+
+    async def define_slice(_: Engine) -> bool:
+        steps.append("define")
+        return True
+
+    engine = Starting(listed("task", 10, state="created"))
+    runtime = Listed(engine)
+    monkeypatch.setattr("agent.runtime.containers.runtime.define_slice", define_slice)
+    monkeypatch.setattr(runtime._networks, "_engine", engine)
+    monkeypatch.setattr(runtime._networks, "attached", lambda *_, **__: contextlib.nullcontext(()))
+
+    run(runtime.start(an_assignment(1)))
+
+    assert steps == ["define", "start task"]
