@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.task_slice import in_slice
 
 BODY = {"Image": "db:1", "HostConfig": {"CpuShares": 102}}
@@ -29,7 +30,7 @@ MACHINE = {
 def created(
     root: Path,
     files: Mapping[str, str] = MACHINE,
-    info: Mapping[str, object] = SYSTEMD,
+    info: Mapping[str, object] | RuntimeFailure = SYSTEMD,
     body: Mapping[str, Any] = BODY,
     host: str = "unix:///var/run/docker.sock",
 ) -> Mapping[str, Any]:
@@ -43,6 +44,8 @@ def created(
         return SimpleNamespace(info=lambda: info)
 
     async def read(call: Callable[[], object]) -> object:
+        if isinstance(info, RuntimeFailure):
+            raise info
         return call()
 
     engine: Any = SimpleNamespace(host=host, connect=connect, read=read)
@@ -104,3 +107,16 @@ def test_there_is_no_slice_if_the_agent_does_not_see_the_engine_or_systemd(
 def test_a_task_starts_without_the_slice_if_its_unit_cannot_be_written(tmp_path: Path) -> None:
     (tmp_path / "run/systemd/system/.orb.slice.partial").mkdir(parents=True)
     assert created(tmp_path) == BODY
+
+
+def test_a_task_starts_without_the_slice_if_the_engine_refuses_to_describe_itself(
+    tmp_path: Path,
+) -> None:
+    assert created(tmp_path, info=RuntimeFailure("authorization denied", status=403)) == BODY
+
+
+def test_a_task_waits_for_its_slice_while_the_engine_does_not_answer(tmp_path: Path) -> None:
+    silence = RuntimeFailure("the Docker Engine does not answer", temporary=True)
+    with pytest.raises(RuntimeFailure) as caught:
+        created(tmp_path, info=silence)
+    assert caught.value is silence

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.engine_settings import command_of_engine, config_of, values_of
 from orb.logs import Logger
@@ -21,6 +22,7 @@ UNIT: Final = "[Unit]\nDescription=Tasks of Orb\nDefaultDependencies=no\n"
 before the agent has ended and the engine can send the `stop_signal`."""
 SERVICES: Final = "sys/fs/cgroup/system.slice"
 LIMITS: Final = ("cpu.max", "cpuset.cpus", "cpuset.mems", "io.max", "memory.high", "memory.max")
+NO_SLICE: Final = "the task gets little CPU beside busy services: it has no slice"
 
 log = Logger("docker")
 
@@ -39,14 +41,20 @@ async def define_slice(engine: Engine, root: Path = Path("/")) -> bool:
     """Define the slice until the next boot if tasks are to use it; return whether they are."""
     if not engine.host.startswith("unix://") or not await asyncio.to_thread(_is_left_to_us, root):
         return False
-    info = await engine.read((await engine.connect()).info)
+    try:
+        info = await engine.read((await engine.connect()).info)
+    except RuntimeFailure as failure:
+        if failure.temporary:
+            raise
+        log.warning(NO_SLICE, why=failure)
+        return False
     is_systemd = (info.get("CgroupDriver"), info.get("CgroupVersion")) == ("systemd", "2")
     if not is_systemd or "name=rootless" in (info.get("SecurityOptions") or ()):
         return False
     try:
         _define(root / UNITS / SLICE)
     except OSError as error:
-        log.warning("the task gets little CPU beside busy services: it has no slice", why=error)
+        log.warning(NO_SLICE, why=error)
         return False
     return True
 
