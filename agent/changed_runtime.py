@@ -32,7 +32,7 @@ def check_runtime(config: AgentConfig) -> None:
             "the agent would not know them, nor their volumes",
             remedy=(
                 f"set it to {last} again; to change it, drain the node, end its tasks with "
-                f"`orb-agent leave --runtime {last}`, and start again"
+                "`orb-agent leave` and the former options, and start again"
             ),
         )
 
