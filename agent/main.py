@@ -60,7 +60,17 @@ STATUS_EVERY_MS: Final = 5_000
 MIB: Final = 1024 * 1024
 LOCK_TRIES: Final = 20
 LOCK_PAUSE_S: Final = 0.1
-FOLDERS: Final = ("configs", "damaged", "disks", "images", "mesh", "processes", "proxy", "tasks")
+FOLDERS: Final = (
+    "configs",
+    "damaged",
+    "disks",
+    "former-folders",
+    "images",
+    "mesh",
+    "processes",
+    "proxy",
+    "tasks",
+)
 """Those in the data folder."""
 
 LEAVE: Final = "leave"

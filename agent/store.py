@@ -89,7 +89,7 @@ class DiskStore:
         self._tasks = directory / "tasks"
         self._damaged = directory / "damaged"
         self.disks = DataDisks(directory.absolute() / "disks", node=node)
-        self._tasks.mkdir(parents=True, exist_ok=True)
+        self._tasks.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._decoder = msgspec.json.Decoder(_File)
         self._failing = False
         self._apps: dict[TaskId, AppKey] = {}
@@ -155,7 +155,7 @@ class DiskStore:
             why=error,
         )
         try:
-            self._damaged.mkdir(exist_ok=True)
+            self._damaged.mkdir(mode=0o700, exist_ok=True)
             if len(list(self._damaged.iterdir())) < DAMAGED_FILES_MAX:
                 path.replace(aside)
             else:

@@ -5,7 +5,7 @@ import os
 import pwd
 import shlex
 import stat
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Final
 
@@ -19,12 +19,17 @@ KEY_RIGHTS: Final = 0o740
 LOCK: Final = "lock"
 """An empty file in each data folder that was used; the process that has locked it owns the
 folder."""
+SHARED: Final = (
+    "`data` contains other folders, so it stays open to other users: stop this program, move its "
+    "files to a separate folder, and name that in `data`"
+)
 
 log = Logger("private")
 
 
 def keep_folder_private(folder: Path, own: Collection[str] = ()) -> None:
     """Deny other users access to a data folder, in which the program creates the folders *own*.
+    If an earlier release has shared it with other programs, only those become private.
     Raises InvalidInput or OSError."""
     rights = stat.S_IMODE(folder.stat().st_mode)
     if not rights & ~OWNER & 0o777:
@@ -34,7 +39,13 @@ def keep_folder_private(folder: Path, own: Collection[str] = ()) -> None:
             f"all users share the folder {folder}: they could read and replace its files",
             remedy="set `data` to a separate folder",
         )
-    if not (folder / LOCK).is_file() and (others := _folders_in(folder).difference(own)):
+    found = _folders_in(folder)
+    if not (others := found.difference(own)):
+        _restrict(folder, rights, OWNER)
+    elif (folder / LOCK).is_file():
+        log.warning(SHARED, folder=folder, other=min(others))
+        _keep_private([folder / name for name in sorted(found - others)])
+    else:
         raise InvalidInput(
             f"`data` is {folder}, which contains other folders, such as {min(others)}: Orb "
             "keeps its folder private, and would lock their users out",
@@ -43,7 +54,13 @@ def keep_folder_private(folder: Path, own: Collection[str] = ()) -> None:
                 "of Orb already and nobody else needs it, give it the mode 700 instead"
             ),
         )
-    _restrict(folder, rights, OWNER)
+
+
+def _keep_private(folders: Iterable[Path]) -> None:
+    """Restrict those that others can list. One that they can only enter is meant to be so."""
+    for folder in folders:
+        if (rights := stat.S_IMODE(folder.stat().st_mode)) & (stat.S_IRGRP | stat.S_IROTH):
+            _restrict(folder, rights, OWNER)
 
 
 def _folders_in(folder: Path) -> set[str]:

@@ -43,7 +43,8 @@ def test_a_folder_that_contains_those_of_others_is_refused_and_left_as_it_is(
 
 
 @pytest.mark.parametrize(
-    ("folders", "files"), [(["lost+found", ".zfs"], []), (["tasks"], ["node"]), (["old"], ["lock"])]
+    ("folders", "files"),
+    [(["lost+found", ".zfs"], []), (["tasks"], ["node"]), (["tasks"], ["lock"])],
 )
 def test_an_empty_disk_and_a_folder_that_was_used_before_become_private(
     tmp_path: Path, folders: list[str], files: list[str]
@@ -55,6 +56,18 @@ def test_an_empty_disk_and_a_folder_that_was_used_before_become_private(
     tmp_path.chmod(0o755)
     keep_folder_private(tmp_path, ["tasks"])
     assert mode(tmp_path) == 0o700
+
+
+def test_of_a_used_folder_that_others_share_only_the_own_folders_become_private(
+    tmp_path: Path,
+) -> None:
+    before = {".": 0o755, "postgresql": 0o755, "tasks": 0o755, "proxy": 0o711}
+    for name, rights in before.items():
+        (tmp_path / name).mkdir(exist_ok=True)
+        (tmp_path / name).chmod(rights)
+    (tmp_path / "lock").touch()
+    keep_folder_private(tmp_path, ["tasks", "proxy", "images"])
+    assert {name: mode(tmp_path / name) for name in before} == before | {"tasks": 0o700}
 
 
 def test_a_folder_whose_rights_cannot_be_corrected_is_refused_with_the_remedy() -> None:
