@@ -5,6 +5,7 @@ import os
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
+from hashlib import sha256
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote
@@ -17,6 +18,7 @@ from orb.logs import Logger
 FILE: Final = "former-volumes.json"
 NOTES: Final = "former-folders"
 """Has an empty file for each bound folder that should have files, so that `rm` ends a wait."""
+NAME_BYTES_MAX: Final = 255
 NOT_HERE: Final = (
     "was on this node, but is not now: a disk is not mounted, or the machine was replaced or has "
     "returned to a snapshot"
@@ -71,7 +73,7 @@ class FormerVolumes:
     def _notes(self, folders: Iterable[str]) -> list[Path]:
         if self._file is None:
             return []
-        return [self._file.with_name(NOTES) / quote(one, safe="") for one in sorted(folders)]
+        return [self._file.with_name(NOTES) / _name_of(one) for one in sorted(folders)]
 
     def discard(self, path: str) -> None:
         """Forget a bound folder that has turned up: whoever deletes it later wants a new one."""
@@ -95,3 +97,9 @@ class FormerVolumes:
             fresh.replace(self._file)
         except OSError as error:
             log.warning("cannot store which volumes the node had", file=self._file, why=str(error))
+
+
+def _name_of(folder: str) -> str:
+    """The file name of its note; a digest if the path is too long for that."""
+    name = quote(folder, safe="")
+    return name if len(name) <= NAME_BYTES_MAX else sha256(name.encode()).hexdigest()

@@ -97,3 +97,12 @@ def test_only_an_agent_with_a_new_folder_expects_files(tmp_path: Path) -> None:
 
     test_session.with_bench(story)
     assert [one.name for one in volumes.notes_of(["a.b.data", "/first", "/later"])] == ["%2Ffirst"]
+
+
+def test_files_are_expected_in_folders_with_long_paths(tmp_path: Path) -> None:
+    first, second, other = (f"/srv/{'é' * 60}/{end}" for end in "123")
+    former = FormerVolumes(tmp_path)
+    former.add([first, second], is_reinstalled=True)
+    assert [len(former.notes_of([one])) for one in (first, second, other)] == [1, 1, 0]
+    former.expect_nothing([first])
+    assert [len(former.notes_of([one])) for one in (first, second)] == [0, 1]
