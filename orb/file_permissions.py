@@ -14,6 +14,8 @@ from orb.logs import Logger
 
 OWNER: Final = 0o700
 OTHERS: Final = 0o007
+SHARED_RIGHTS: Final = 0o755
+"""Others may reach their folders in a shared one, but not replace the files of Orb."""
 KEY_RIGHTS: Final = 0o740
 """The group may read a key: some machines keep the keys of all services this way."""
 LOCK: Final = "lock"
@@ -44,6 +46,8 @@ def keep_folder_private(folder: Path, own: Collection[str] = ()) -> None:
         _restrict(folder, rights, OWNER)
     elif (folder / LOCK).is_file():
         log.warning(SHARED, folder=folder, other=min(others))
+        if rights & ~SHARED_RIGHTS & 0o777:
+            _restrict(folder, rights, SHARED_RIGHTS)
         _keep_private([folder / name for name in sorted(found - others)])
     else:
         raise InvalidInput(

@@ -70,6 +70,17 @@ def test_of_a_used_folder_that_others_share_only_the_own_folders_become_private(
     assert {name: mode(tmp_path / name) for name in before} == before | {"tasks": 0o700}
 
 
+@pytest.mark.parametrize("wide", [0o777, 0o775])
+def test_others_cannot_replace_files_in_a_used_folder_that_they_share(
+    tmp_path: Path, wide: int
+) -> None:
+    (tmp_path / "postgresql").mkdir()
+    (tmp_path / "lock").touch()
+    tmp_path.chmod(wide)
+    keep_folder_private(tmp_path)
+    assert mode(tmp_path) == 0o755
+
+
 def test_a_folder_whose_rights_cannot_be_corrected_is_refused_with_the_remedy() -> None:
     # Nobody can change the rights of a process's own folder in /proc.
     folder = Path("/proc/self/net")
