@@ -122,6 +122,17 @@ def is_private(host: str) -> bool:
     return host.rpartition(".")[2] in PRIVATE_ENDINGS or (can_acme(host) and host[-1].isdigit())
 
 
+def is_staging(directory: str) -> bool:
+    """Whether it is a directory for trials, as that of Let's Encrypt: browsers reject what it
+    signs."""
+    return directory.startswith("https://acme-staging")
+
+
+def is_trusted(source: str) -> bool:
+    """Whether browsers may trust the certificates of that issuer."""
+    return source != OWN and not is_staging(source)
+
+
 def digest_of_directory(directory: str) -> str:
     """A digest by which servers compare their configured directories; empty for none."""
     return sha256(directory.encode()).hexdigest()[:16] if directory else ""

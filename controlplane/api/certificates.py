@@ -13,6 +13,8 @@ from orb.certificates import (
     Certificate,
     digest_of_directory,
     is_private,
+    is_staging,
+    is_trusted,
     issuer_words,
 )
 from orb.cluster import CertificateView
@@ -244,12 +246,11 @@ def _failure(look: Look, one: Certificate) -> str:
 
 def _without_directory(look: Look, one: Certificate) -> str:
     """Why a public certificate expires without a renewal."""
-    if (
-        one.source == OWN
-        or kept.source_of(look.state, one.host) != OWN
-        or not one.is_late(look.now)
-    ):
+    source = kept.source_of(look.state, one.host)
+    if one.source in {OWN, source} or is_trusted(source) or not one.is_late(look.now):
         return ""
+    if is_staging(source):
+        return "`acme-directory` is for staging, so browsers will reject the next one"
     return f"without `acme-directory` the next one is by {issuer_words(OWN)}"
 
 

@@ -25,6 +25,7 @@ from orb.certificates import (
     Certificate,
     can_acme,
     is_private,
+    is_trusted,
     issuer_words,
 )
 from orb.contents import digest_of
@@ -123,17 +124,16 @@ def _is_due(state: State, one: Certificate, now: Millis) -> bool:
 def due_at(state: State, one: Certificate) -> Millis:
     """When the host needs its next certificate, without delays after failures; 0 for at once.
 
-    A certificate of another directory than the current one is replaced at once, because it may have
-    been a test, but only once a day: directories limit certificates per name. A public certificate
-    is not replaced by one of the cluster's own CA before its last day.
+    A certificate of another directory is replaced at once, but a trusted one only once a day, as
+    directories limit certificates per name; by one that browsers reject, only on its last day.
     """
     source = source_of(state, one.host)
-    if not one.digest:
+    if one.digest and source == one.source:
+        return one.span.renew_at
+    if not one.digest or (source != OWN and not is_trusted(one.source)):
         return Millis(0)
-    if source not in {OWN, one.source}:
-        soonest = one.replaced_at + REPLACED_EVERY_MS if one.replaced_at else 0
-        return Millis(min(soonest, one.span.renew_at))
-    return one.span.renew_at if source == one.source else one.span.last_day_at
+    soonest = min(one.replaced_at + REPLACED_EVERY_MS if one.replaced_at else 0, one.span.renew_at)
+    return Millis(soonest) if is_trusted(source) else one.span.last_day_at
 
 
 def stays_own(state: State, host: str, now: Millis, *, refused: bool) -> bool:

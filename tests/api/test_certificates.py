@@ -152,6 +152,18 @@ def test_a_public_certificate_that_ends_without_a_directory_says_why() -> None:
     ]
 
 
+def test_a_public_certificate_that_ends_with_a_staging_directory_says_why() -> None:
+    staging = SetIssuer(directory="https://acme-staging-v02.example.org/directory")
+    state = do(a_state(shop(Ingress(host=HOST))), replace(had(), source=DIRECTORY), staging)
+    assert told(state, 70) == []
+    assert told(state, 80) == [
+        (
+            f"the certificate of {HOST} expires in 10 days: `acme-directory` is for staging, so "
+            "browsers will reject the next one"
+        )
+    ]
+
+
 def test_servers_that_were_told_of_different_directories_are_a_problem() -> None:
     state = do(State(), SetIssuer(directory=DIRECTORY))
     mine, other = digest_of_directory(DIRECTORY), digest_of_directory("https://other")

@@ -21,6 +21,7 @@ from tests.reconcilers.seeing import seen_by
 
 HOST = "shop.example.com"
 DIRECTORY = "https://ca.example.org/directory"
+STAGING = "https://acme-staging-v02.example.org/directory"
 SPAN = Span(not_before=NOW, not_after=Millis(NOW + 90 * DAY_MS))
 LONG = Span(not_before=NOW, not_after=Millis(NOW + 3_650 * DAY_MS))
 HAD = Certificate(host=HOST, digest="d", span=SPAN)
@@ -144,6 +145,26 @@ def test_a_host_changes_from_one_directory_to_another_once_a_day() -> None:
     state.certificates[HOST] = replace(state.certificates[HOST], replaced_at=NOW)
     assert needs(state, Millis(after(1) - 1)) == []
     assert needs(state, after(1)) == wanted
+
+
+def test_a_staging_directory_does_not_replace_a_public_certificate_before_its_last_day() -> None:
+    state = a_state(replace(HAD, source=DIRECTORY))
+    state.issuer = STAGING
+    state.account = Account(directory=STAGING, url="u", digest="k", thumbprint="t")
+    wanted = [NeedCertificate(host=HOST, source=STAGING)]
+    assert needs(state, Millis(after(89) - 1)) == []
+    assert needs(state, after(89)) == wanted
+    state.certificates[HOST] = HAD
+    assert needs(state, NOW) == wanted, "browsers do not trust the cluster's own either"
+    state.certificates[HOST] = replace(HAD, source=STAGING)
+    assert (needs(state, after(59)), needs(state, after(60))) == ([], wanted)
+
+
+def test_a_staging_certificate_is_replaced_at_once_however_new_it_is() -> None:
+    state = a_state(replace(HAD, source=STAGING, replaced_at=NOW))
+    state.issuer = DIRECTORY
+    state.account = Account(directory=DIRECTORY, url="u", digest="k", thumbprint="t")
+    assert needs(state, NOW) == [NeedCertificate(host=HOST, source=DIRECTORY)]
 
 
 def test_names_that_a_directory_cannot_check_are_signed_by_the_cluster() -> None:
