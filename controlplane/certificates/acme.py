@@ -223,6 +223,8 @@ class Acme:
             if status not in {"pending", "processing", "ready"}:
                 raise AcmeTrouble(f"{self._host}: {_why(found) or f'it is {status}'}")
             if self._clock.monotonic() >= deadline:
+                if why := _why(found):  # step-ca leaves a failed challenge `pending`
+                    raise AcmeTrouble(f"{self._host}: {why}")
                 raise AcmeTrouble(f"{self._host} has not finished within {limit_s:.0f} s")
             asked = self._after_ms(answer) / 1000
             await self._clock.sleep(min(max(wait, asked), POLL_S_MAX))

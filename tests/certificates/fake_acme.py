@@ -55,6 +55,8 @@ class Bad:
     """Certificates are for this host instead."""
     never_ends: bool = False
     """Orders stay `processing`."""
+    stays_pending: bool = False
+    """A failed challenge has its error, but its authorization stays `pending`, as at step-ca."""
     breaks_off: int = 0
     """So many downloads of a chain end after its first certificate; only with `serve`."""
     binding: tuple[str, bytes] | None = None
@@ -243,6 +245,8 @@ class FakeDirectory:
         order = self.orders[number]
         state = order["status"]
         status = state if state in {"pending", "invalid"} else "valid"
+        if status == "invalid" and self.bad.stays_pending:
+            status = "pending"
         challenge = self._challenge_of(number)
         other = {"type": "dns-01", "url": f"{self.base}/challenge/x", "token": "x"}
         return {"status": status, "challenges": [other, challenge]}

@@ -131,6 +131,13 @@ def test_a_host_that_does_not_answer_as_it_should_is_told() -> None:
     assert message == f"ca.test: {HOST} answers '404', not the key authorization"
 
 
+def test_a_failed_challenge_that_stays_pending_is_told() -> None:
+    directory = a_directory(lambda: "")
+    directory.bad.stays_pending = True
+    message = trouble_of(directory).message
+    assert message == f"ca.test: {HOST} answers '404', not the key authorization"
+
+
 def test_an_order_that_never_ends_is_given_up() -> None:
     directory = well()
     directory.bad.never_ends = True
