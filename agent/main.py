@@ -40,7 +40,7 @@ from agent.runtime.base import Runtime, RuntimeFailure
 from agent.runtime.firewall import Firewall
 from agent.runtime.former_volumes import FormerVolumes
 from agent.runtime.mount_table import mount_table
-from agent.runtime.processes.folder import check_not_copied
+from agent.runtime.processes.folder import check_not_copied, is_used_by_others
 from agent.runtime.task_files import memory_folder
 from agent.runtime_choice import chance, choose_runtime, cluster_of, owner_of, places_of
 from agent.store import DiskStore
@@ -286,7 +286,8 @@ def _only_one(data: Path, sleep: Callable[[float], None] = time.sleep) -> IO[byt
     """
     try:
         data.mkdir(mode=0o700, parents=True, exist_ok=True)
-        keep_folder_private(data, FOLDERS)
+        used = "processes" if is_used_by_others(data / "processes") else ""
+        keep_folder_private(data, FOLDERS, used)
         lock = (data / LOCK).open("wb")
     except OSError as error:
         raise NotFound(f"the folder {data} cannot be used: {error}") from error

@@ -14,6 +14,8 @@ from orb.logs import Logger
 
 OWNER: Final = 0o700
 OTHERS: Final = 0o007
+PASSAGE: Final = 0o711
+"""Others may follow a path through the folder, but neither list nor change it."""
 SHARED_RIGHTS: Final = 0o755
 """Others may reach their folders in a shared one, but not replace the files of Orb."""
 KEY_RIGHTS: Final = 0o740
@@ -25,14 +27,19 @@ SHARED: Final = (
     "`data` contains other folders, so it stays open to other users: stop this program, move its "
     "files to a separate folder, and name that in `data`"
 )
+USED: Final = (
+    "running tasks with a `user` need the way to their volumes, so other users can still read the "
+    "volumes and output of tasks: the agent closes it when it starts while none of them runs, as "
+    "after a reboot"
+)
 
 log = Logger("private")
 
 
-def keep_folder_private(folder: Path, own: Collection[str] = ()) -> None:
+def keep_folder_private(folder: Path, own: Collection[str] = (), used: str = "") -> None:
     """Deny other users access to a data folder, in which the program creates the folders *own*.
-    If an earlier release has shared it with other programs, only those become private.
-    Raises InvalidInput or OSError."""
+    If an earlier release has shared it with other programs, only those become private. Others
+    keep their way into the one that is named *used*. Raises InvalidInput or OSError."""
     rights = stat.S_IMODE(folder.stat().st_mode)
     if not rights & ~OWNER & 0o777:
         return
@@ -42,13 +49,15 @@ def keep_folder_private(folder: Path, own: Collection[str] = ()) -> None:
             remedy="set `data` to a separate folder",
         )
     found = _folders_in(folder)
-    if not (others := found.difference(own)):
+    others = found.difference(own)
+    if not others and not used:
         _restrict(folder, rights, OWNER)
+        return
+    if not others:
+        most = PASSAGE
     elif (folder / LOCK).is_file():
         log.warning(SHARED, folder=folder, other=min(others))
-        if rights & ~SHARED_RIGHTS & 0o777:
-            _restrict(folder, rights, SHARED_RIGHTS)
-        _keep_private([folder / name for name in sorted(found - others)])
+        most = SHARED_RIGHTS
     else:
         raise InvalidInput(
             f"`data` is {folder}, which contains other folders, such as {min(others)}: Orb "
@@ -58,6 +67,11 @@ def keep_folder_private(folder: Path, own: Collection[str] = ()) -> None:
                 "of Orb already and nobody else needs it, give it the mode 700 instead"
             ),
         )
+    if used:
+        log.warning(USED, folder=folder / used)
+    if rights & ~most & 0o777:
+        _restrict(folder, rights, most)
+    _keep_private([folder / name for name in sorted(found - others - {used})])
 
 
 def _keep_private(folders: Iterable[Path]) -> None:

@@ -3,12 +3,15 @@
 import os
 import subprocess
 import sys
+import tempfile
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from agent.files import DiskFiles
+from agent.main import _only_one
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.processes import runtime as processes
 from agent.runtime.processes.plan import CLOSED
@@ -52,6 +55,16 @@ def data(tmp_path: Path) -> Path:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text("hidden\n")
     return tmp_path / "processes"
+
+
+@pytest.fixture
+def open_folder() -> Iterator[Path]:
+    """A data folder that an earlier release has left open to all users."""
+    with tempfile.TemporaryDirectory() as name:
+        Path(name).chmod(0o755)
+        (Path(name) / "tasks").mkdir(mode=0o755)
+        (Path(name) / "lock").touch()
+        yield Path(name)
 
 
 @pytest.fixture
@@ -172,3 +185,34 @@ def test_another_user_starts_although_python_is_in_a_private_folder(
         assert await output(runtime) == [NOBODY]
 
     with_runtime(data, story)
+
+
+@pytest.mark.parametrize(
+    ("other", "during", "after"),
+    [
+        ("lost+found", [0o711, 0o755, 0o700], [0o700, 0o755, 0o700]),
+        ("backups", [0o755, 0o755, 0o700], [0o755, 0o700, 0o700]),
+    ],
+)
+def test_an_open_folder_is_closed_only_once_no_other_user_needs_the_way_to_its_volume(
+    open_folder: Path, other: str, during: list[int], after: list[int]
+) -> None:
+    (open_folder / other).mkdir()
+    write = "trap 'echo row | tee $ORB_VOLUME_DATA/rows; exit' TERM"
+    task = shell(f"{write}; echo ready; sleep 300 & wait", user=NOBODY, mounts=(DATA,))
+
+    def modes_after_a_start() -> list[int]:
+        _only_one(open_folder).close()
+        return [(open_folder / one).stat().st_mode & 0o777 for one in (".", "processes", "tasks")]
+
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.start(task)
+        await waits_for("ready", runtime)
+        assert modes_after_a_start() == during
+        await runtime.stop(TASK, "SIGTERM", LONG)
+        assert await output(runtime) == ["ready", "row"]
+        assert modes_after_a_start() == after
+
+    with_runtime(open_folder / "processes", story)
+
+    assert (open_folder / "processes/volumes/default.shop.data/rows").read_text() == "row\n"

@@ -219,6 +219,18 @@ def folders(directory: Path) -> Iterator[Folder]:
                 yield Folder(path)
 
 
+def is_used_by_others(data: Path) -> bool:
+    """Whether *data* is open, and tasks of other users than root run in it. Those that could reach
+    their folders when they started have no mounts of them, and lose them if the way is closed."""
+    if not (data.is_dir() and data.stat().st_mode & 0o011):
+        return False
+    for folder in folders(data / "tasks"):
+        plan, state = folder.plan(), folder.state()
+        if plan and plan.user and plan.user[0] != 0 and state and state.lives:
+            return True
+    return False
+
+
 def check_not_copied(data: Path) -> None:
     """Raise Conflict if *data* is a copy that was made while tasks with volumes ran: they still
     write to the former folder, and the next ones would start with the older copy."""
