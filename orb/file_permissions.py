@@ -113,10 +113,12 @@ def _restrict(path: Path, rights: int, most: int) -> None:
     try:
         path.chmod(rights & most)
     except OSError as error:
-        if not rights & OTHERS:
+        if not rights & ~most & OTHERS:
             # A volume that belongs to root and to a group that only this process has.
             log.warning("the group can read a private path", path=path, mode=f"{rights:03o}")
             return
+        if path.stat().st_uid != os.geteuid():
+            most |= stat.S_IRWXG  # this process may have its access through the group
         raise InvalidInput(
             f"other users can read or change {path} (mode {rights:03o}), and the mode "
             f"cannot be corrected: {os.strerror(error.errno or 0)}",

@@ -1,5 +1,6 @@
 """Folders and keys that others could read are taken from them, or refused."""
 
+import errno
 from pathlib import Path
 
 import pytest
@@ -116,3 +117,29 @@ def test_another_user_is_not_simply_told_to_take_the_certificates_of_a_server(
         "run this as its owner; or if only the user 61234 needs the folder: "
         "`chown -R 61234: '/etc/orb/my certs'`"
     )
+
+
+@pytest.fixture
+def of_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A used folder of another owner, in which this process writes as a member of the group."""
+
+    def refuse(*_: object) -> None:
+        raise PermissionError(errno.EPERM, "")
+
+    (tmp_path / "lock").touch()
+    tmp_path.chmod(0o775)
+    monkeypatch.setattr(Path, "chmod", refuse)
+    monkeypatch.setattr("os.geteuid", lambda: 61_234)
+    return tmp_path
+
+
+def test_a_shared_folder_that_only_its_group_can_change_is_accepted(of_root: Path) -> None:
+    (of_root / "postgresql").mkdir()
+    keep_folder_private(of_root)
+    assert mode(of_root) == 0o775
+
+
+def test_the_remedy_does_not_lock_out_a_member_of_the_group(of_root: Path) -> None:
+    with pytest.raises(InvalidInput) as caught:
+        keep_folder_private(of_root)
+    assert caught.value.remedy == f"run `chmod 770 {of_root}` as its owner"
