@@ -82,6 +82,15 @@ class Target:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Detour:
+    """The container port at which the tasks of one revision get the traffic of a published port or
+    a host, because their own release has named it. Calls by name take no detour."""
+
+    revision: int
+    port: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Listen:
     """A port of a service: at its own address, and published on every node."""
 
@@ -96,6 +105,8 @@ class Listen:
     configures."""
     application: str = ""
     """The protocol of clients: `http`, `http2` or `tcp` (any other protocol); empty: not known."""
+    detours: tuple[Detour, ...] = ()
+    """The revisions that get the traffic of *published* at another port than *target*."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -117,6 +128,8 @@ class Rule:
     """*path* is removed before the request reaches the task."""
     awaits_certificate: bool = False
     """The cluster has not obtained its certificate yet: nodes keep the one that the host had."""
+    detours: tuple[Detour, ...] = ()
+    """The revisions that get these requests at another port than *target*."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,7 +15,7 @@ from typing import Final
 from agent.network.addresses import Holders, why_not
 from agent.network.layout import Machine, Place, Taken
 from agent.network.proxy.neighbours import Neighbours
-from agent.network.route_ports import Ports
+from agent.network.route_ports import Detours, Ports
 from agent.network.route_table import Table
 from orb.clock import Clock
 from orb.ids import ServiceKey
@@ -60,14 +60,16 @@ def ways_of(table: Table, machine: Machine) -> Ways:
     for service in sorted(table.routes):
         ports = Ports(table.routes[service], "udp")
         for port in ports:
-            way = Way(service, port, tuple(_targets(ports, port, machine)))
-            places = taken.left_of(ports.places(port, machine))
-            ways |= dict.fromkeys(places, way)
+            for detours, places in ports.by_detours(port, machine).items():
+                way = Way(service, port, tuple(_targets(ports, port, detours, machine)))
+                ways |= dict.fromkeys(taken.left_of(places), way)
     return ways
 
 
-def _targets(ports: Ports, port: int, machine: Machine) -> Iterator[tuple[Place, int]]:
-    for target, where in ports.bound(port):
+def _targets(
+    ports: Ports, port: int, detours: Detours, machine: Machine
+) -> Iterator[tuple[Place, int]]:
+    for target, _, where in ports.bound(port, detours):
         if target.weight:
             yield machine.way_to(where), target.weight
 

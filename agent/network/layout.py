@@ -25,12 +25,13 @@ from agent.network.route_ports import (
     EVERYWHERE,
     HTTP_PORTS,
     SERVER_SPEAKS_FIRST,
+    Detours,
     Ports,
     address_of,
 )
 from agent.network.route_table import Table
 from orb.ids import ServiceKey, TaskId
-from orb.routes import Route, Rule
+from orb.routes import Detour, Route, Rule
 
 __all__ = [
     "HTTP_PORTS",
@@ -66,11 +67,12 @@ def layout_of(table: Table, machine: Machine) -> Layout:
         route = table.routes[service]
         ports = known[service] = Ports(route)
         for port in ports:
-            binds = tuple(taken.left_of(ports.places(port, machine)))
-            if binds:
-                kind = _kind(ports, port, machine, service)
-                is_declared = ports.application(port) in _KINDS
-                frontends.append(_frontend(route, port, binds, kind, is_declared=is_declared))
+            for detours, places in ports.by_detours(port, machine).items():
+                if binds := tuple(taken.left_of(places)):
+                    name = backend_name(service, port, is_http=True, detours=detours)
+                    kind = _kind(ports, port, machine, name)
+                    is_declared = ports.application(port) in _KINDS
+                    frontends.append(_frontend(name, binds, kind, is_declared=is_declared))
     entrances = tuple(_entrances(table, machine, taken))
     used = [name for frontend in frontends for name in (frontend.http, frontend.tcp) if name]
     used += [choice.backend for entrance in entrances for choice in entrance.choices]
@@ -106,9 +108,23 @@ def server_name(task: TaskId) -> str:
     return f"t{task}"
 
 
-def backend_name(service: ServiceKey, port: int, *, is_http: bool) -> str:
-    """The proxy's name for the targets of a port. No part contains a dot."""
-    return f"{'.'.join(service)}.{port}{'' if is_http else TCP_END}"
+def backend_name(service: ServiceKey, port: int, *, is_http: bool, detours: Detours = ()) -> str:
+    """The proxy's name for the targets of a port. No part contains a dot. `9090-3:8080` is port
+    9090 with a detour of revision 3 to port 8080."""
+    more = "".join(f"-{one.revision}:{one.port}" for one in detours)
+    return f"{'.'.join(service)}.{port}{more}{'' if is_http else TCP_END}"
+
+
+def _port_of(backend: str) -> tuple[int, Detours]:
+    """The port of a backend and its detours."""
+    port, *more = backend.split(".")[3].split("-")
+    pairs = (map(int, one.split(":")) for one in more)
+    return int(port), tuple(Detour(revision=revision, port=own) for revision, own in pairs)
+
+
+def without_detours(backend: str) -> str:
+    """The name of the HTTP backend for the same port, which outlasts the release."""
+    return backend_name(service_of(backend), _port_of(backend)[0], is_http=True)
 
 
 def service_of(backend: str) -> ServiceKey:
@@ -117,29 +133,26 @@ def service_of(backend: str) -> ServiceKey:
     return ServiceKey(environment, app, service)
 
 
-def _frontend(
-    route: Route, port: int, binds: tuple[Place, ...], kind: Kind, *, is_declared: bool
-) -> Frontend:
-    http, tcp = (backend_name(route.service, port, is_http=is_http) for is_http in (True, False))
+def _frontend(http: str, binds: tuple[Place, ...], kind: Kind, *, is_declared: bool) -> Frontend:
     return Frontend(
-        name=f"{'.'.join(route.service)}.{port}{IN_END}",
-        service=route.service,
+        name=f"{http}{IN_END}",
+        service=service_of(http),
         kind=kind,
         binds=binds,
         http="" if kind is Kind.TCP else http,
-        tcp="" if kind is Kind.CALLS else tcp,
+        tcp="" if kind is Kind.CALLS else f"{http}{TCP_END}",
         is_declared=is_declared,
     )
 
 
-def _kind(ports: Ports, port: int, machine: Machine, service: ServiceKey) -> Kind:
+def _kind(ports: Ports, port: int, machine: Machine, backend: str) -> Kind:
     """The protocol of a port: from the manifest, else by its usual use or what was detected."""
     application = ports.application(port)
     if application in _KINDS:
         return _KINDS[application]
     if port in SERVER_SPEAKS_FIRST:
         return Kind.TCP
-    was_http = backend_name(service, port, is_http=True) in machine.spoken
+    was_http = not machine.spoken.isdisjoint((backend, without_detours(backend)))
     return Kind.HTTP if was_http or port in ports.ruled or port in HTTP_PORTS else Kind.SNIFFED
 
 
@@ -148,25 +161,25 @@ _KINDS: Final = {"tcp": Kind.TCP, "http": Kind.HTTP, "http2": Kind.CALLS}
 
 def _backend(name: str, route: Route, ports: Ports, machine: Machine) -> Backend:
     """The backend with that name, which includes the port."""
-    port, is_tcp = int(name.split(".")[3]), name.endswith(TCP_END)
+    (port, detours), is_tcp = _port_of(name), name.endswith(TCP_END)
     is_sticky = not is_tcp and any(one.sticky for one in route.rules if one.target == port)
-    asked = {target.revision for target, _ in ports.bound(port) if target.weight}
+    asked = {target.revision for target, _, _ in ports.bound(port, detours) if target.weight}
     servers = {}
-    for target, where in ports.bound(port):
+    for target, own, where in ports.bound(port, detours):
         if is_sticky and asked and target.revision not in asked:
             continue  # a cookie would lead there, whatever the weight
-        is_http2 = not is_tcp and port in target.http2
+        is_http2 = not is_tcp and own in target.http2
         place = machine.way_to(where)
         server = Server(
             name=server_name(target.task),
             place=place,
             weight=target.weight,
-            proxy_protocol=port in target.proxy_protocol,
+            proxy_protocol=own in target.proxy_protocol,
             http2=is_http2,
             has_fresh=not (is_tcp or is_http2),
             # Databases log connections that say nothing. `agent.mesh` ends those to a machine that
             # is lost.
-            is_checked=place.address != where.direct or port in ports.of_requests,
+            is_checked=place.address != where.direct or port in ports.of_requests or own != port,
         )
         servers[server.name] = server
     return Backend(
@@ -208,7 +221,7 @@ def _entrances(table: Table, machine: Machine, taken: Taken) -> Iterator[Entranc
     challenged: dict[tuple[str, str], None] = {}
     for service in sorted(table.routes):
         for rule in table.routes[service].rules:
-            backend = backend_name(service, rule.target, is_http=True)
+            backend = backend_name(service, rule.target, is_http=True, detours=rule.detours)
             digest = shown.get(rule.host, "")
             names = machine.trusted_for.get(digest, (rule.host,))
             choice = Choice(

@@ -8,7 +8,7 @@ from typing import Final
 from agent.mesh.plan import PORT as TUNNEL_PORT
 from agent.network.parts import Machine, Place
 from agent.network.service_firewall import SHIFT, shifted
-from orb.routes import Listen, Route, Target
+from orb.routes import Detour, Listen, Route, Target
 from orb.work import BoundPort
 
 SERVER_SPEAKS_FIRST: Final = frozenset(
@@ -23,6 +23,9 @@ any more, and after a restart nobody could log in."""
 AT_TUNNEL: Final = frozenset({TUNNEL_PORT - SHIFT, TUNNEL_PORT})
 """UDP ports whose place at the proxy would be the port that the tunnel needs at all addresses."""
 EVERYWHERE: Final = frozenset({"0.0.0.0", "::"})  # noqa: S104 - compared, nothing is bound
+
+
+Detours = tuple[Detour, ...]
 
 
 class Ports:
@@ -43,18 +46,27 @@ class Ports:
 
     def places(self, port: int, machine: Machine) -> Sequence[Place]:
         """The places at which a port should answer on this machine."""
-        places, route = [], self._route
+        return [place for each in self.by_detours(port, machine).values() for place in each]
+
+    def by_detours(self, port: int, machine: Machine) -> Mapping[Detours, Sequence[Place]]:
+        """These places by the detours that their traffic takes."""
+        places: dict[Place, Detours] = {}
+        route = self._route
         is_theirs = port == SSH_PORT or (route.on_node and machine.has_containers)
         if machine.network and route.place and (machine.shift or not is_theirs):
             address = address_of(machine.network, route.place)
             spare = self.moved.get(port) if machine.shift else None
-            places.append(Place(address, spare or shifted(port, machine.shift)))
+            places[Place(address, spare or shifted(port, machine.shift))] = ()
         for listen in self._listens.get(port, ()):
             if listen.published:
                 everywhere = listen.host_ip in {"", *EVERYWHERE}
                 addresses = machine.addresses if everywhere else (listen.host_ip,)
-                places += [Place(one, listen.published) for one in addresses if machine.has(one)]
-        return list(dict.fromkeys(places))
+                for one in filter(machine.has, addresses):
+                    places.setdefault(Place(one, listen.published), listen.detours)
+        found: dict[Detours, list[Place]] = {}
+        for place, detours in places.items():
+            found.setdefault(detours, []).append(place)
+        return found
 
     @cached_property
     def moved(self) -> Mapping[int, int]:
@@ -75,11 +87,14 @@ class Ports:
         said = (listen.application for listen in self._listens.get(port, ()))
         return next(filter(None, said), "")
 
-    def bound(self, port: int) -> Iterator[tuple[Target, BoundPort]]:
-        """The tasks that have a port, each with the place where it answers."""
+    def bound(self, port: int, detours: Detours = ()) -> Iterator[tuple[Target, int, BoundPort]]:
+        """The tasks that get the traffic of a port, each with the number at which it does and the
+        place where that answers."""
+        own = {one.revision: one.port for one in detours}
         for target, found in self._bound:
-            if port in found:
-                yield target, found[port]
+            number = own.get(target.revision, port)
+            if number in found:
+                yield target, number, found[number]
 
     @cached_property
     def _bound(self) -> Sequence[tuple[Target, Mapping[int, BoundPort]]]:

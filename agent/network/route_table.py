@@ -22,6 +22,7 @@ from orb.routes import (
     PROTOCOLS,
     RULES_PER_SERVICE_MAX,
     SERVICE_NETWORK,
+    Detour,
     Listen,
     Route,
     Rule,
@@ -183,6 +184,7 @@ def _listen(listen: Listen) -> Iterator[str]:
         yield f"the published port {listen.published} is no port"
     if listen.host_ip and not _is_address(listen.host_ip):
         yield f"{listen.host_ip[:80]!r} is no IP address"
+    yield from _detours(listen.detours)
 
 
 def _rule(rule: Rule) -> Iterator[str]:
@@ -197,6 +199,13 @@ def _rule(rule: Rule) -> Iterator[str]:
         yield "its certificate is named by no digest"
     if rule.challenge and not _THUMBPRINT.fullmatch(rule.challenge):
         yield "what answers challenges is no thumbprint"
+    yield from _detours(rule.detours)
+
+
+def _detours(detours: tuple[Detour, ...]) -> Iterator[str]:
+    for one in detours:
+        if not (_is_port(one.port) and 0 <= one.revision <= REVISION_MAX):
+            yield f"the port {one.port} of revision {one.revision} cannot be"
 
 
 def _target(target: Target) -> Iterator[str]:

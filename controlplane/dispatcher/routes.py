@@ -11,7 +11,7 @@ from controlplane.routing.moved_entry_points import MovedEntryPoints
 from controlplane.state.tables import State, Task
 from orb.ids import ServiceKey, TaskId
 from orb.logs import Logger
-from orb.routes import Route
+from orb.routes import Detour, Route
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 
@@ -246,7 +246,7 @@ def _left_of(state: State, route: Route) -> Route:
     """The rest of a removed service's route: others may have taken its ports, hosts and address."""
     is_free = state.places.get(route.place) is None
     listens = (
-        replace(one, published=None, host_ip="")
+        replace(one, published=None, host_ip="", detours=())
         if one.published and state.published.get((one.published, one.protocol))
         else one
         for one in route.listens
@@ -277,6 +277,7 @@ def encoded(route: Route) -> types_pb2.Route:
                 published=one.published,
                 host_ip=one.host_ip,
                 application=one.application,
+                detours=_detours(one.detours),
             )
             for one in route.listens
         ],
@@ -290,6 +291,7 @@ def encoded(route: Route) -> types_pb2.Route:
                 sticky=one.sticky,
                 strip=one.strip,
                 awaits_certificate=one.awaits_certificate,
+                detours=_detours(one.detours),
             )
             for one in route.rules
         ],
@@ -316,6 +318,10 @@ def encoded(route: Route) -> types_pb2.Route:
             for one in route.targets
         ],
     )
+
+
+def _detours(detours: Iterable[Detour]) -> list[types_pb2.Detour]:
+    return [types_pb2.Detour(revision=one.revision, port=one.port) for one in detours]
 
 
 def _service(key: ServiceKey) -> types_pb2.ServiceKey:

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final, NamedTuple
 
+from controlplane.routing.detours import sharing_network
 from controlplane.routing.moved_entry_points import is_served
 from controlplane.routing.renumbered import spec_at
 from controlplane.state.tables import Service, State, Task
-from orb.colocation import service_in
 from orb.ids import ReplicaKey, ServiceKey
 from orb.lifecycle import Desired
 from orb.traffic import Ingress
@@ -46,18 +46,10 @@ def awaited_by(state: State, task: Task) -> Awaited:
     rule = next((one for one in spec.ingress if one.port not in named), None)
     if rule is None:
         return NO_PORT
-    if _is_joined(state, service):
+    if any(sharing_network(state, service)):  # a sidecar may start only when the task is ready
         return Awaited(rule.port, answers=False)
     owners = _owners(state, service, rule)
     return Awaited(rule.port, any(_answers_before(state, one, rule, task) for one in owners))
-
-
-def _is_joined(state: State, service: Service) -> bool:
-    """Whether a sidecar may be the one that listens. It may start only when the task is ready."""
-    ties = state.ties.get(service.key.owner)
-    names = () if ties is None else ties.followers.get(service.key.service, ())
-    others = (state.services[ServiceKey(*service.key.owner, name)].spec.task for name in names)
-    return any(service_in(one.container.networking.mode) == service.key.service for one in others)
 
 
 def _owners(state: State, service: Service, rule: Ingress) -> Iterator[Service]:

@@ -7,6 +7,7 @@ from dataclasses import replace
 from fractions import Fraction
 from typing import Final
 
+from controlplane.routing.detours import Detours, detours_of
 from controlplane.routing.moved_entry_points import (
     EntryPoints,
     Kept,
@@ -59,6 +60,7 @@ def route_of(state: State, key: ServiceKey, moved: MovedEntryPoints | None = Non
     moved = moved or MovedEntryPoints(state)
     targets = _targets(state, service, moved)
     left, kept = moved.left_by(service), moved.kept_by(service)
+    detours = detours_of(state, service, targets)
     return Route(
         service=key,
         place=service.place,
@@ -68,8 +70,8 @@ def route_of(state: State, key: ServiceKey, moved: MovedEntryPoints | None = Non
         on_node=_is_on_node(state, service),
         on_demand=service.spec.autoscale is not None and service.spec.autoscale.may_be_none,
         counts_requests=_counts_requests(service.spec),
-        listens=_listens(state, service, left, kept),
-        rules=tuple(_rules(state, service, left, kept)),
+        listens=_listens(state, service, left, kept, detours),
+        rules=tuple(_rules(state, service, left, kept, detours)),
         targets=targets,
     )
 
@@ -216,7 +218,7 @@ def _reached(state: State, task: Task, numbers: Mapping[Numbered, Numbered]) -> 
 
 
 def _listens(
-    state: State, service: Service, left: EntryPoints, kept: Kept | None
+    state: State, service: Service, left: EntryPoints, kept: Kept | None, detours: Detours
 ) -> tuple[Listen, ...]:
     """The ports in the spec, without those that are *left* to other services and with those that
     are *kept*; then other ports that its tasks have bound. Ended tasks count, so that the address
@@ -229,6 +231,8 @@ def _listens(
         if published and claims.place_of(port, published) in left:
             published = None
         listen = _listen(port, published)
+        if published and (own := detours.get(claims.place_of(port, published))):
+            listen = replace(listen, detours=own)
         found[listen.target, listen.protocol, listen.published, listen.host_ip] = listen
     for port in () if kept is None else kept.spec.task.ports:
         if kept is not None and claims.place_of(port, port.published or 0) in kept.entry_points:
@@ -252,18 +256,24 @@ def _listen(port: Port, published: int | None) -> Listen:
     )
 
 
-def _rules(state: State, service: Service, left: EntryPoints, kept: Kept | None) -> Iterator[Rule]:
+def _rules(
+    state: State, service: Service, left: EntryPoints, kept: Kept | None, detours: Detours
+) -> Iterator[Rule]:
     """The rules in the spec, without those *left* to other services and with those *kept*."""
     if service.spec.ingress:
         mine = [one for one in service.spec.ingress if one.where not in left]
-        yield from _rules_of(state, service.spec, mine, app_spec_of(state, service.key))
+        yield from _rules_of(state, service.spec, mine, app_spec_of(state, service.key), detours)
     if kept is not None:
         others = [one for one in kept.spec.ingress if one.where in kept.entry_points]
-        yield from _rules_of(state, kept.spec, others, kept.release)
+        yield from _rules_of(state, kept.spec, others, kept.release, {})
 
 
 def _rules_of(
-    state: State, service: ServiceSpec, ingress: Iterable[Ingress], spec: AppSpec | None
+    state: State,
+    service: ServiceSpec,
+    ingress: Iterable[Ingress],
+    spec: AppSpec | None,
+    detours: Detours,
 ) -> Iterator[Rule]:
     first = first_port(service)
     for one in ingress:
@@ -281,6 +291,7 @@ def _rules_of(
                 sticky=one.sticky,
                 strip=one.strip,
                 awaits_certificate=one.tls == TLS_AUTO and not certificate,
+                detours=detours.get(one.where, ()),
             )
 
 

@@ -28,9 +28,15 @@ def renumbered(state: State, service: Service, revision: int) -> Mapping[Numbere
     before = ByEntryPoint(former.items())
     new = {entry_point: port for entry_point, port in now.items() if port not in own}
     found = {port: known for at, port in new.items() if (known := before.get(at))}
+    return {**dict(_of_narrower_rules(gone_ports(former, now), new)), **found}
+
+
+def gone_ports(
+    former: Mapping[EntryPoint, Numbered], now: Mapping[EntryPoint, Numbered]
+) -> Mapping[EntryPoint, Numbered | None]:
+    """The *former* entry points with their ports; None if either is still in use."""
     used = set(now.values())
-    gone = {at: None if at in now or port in used else port for at, port in former.items()}
-    return {**dict(_of_narrower_rules(gone, new)), **found}
+    return {at: None if at in now or port in used else port for at, port in former.items()}
 
 
 def _of_narrower_rules(
@@ -40,13 +46,15 @@ def _of_narrower_rules(
     would publish private pages of the former port, such as those beside `/metrics`."""
     had: dict[Numbered, set[Numbered | None]] = {}
     for where, port in new.items():
-        had.setdefault(port, set()).add(_wider(where, gone))
+        had.setdefault(port, set()).add(port_of_wider_rule(where, gone))
     for port, (before, *others) in had.items():
         if before and not others:
             yield port, before
 
 
-def _wider(where: EntryPoint, ports: Mapping[EntryPoint, Numbered | None]) -> Numbered | None:
+def port_of_wider_rule(
+    where: EntryPoint, ports: Mapping[EntryPoint, Numbered | None]
+) -> Numbered | None:
     """The port of the rule among *ports* that gets the requests for a host and path."""
     if not isinstance(where, str):
         return None
@@ -77,9 +85,17 @@ def spec_at(state: State, service: Service, revision: int) -> ServiceSpec:
     """The service's spec in the newest kept release with the tasks of that revision."""
     if revision == service.revision:
         return service.spec
+    for spec in specs_at(state, service, revision):
+        if spec.name == service.key.service:
+            return spec
+    return replace(service.spec, task=state.specs[service.key, revision])
+
+
+def specs_at(state: State, service: Service, revision: int) -> tuple[ServiceSpec, ...]:
+    """All services of the newest kept release with the tasks of that revision."""
     key = service.key, revision
     for number, release in sorted(state.releases.get(service.key.owner, {}).items(), reverse=True):
         for spec in release.spec.services:
             if spec.name == service.key.service and externals.declares(state, number, spec, key):
-                return spec
-    return replace(service.spec, task=state.specs[key])
+                return release.spec.services
+    return ()

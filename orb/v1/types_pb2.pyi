@@ -1147,22 +1147,32 @@ class Target(_message.Message):
     http2: _containers.RepeatedScalarFieldContainer[int]
     def __init__(self, task: _Optional[int] = ..., number: _Optional[int] = ..., revision: _Optional[int] = ..., node: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[BoundPort, _Mapping]]] = ..., weight: _Optional[int] = ..., proxy_protocol: _Optional[_Iterable[int]] = ..., http2: _Optional[_Iterable[int]] = ...) -> None: ...
 
+class Detour(_message.Message):
+    __slots__ = ("revision", "port")
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    PORT_FIELD_NUMBER: _ClassVar[int]
+    revision: int
+    port: int
+    def __init__(self, revision: _Optional[int] = ..., port: _Optional[int] = ...) -> None: ...
+
 class Listen(_message.Message):
-    __slots__ = ("target", "protocol", "published", "host_ip", "application")
+    __slots__ = ("target", "protocol", "published", "host_ip", "application", "detours")
     TARGET_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
     PUBLISHED_FIELD_NUMBER: _ClassVar[int]
     HOST_IP_FIELD_NUMBER: _ClassVar[int]
     APPLICATION_FIELD_NUMBER: _ClassVar[int]
+    DETOURS_FIELD_NUMBER: _ClassVar[int]
     target: int
     protocol: str
     published: int
     host_ip: str
     application: str
-    def __init__(self, target: _Optional[int] = ..., protocol: _Optional[str] = ..., published: _Optional[int] = ..., host_ip: _Optional[str] = ..., application: _Optional[str] = ...) -> None: ...
+    detours: _containers.RepeatedCompositeFieldContainer[Detour]
+    def __init__(self, target: _Optional[int] = ..., protocol: _Optional[str] = ..., published: _Optional[int] = ..., host_ip: _Optional[str] = ..., application: _Optional[str] = ..., detours: _Optional[_Iterable[_Union[Detour, _Mapping]]] = ...) -> None: ...
 
 class Rule(_message.Message):
-    __slots__ = ("host", "path", "target", "certificate", "challenge", "sticky", "strip", "awaits_certificate")
+    __slots__ = ("host", "path", "target", "certificate", "challenge", "sticky", "strip", "awaits_certificate", "detours")
     HOST_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
     TARGET_FIELD_NUMBER: _ClassVar[int]
@@ -1171,6 +1181,7 @@ class Rule(_message.Message):
     STICKY_FIELD_NUMBER: _ClassVar[int]
     STRIP_FIELD_NUMBER: _ClassVar[int]
     AWAITS_CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
+    DETOURS_FIELD_NUMBER: _ClassVar[int]
     host: str
     path: str
     target: int
@@ -1179,7 +1190,8 @@ class Rule(_message.Message):
     sticky: bool
     strip: bool
     awaits_certificate: bool
-    def __init__(self, host: _Optional[str] = ..., path: _Optional[str] = ..., target: _Optional[int] = ..., certificate: _Optional[str] = ..., challenge: _Optional[str] = ..., sticky: _Optional[bool] = ..., strip: _Optional[bool] = ..., awaits_certificate: _Optional[bool] = ...) -> None: ...
+    detours: _containers.RepeatedCompositeFieldContainer[Detour]
+    def __init__(self, host: _Optional[str] = ..., path: _Optional[str] = ..., target: _Optional[int] = ..., certificate: _Optional[str] = ..., challenge: _Optional[str] = ..., sticky: _Optional[bool] = ..., strip: _Optional[bool] = ..., awaits_certificate: _Optional[bool] = ..., detours: _Optional[_Iterable[_Union[Detour, _Mapping]]] = ...) -> None: ...
 
 class Route(_message.Message):
     __slots__ = ("service", "place", "names", "listens", "rules", "targets", "networks", "on_node", "on_demand", "counts_requests", "aliases")

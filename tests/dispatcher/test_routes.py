@@ -11,7 +11,7 @@ from controlplane.state import indexes
 from controlplane.state.tables import State
 from orb.ids import ServiceKey, TaskId
 from orb.lifecycle import Desired
-from orb.routes import Listen, Route, Rule
+from orb.routes import Detour, Listen, Route, Rule
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message, to_record
@@ -158,13 +158,17 @@ def test_an_empty_cluster_has_an_empty_whole() -> None:
 def test_a_message_says_all_of_a_route() -> None:
     derived = route_of(a_scene(), WEB)
     assert derived is not None
+    detours = (Detour(revision=1, port=79),)
     route = replace(
         derived,
         names=("www",),
-        listens=(Listen(target=80, published=8080, host_ip="10.0.0.1"), Listen(target=81)),
+        listens=(
+            Listen(target=80, published=8080, host_ip="10.0.0.1", detours=detours),
+            Listen(target=81),
+        ),
         rules=(
             Rule(host="a.example", path="/x", target=80, certificate="c", challenge="t"),
-            Rule(host="b.example", target=80, awaits_certificate=True),
+            Rule(host="b.example", target=80, awaits_certificate=True, detours=detours),
         ),
     )
     assert encoded(route) == to_message(route, types_pb2.Route)

@@ -8,6 +8,7 @@ import hashlib
 from collections.abc import Iterator
 from typing import Final
 
+from agent.network.layout import without_detours
 from agent.network.parts import NOBODY, Backend
 from agent.network.proxy.lists import STICKY, Listed, listed
 
@@ -18,7 +19,7 @@ _IS_STICKY: Final = f"{{ var(txn.to),field(3,/) -m str {STICKY} }}"
 
 def rules(backend: Backend) -> Iterator[str]:
     """Send a client to the server in its cookie, and set the cookie if it has none."""
-    name = f"orb-{hashlib.sha256(backend.name.encode()).hexdigest()[:8]}"
+    name = f"orb-{hashlib.sha256(without_detours(backend.name).encode()).hexdigest()[:8]}"
     yield f"    http-request set-var(txn.kept) req.cook({name}) if {_IS_STICKY}"
     yield f"    http-request unset-var(txn.kept) if {{ var(txn.kept) -m str -f {LEAVING.name} }}"
     yield "    use-server %[var(txn.kept)] if { var(txn.kept) -m reg ^t[0-9]+$ }"

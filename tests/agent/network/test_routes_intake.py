@@ -7,7 +7,7 @@ from agent.network.route_table import RoutesIntake, as_message
 from agent.network.store import DiskRoutes
 from orb.errors import InvalidInput
 from orb.ids import ServiceKey, TaskId
-from orb.routes import Listen, Route, Rule
+from orb.routes import Detour, Listen, Route, Rule
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
@@ -74,6 +74,8 @@ BAD_PORT = BoundPort(container=80, host=1, address="1.2.3.4; shutdown sessions")
         (replace(a_route(), rules=(Rule(path="/a b", target=1),)), "is no path"),
         (replace(a_route(), rules=(Rule(target=1, certificate="../x"),)), "by no digest"),
         (a_route("web", replace(a_target(1), ports=(BAD_PORT,))), "no IP address"),
+        (a_route(rules=(Rule(target=1, detours=(Detour(revision=-1, port=1),)),)), "cannot be"),
+        (a_route(listens=(Listen(target=1, detours=(Detour(revision=1, port=0),)),)), "cannot be"),
         (a_route("web", a_target(1, weight=257)), "weight 257"),
         (a_route("web", replace(a_target(1), task=TaskId(2**62), revision=-1)), "cannot be"),
     ],
