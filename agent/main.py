@@ -27,6 +27,7 @@ from agent.cluster import NODE_FILE, DiskCluster, check_authority, check_node, f
 from agent.config import AgentConfig, RuntimeKind, read_config
 from agent.facts import MachineFacts, Offer, UsageMeter
 from agent.files import DiskFiles
+from agent.kept_address import KeptAddress
 from agent.link import dial_with
 from agent.log_forwarding import Tasks, forward_to
 from agent.metrics.gauge import KernelGauge
@@ -180,13 +181,23 @@ async def _serve(config: AgentConfig) -> Collection[str]:
     manager = ServiceManager(os.environ)
     _stop_on_signals(manager)
     address = config.address or _own_address(config)
-    ip, reporter = ip_of(address), Reporter()
+    ip, reporter, kept = ip_of(address), Reporter(), KeptAddress(config.data)
+    find, lost = partial(_own_ip, config), lost_addresses()
+    is_engine_here = config.docker_host.startswith("unix:")
+    may_have_engine = is_engine_here and config.runtime in {RuntimeKind.AUTO, RuntimeKind.DOCKER}
+    if may_have_engine and (former := kept.instead_of(ip)):
+        address, ip, config = former, former, replace(config, address=former)
     runtime, made = await choose_runtime(config, clock, ip, reporter)
     parts = _parts(config, clock, runtime, address, made, reporter)
-    has_engine = runtime.name == RuntimeKind.DOCKER.value and config.docker_host.startswith("unix:")
+    has_engine = runtime.name == RuntimeKind.DOCKER.value and is_engine_here
     missing = missing_address(ip, has_engine=has_engine)
     places = places_of(config, runtime.name)
-    agent = Agent(replace(parts, remark=lambda: missing() or made.trouble(ip) or places.trouble()))
+
+    def remark() -> str:
+        return missing() or kept.trouble or made.trouble(ip) or places.trouble()
+
+    agent = Agent(replace(parts, remark=remark))
+    kept.remember(ip, has_engine=has_engine)
     remember(config.data, runtime.name)
     log.info("starts", node=config.name, runtime=runtime.name, address=address)
     manager.ready(agent.status)
@@ -200,8 +211,10 @@ async def _serve(config: AgentConfig) -> Collection[str]:
             group.create_task(agent.run(), name="agent")
 
     try:
-        find, lost = partial(_own_ip, config), lost_addresses()
-        await run_until_first_ends(run(), until_changed(ip, find, clock, lost))
+        changed = (
+            kept.until_usable(find, clock) if kept.trouble else until_changed(ip, find, clock, lost)
+        )
+        await run_until_first_ends(run(), changed)
         return lost
     finally:
         await runtime.close()
