@@ -12,6 +12,7 @@ from agent.mesh.commands import Commands, MeshFailure
 from agent.mesh.plan import NO_SERVICES, Plan
 from agent.mesh.table import Holder, Table, table_name, table_of
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.firewall import RAW
 from orb.address_blocks import PART_PREFIX
 from orb.logs import Logger
 
@@ -158,6 +159,8 @@ def _passing(network: IPv4Network, services: IPv4Network) -> Iterator[tuple[str,
     for asked in (network,) if services == NO_SERVICES else (services, network):
         answer = ("-m", "conntrack", "--ctorigdst", str(asked), "--ctdir", "REPLY")
         yield ("-s", str(network), *answer, *accept)
+    # After an upgrade to Docker 28, the engine protects the networks that an older one has created.
+    yield (*RAW, *to, *accept)
 
 
 def whole(table: Table) -> str:

@@ -3,6 +3,7 @@
 import os
 import shutil
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import Final
 
 from agent.runtime.base import RuntimeFailure
@@ -13,6 +14,9 @@ SECONDS: Final = 10.0
 PATIENCE: Final = "--wait=5"
 FORWARDING: Final = "DOCKER-USER"
 """The engine evaluates this chain before its own and never changes it."""
+RAW: Final = ("-t", "raw")
+"""Starts a rule for the table that packets pass first. Docker 28 and newer drop packets to
+containers there."""
 NOT_THERE: Final = 1
 """The exit code of `iptables -C` for a missing rule; others mean that the check failed."""
 MOVES_MAX: Final = 2
@@ -59,6 +63,10 @@ class Firewall:
             case ("-j", chain):
                 await self._have_behind_people(chain)
                 await self.drop_forwarding(*rule)  # older agents put it before them
+            case ("-t", "raw", *rest):
+                # A kernel may lack this table. Then the engine has no rules there either.
+                with suppress(RuntimeFailure):
+                    await self.have("raw", "PREROUTING", *rest)
             case _:
                 await self._have_before_people(rule)
 
@@ -108,7 +116,8 @@ class Firewall:
 
     async def drop_forwarding(self, *rule: str) -> None:
         """Remove the rule."""
-        await _run("iptables", PATIENCE, "-D", FORWARDING, *rule)
+        chain = "PREROUTING" if rule[: len(RAW)] == RAW else FORWARDING
+        await _run("iptables", PATIENCE, "-D", chain, *rule)
 
     async def forget(self, *chains: str) -> None:
         """Remove these chains and all jumps to them. Raises RuntimeFailure."""

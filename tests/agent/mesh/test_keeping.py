@@ -261,7 +261,7 @@ def traces(machine: Machine) -> dict[str, Any]:
         "addresses": "ip -o -4 addr | awk '{print $2, $4}'",
         "routes": "ip -4 route show table all",
         "tables": "nft list tables | grep orb_ || true",
-        "rules": "iptables -S DOCKER-USER 2>/dev/null | grep ACCEPT || true",
+        "rules": "(iptables -S DOCKER-USER; iptables -t raw -S) 2>&1 | grep 'j ACCEPT' || true",
         "processes": "ps -eo stat,comm | grep '^[^Z].*wireguard' || true",
     }
     return {what: machine.run("sh", "-c", command) for what, command in commands.items()}
@@ -361,4 +361,4 @@ def test_the_rules_of_former_ranges_are_removed(tmp_path: Path) -> None:
         cluster.put()
         last = traces(machine)["rules"].splitlines()
 
-    assert (len(first), sorted(last)) == (5, sorted(first))
+    assert (len(first), sorted(last)) == (6, sorted(first))

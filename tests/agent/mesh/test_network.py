@@ -263,6 +263,16 @@ def test_the_way_out_has_the_machines_address_except_from_internal_networks(tmp_
     assert limited == [["TIMEOUT"], ["shop1 10.234.2.34"]]
 
 
+def test_containers_are_reached_although_an_upgraded_engine_protects_them(tmp_path: Path) -> None:
+    """Docker 28 adds this rule for each container on a network that an older engine has created."""
+    with a_cluster(2, tmp_path) as cluster:
+        protection = ("-d", str(shop_task(1)), "!", "-i", "orb-shop", "-j", "DROP")
+        cluster.machines[1].run("iptables", "-t", "raw", "-A", "PREROUTING", *protection)
+        found = [cluster.ask("shop2", shop_task(1)), cluster.ask("shop1", shop_task(2))]
+
+    assert found == [["shop1 10.234.2.34"], ["shop2 10.234.1.34"]]
+
+
 def test_large_packets_pass_where_errors_about_their_size_do_not(tmp_path: Path) -> None:
     """The containers' cards take packets of 1,500 bytes, which the tunnel does not."""
     with a_cluster(2, tmp_path) as cluster:
