@@ -197,8 +197,6 @@ class _Push:
         asked = _nodes(self._images, self._suits)[:ASKED_FIRST]
         answers = await self._ask(asked)
         holders = [node for node, found in answers.items() if found.pin]
-        for node in holders:
-            self._images.hold(self._start.pin, node)
         others = _best_first(self._state, answers)
         if not holders:
             if not others:
@@ -212,8 +210,12 @@ class _Push:
         await self._write(pb.PushImageOutput(done=done))
 
     async def _ask(self, nodes: Sequence[NodeName]) -> dict[NodeName, agent_pb2.ImageFound]:
+        """Ask the nodes for the image, and remember those that have it."""
         ask = agent_pb2.AskImage(pin=self._start.pin, image=self._start.image)
         answers = await self._images.questions.ask_all(nodes, ask)
+        for answer in answers:
+            if answer.found.pin:
+                self._images.hold(self._start.pin, answer.node, answer.found.identity)
         return {answer.node: answer.found for answer in answers}
 
     def _no_receiver(self, silent: Sequence[NodeName]) -> Conflict | Unavailable:
@@ -251,6 +253,8 @@ class _Push:
             await into.outgoing.put(types_pb2.ImagePart(about=about))
             await run_until_first_ends(_hand_on(requests, into), self._follow(into))
         self._images.hold(self._start.pin, node)
+        # An engine with another image store has given it another ID, and sends it only by that.
+        await self._ask([node])
 
     async def _follow(self, into: SinkRelay) -> None:
         """Report the start offset and the progress to the caller until the image is there."""

@@ -27,8 +27,8 @@ def test_the_copy_to_the_second_node_ends_during_a_report(
             found.pin = PIN if node == "n1" else ""
             self.questions.answered(node, found)
 
-        def hold(self, pin: str, node: NodeName) -> None:
-            assert (pin, node) == (PIN, "n1")
+        def hold(self, pin: str, node: NodeName, identity: str) -> None:
+            assert (pin, node, identity) == (PIN, "n1", "")
 
         async def bring(self, *given: Any) -> None:
             cast("Callable[[int], None]", given[-1])(5)

@@ -126,6 +126,7 @@ async def push(
     served: Serving,
     archive: bytes = ARCHIVE,
     *,
+    pin: str = PIN,
     stop_after: int = 1 << 60,
     arrived: Callable[[int], bool] = lambda _: True,
 ) -> tuple[list[str], int]:
@@ -136,7 +137,7 @@ async def push(
         yield archive
 
     call = served.control().PushImage()
-    start = pb.PushImageStart(image="app:v1", pin=PIN, platform="linux/amd64", size_bytes=5)
+    start = pb.PushImageStart(image="app:v1", pin=pin, platform="linux/amd64", size_bytes=5)
     await call.write(pb.PushImageInput(start=start))
     sent = 0
     while (said := await call.read()) is not grpc.aio.EOF:
