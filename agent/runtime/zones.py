@@ -25,6 +25,7 @@ BRIDGE_NAME: Final = "com.docker.network.bridge.name"
 MTU: Final = "com.docker.network.driver.mtu"
 IPV6_MTU_MIN: Final = 1280
 """RFC 8200: an interface with a smaller MTU has no IPv6, so its container does not start."""
+GATEWAY_MODE: Final = "com.docker.network.bridge.gateway_mode_ipv4"
 IN_NFTABLES: Final = (
     "the Docker Engine keeps its rules in nftables, where it drops packets between networks: set "
     "`firewall-backend` to `iptables` in daemon.json"
@@ -217,7 +218,7 @@ def options_in_zone(spec: NetworkSpec, mtu: int) -> dict[str, str]:
     if LABEL_ZONE not in spec.labels:
         return {}
     options = {
-        "com.docker.network.bridge.gateway_mode_ipv4": "nat-unprotected",
+        GATEWAY_MODE: "nat-unprotected",
         "com.docker.network.bridge.enable_ip_masquerade": "false",
     }
     return {**options, **({MTU: str(_mtu_for(spec, mtu))} if mtu else {})}

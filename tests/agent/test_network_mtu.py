@@ -16,7 +16,8 @@ def mtu_of(tunnel: int, asked: str = "", *, has_ipv6: bool = False) -> str:
         driver_opts={MTU: asked} if asked else {},
         enable_ipv6=has_ipv6,
     )
-    return str(settings_of("back", spec, "c", tunnel, is_walled=False)["options"].get(MTU, ""))
+    settings = settings_of("back", spec, "c", tunnel, "1.41", is_walled=False)
+    return str(settings["options"].get(MTU, ""))
 
 
 def test_a_network_with_ipv6_is_never_too_small_for_it() -> None:

@@ -1,20 +1,28 @@
 """Translates the settings of a network for the engine. Pure."""
 
-from typing import Any
+from typing import Any, Final
 
 from agent.runtime.containers.body import LABEL_CLUSTER
+from agent.runtime.containers.engine import at_least
 from agent.runtime.containers.network_names import LABEL_WALL, bridge
-from agent.runtime.zones import BRIDGE_NAME, LABEL_ZONE, options_in_zone
+from agent.runtime.zones import BRIDGE_NAME, GATEWAY_MODE, LABEL_ZONE, options_in_zone
 from orb.container import NetworkSpec
+
+UNPROTECTED: Final = "1.48"
+"""The API version since which the engine knows the gateway mode of the container network. Older
+engines do not need it, and Docker 27 refuses it."""
 
 
 def settings_of(
-    name: str, spec: NetworkSpec, cluster: str, mtu: int, *, is_walled: bool
+    name: str, spec: NetworkSpec, cluster: str, mtu: int, api_version: str, *, is_walled: bool
 ) -> dict[str, Any]:
     """The settings of a new network, except its addresses. *is_walled*: it is internal, and the
     agent's firewall closes it instead of the engine."""
     driver = spec.driver or "bridge"
-    options = {**spec.driver_opts, **options_in_zone(spec, mtu)}
+    ours = options_in_zone(spec, mtu)
+    if not at_least(api_version, UNPROTECTED):
+        ours.pop(GATEWAY_MODE, None)
+    options = {**spec.driver_opts, **ours}
     outside = {key: value for key, value in spec.labels.items() if key != LABEL_WALL}
     labels = {**outside, LABEL_CLUSTER: cluster}
     if driver == "bridge":

@@ -387,7 +387,8 @@ class Networks:
     ) -> str:
         api = await self._engine.connect()
         is_walled = self._is_closed_by_firewall(spec)
-        settings = settings_of(name, spec, self._owner.cluster, self.zones.mtu, is_walled=is_walled)
+        cluster, mtu = self._owner.cluster, self.zones.mtu
+        settings = settings_of(name, spec, cluster, mtu, api.api_version, is_walled=is_walled)
 
         async def make(ipam: types.IPAMConfig | None) -> str:
             pools = with_ipv6(ipam, name, spec)
