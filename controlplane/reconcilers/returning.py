@@ -64,9 +64,17 @@ def returns_to(
         may_go_on = has_only_asked(place, last) or (is_paused and _has_served_lately(gone))
         keeps_turn = may_go_on and has_used_up_attempts(place, now)
         if last.state is TaskState.LOST or last.node is None or was_good or keeps_turn:
-            return is_beside or not place.wanted
+            return is_beside or not place.wanted or (is_paused and _only_waited_beside(place, last))
         return may_return and place.ended[-1] is not last  # they take turns until one can start
     return is_beside or may_return
+
+
+def _only_waited_beside(place: Place, old: Task) -> bool:
+    """Whether the *old* task has crashed or was lost, and no new one has ever found a node."""
+    if place.service.stops_first or old.desired is not Desired.RUN:
+        return False
+    tasks = (*place.wanted, *place.stopping, *place.ended)
+    return all(task.node is None for task in tasks if task.revision == place.service.revision)
 
 
 def is_withdrawn(state: State, service: Service, task: Task) -> bool:
