@@ -25,6 +25,7 @@ from controlplane.reconcilers.replica_tasks import stops_first
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
 from controlplane.reconcilers.taken_room import taken_room
+from controlplane.reconcilers.unmet_placement import why_no_node
 from controlplane.state.commands import UndoRelease
 from controlplane.state.former_revisions import last_done, left_by_rollback, status_for
 from controlplane.state.last_tasks import has_completed_work
@@ -111,6 +112,8 @@ def why_service_stays(survey: Survey, service: Service, release: Release) -> str
     taken; empty if neither is so."""
     if release.status is not ReleaseStatus.ROLLING:
         return ""
+    if survey.old_homes(service):
+        return why_no_node(service)
     if why := why_exchange_waits(survey, survey.data_moves.exchanging(service)):
         return why
     if why := _indirect_wait(survey, service):
@@ -272,7 +275,7 @@ def _old(state: State, service: Service) -> int:
 def _obstacle(look: Look, service: Service, release: Release) -> StateReason:
     """Why the first outdated replica is not updated: the message of its new task. The old task may
     still serve, so no other message reports this."""
-    if release.status is not ReleaseStatus.ROLLING:
+    if release.status is not ReleaseStatus.ROLLING or look.survey.old_homes(service):
         return NO_REASON
     if service.opened != service.revision:
         whys = (why_it_cannot_complete(look.state, service, one) for one in service.spec.depends_on)

@@ -20,6 +20,7 @@ from controlplane.reconcilers.recovery_wait import would_wait
 from controlplane.reconcilers.replica_tasks import Place, place_of, stops_first
 from controlplane.reconcilers.split_data import why_it_cannot_join, why_old_task_stays
 from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.unmet_placement import why_no_node
 from controlplane.reconcilers.updated import watch_ms
 from controlplane.scheduler.affinity import tasks_joining
 from controlplane.state.former_revisions import earlier_spec
@@ -241,7 +242,10 @@ def _tasks(survey: Survey, service: Service) -> Iterator[Task]:
 def why_late(survey: Survey, release: Release, service: Service) -> Failure:
     """Why a service has missed its deadline, with the failure of one that it waits for."""
     fault = stuck_at(survey, service, survey.kept.get(service.key, ()))
-    awaited = () if service.opened == service.revision else unmet(survey, service)
+    awaited = () if service.opened == service.revision else [*unmet(survey, service)]
+    for one in (service, *(survey.state.services.get(key) for key, _ in awaited)):
+        if one is not None and survey.old_homes(one):
+            return Failure(f"{why_no_node(one)}: no progress within the deadline")
     places = (place for key, _ in awaited for place in survey.unsettled.get(key, ()))
     failed = next((one for one in places if has_failed_with_newest(survey, release, one)), None)
     cause = "" if failed is None else f"; {why_failed(release, failed).why}"

@@ -312,7 +312,7 @@ def _completed_before_off(state: State, job: Service) -> bool:
 
 
 def _is_met(survey: Survey, other: Service, condition: Condition) -> bool:
-    if not other.is_open:
+    if not other.is_open or survey.old_homes(other):
         return False
     places = list(_places(survey, other))
     if condition is Condition.COMPLETED:

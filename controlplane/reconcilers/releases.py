@@ -242,7 +242,9 @@ def has_converged(survey: Survey, service: Service) -> bool:
     does, those are excluded that lack a node for another reason than the release."""
     if not service.is_open or survey.untried.get(service.key):
         return False
-    if service.spec.is_global and not _is_everywhere(survey, service):
+    if service.spec.is_global and (
+        survey.old_homes(service) or not _is_everywhere(survey, service)
+    ):
         return False
     places = survey.unsettled.get(service.key, ())
     return all(is_settled(survey, place) for place in _with_node(survey, service, places))

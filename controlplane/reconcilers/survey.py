@@ -12,6 +12,7 @@ from controlplane.reconcilers.replica_tasks import Place, needs_no_more, place
 from controlplane.reconcilers.returning import has_finished_with, replaces_beside_old, returns_to
 from controlplane.reconcilers.sweep import SweepResult, sweep
 from controlplane.reconcilers.task_survey import TaskSurvey
+from controlplane.reconcilers.unmet_placement import old_homes
 from controlplane.scheduler.named_homes import NamedHomes
 from controlplane.scheduler.process_nodes import GlobalsWithImages, lacks_engine
 from controlplane.state import homes
@@ -68,6 +69,7 @@ class Survey(TaskSurvey):
     taken_room: dict[AppKey, tuple[Service, str] | None] = field(default_factory=dict)
     """Caches which service of a release keeps a replica down, and how."""
     _exchanges: dict[AppKey, Mapping[ServiceKey, int]] = field(default_factory=dict)
+    _old_homes: dict[ServiceKey, Collection[NodeName]] = field(default_factory=dict)
     _retained_revisions: dict[ServiceKey, int | None] = field(default_factory=dict)
     _serves_newest: dict[ServiceKey, bool] = field(default_factory=dict)
     _statuses: dict[ServiceKey, ReleaseStatus] = field(default_factory=dict)
@@ -187,8 +189,14 @@ class Survey(TaskSurvey):
         return (
             node is not None
             and node.availability is not Availability.DRAINING
-            and self.belongs_on(service, node.name)
+            and (self.belongs_on(service, node.name) or node.name in self.old_homes(service))
         )
+
+    def old_homes(self, service: Service) -> Collection[NodeName]:
+        """Where a global service keeps its old version, because no node suits the newest."""
+        if service.key not in self._old_homes:
+            self._old_homes[service.key] = old_homes(self.state, self.suitability, service)
+        return self._old_homes[service.key]
 
     def belongs_on(self, service: Service, name: NodeName) -> bool:
         """Whether the node suits a global service, whatever its state and free resources."""

@@ -196,15 +196,18 @@ def _down(course: Course) -> Iterator[str]:
 
 
 def _left_without_node(course: Course) -> Iterator[ServiceKey]:
-    """The global services of the app that run now, and that no node would suit."""
-    before, suitability = course.before, Suitability(course.after.nodes)
+    """The global services of the app that run now and would stop because no node suits them."""
+    suitability = Suitability(course.after.nodes)
     for name in course.after.services_of_app.get(course.app, ()):
         key = ServiceKey(*course.app, name)
         spec = course.after.services[key].spec
-        if spec.is_global and not suitability.count(spec.task.placement, 1):
-            tasks = (task for one in before.replicas_in(key) for task in before.tasks_in(one.key))
-            if any(task.wanted for task in tasks):
-                yield key
+        has_no_node = spec.is_global and not suitability.count(spec.task.placement, 1)
+        if has_no_node and _has_tasks(course.before, key) and not _has_tasks(course.after, key):
+            yield key
+
+
+def _has_tasks(state: State, key: ServiceKey) -> bool:
+    return any(task.wanted for one in state.replicas_in(key) for task in state.tasks_in(one.key))
 
 
 def _displaced(course: Course) -> Iterator[str]:

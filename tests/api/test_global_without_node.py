@@ -69,7 +69,7 @@ UNMET = (
 def test_it_is_named_while_no_node_meets_its_constraints(spec, named):
     cluster = Real(nodes=2)
     mistyped = replace(spec.task, placement=Placement(constraints=("node.hostname==m1",)))
-    for one, expected in ((spec, []), (replace(spec, task=mistyped), [named]), (spec, [])):
+    for one, expected in ((replace(spec, task=mistyped), [named]), (spec, [])):
         cluster.apply_app(one)
         cluster.run(60, 2_000)
         assert problems(cluster) == expected

@@ -1,0 +1,138 @@
+"""A release that leaves a global service no node does not stop the replicas that serve."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.api.rollouts import rollouts
+from controlplane.state.commands import SetLabels
+from orb.ids import NodeName
+from orb.lifecycle import Availability
+from orb.spec import (
+    Condition,
+    Dependency,
+    FailureAction,
+    Mode,
+    Placement,
+    ServiceSpec,
+    UpdateConfig,
+    UpdateOrder,
+)
+from tests.api.looks import a_look
+from tests.api.test_rollouts import ALL
+from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.test_steps import CANARY, SHOP, S, a_toy, versions, web
+
+AGENT = web(rollout=None, mode=Mode.GLOBAL)
+WHY = (
+    "no node meets `node.labels.role==egde`, so web keeps its old version (compare with `orbctl "
+    "get nodes`; to stop web on purpose, remove it from the manifest)"
+)
+
+
+def on(role: str, spec: ServiceSpec = AGENT) -> ServiceSpec:
+    placement = Placement(constraints=(f"node.labels.role=={role}",))
+    return replace(spec, task=replace(spec.task, placement=placement))
+
+
+def label(toy: Toy, node: str, role: str) -> None:
+    toy.do(SetLabels(node=NodeName(node), labels={"role": role}))
+
+
+def serving(toy: Toy) -> list[str]:
+    return [one for one in toy.living() if one.endswith("RUNNING")]
+
+
+@pytest.mark.parametrize("order", UpdateOrder)
+@pytest.mark.parametrize("has_steps", [False, True])
+def test_it_waits_says_why_and_is_rolled_back(*, order: UpdateOrder, has_steps: bool) -> None:
+    spec = replace(AGENT, update=UpdateConfig(order=order), rollout=CANARY if has_steps else None)
+    toy = a_toy(spec)
+    before = [task.id for task in toy.state.tasks.values()]
+    toy.apply_app(on("egde", spec))
+    toy.run(60, 5_000)
+    views = rollouts(replace(a_look(toy.state), now=toy.now), ALL)
+    assert [(view.status, view.message) for view in views] == [("rolling", WHY)]
+    toy.run(600, 10_000)
+    assert toy.release() == (3, S.DONE, "")
+    assert toy.state.releases[SHOP][2].message == f"{WHY}: no progress within the deadline"
+    assert [task.id for task in toy.state.tasks.values() if task.wanted] == before
+
+
+@pytest.mark.parametrize("mode", [Mode.GLOBAL, Mode.REPLICATED])
+@pytest.mark.parametrize("order", UpdateOrder)
+@pytest.mark.parametrize(
+    ("action", "status"), [(FailureAction.PAUSE, S.PAUSED), (FailureAction.CONTINUE, S.FAILED)]
+)
+def test_old_replicas_are_restarted_if_it_is_not_rolled_back(
+    mode: Mode, order: UpdateOrder, action: FailureAction, status: S
+) -> None:
+    update = UpdateConfig(order=order, failure_action=action)
+    spec = replace(AGENT, update=update, mode=mode, replicas=3)
+    toy = a_toy(spec)
+    toy.apply_app(on("egde", spec))
+    toy.run(660, 10_000)
+    crashing = [task.id for task in toy.state.tasks.values() if task.node]
+    toy.behaviour = lambda task: failed(task) if task.id in crashing else None
+    toy.run(60, 2_000)
+    assert (toy.release()[1], len(serving(toy))) == (status, 3)
+
+
+def test_it_is_not_done_because_the_nodes_are_silent() -> None:
+    toy = a_toy(AGENT)
+    toy.silent[:] = toy.state.nodes
+    toy.run(5)
+    toy.apply_app(on("egde"))
+    toy.run(300, 10_000)
+    toy.silent.clear()
+    toy.run(700, 10_000)
+    assert (toy.release(), versions(toy)) == ((3, S.DONE, ""), {1: 3})
+
+
+def test_services_that_depend_on_it_keep_their_version() -> None:
+    needs = (Dependency(service="web", condition=Condition.HEALTHY),)
+    old, new = (
+        replace(web(image, rollout=None, replicas=1), name="api", depends_on=needs)
+        for image in ("api:v1", "api:v2")
+    )
+    toy = Toy()
+    toy.apply_app(old, AGENT)
+    toy.run(10)
+    toy.apply_app(new, on("egde"))
+    toy.run(60, 5_000)
+    assert {task.revision for task in toy.state.tasks.values() if task.node} == {1}
+    toy.run(600, 10_000)
+    assert toy.release() == (3, S.DONE, "")
+    assert toy.state.releases[SHOP][2].message == f"{WHY}: no progress within the deadline"
+
+
+def test_it_goes_on_when_a_node_gets_the_label() -> None:
+    toy = a_toy(AGENT)
+    toy.apply_app(on("edge"))
+    toy.run(60, 5_000)
+    label(toy, "n2", "edge")
+    toy.run(60, 2_000)
+    assert (toy.release(), toy.living()) == ((2, S.DONE, ""), ["web/2@n2 r2 RUNNING"])
+
+
+def test_a_drain_or_a_removed_label_still_stops_an_old_replica() -> None:
+    toy = Toy()
+    for node in toy.state.nodes:
+        label(toy, node, "edge")
+    toy.apply_app(on("edge"))
+    toy.run(5)
+    toy.apply_app(on("egde"))
+    toy.set_availability("n1", Availability.DRAINING)
+    label(toy, "n2", "other")
+    toy.run(10)
+    assert (toy.release(), serving(toy)) == ((2, S.ROLLING, ""), ["web/3@n3 r1 RUNNING"])
+    label(toy, "n3", "other")
+    toy.run(10)
+    assert (toy.release(), toy.living()) == ((2, S.DONE, ""), [])
+
+
+def test_a_service_that_runs_nowhere_does_not_hold_up_its_releases() -> None:
+    toy = a_toy(on("edge"))
+    toy.apply_app(on("egde"))
+    toy.run(5)
+    assert (toy.release(), toy.living()) == ((2, S.DONE, ""), [])
