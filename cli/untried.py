@@ -13,8 +13,9 @@ def warn_of_untried(known: ReleaseState) -> None:
             continue
         if view.desired:
             note(
-                f"warning: no node runs this version of {view.name}; if it fails when one does, it "
-                f"is not rolled back\n  `orbctl describe {known.app}.{view.name}` shows why."
+                f"warning: no node runs this version of {view.name}, so it is untried; check "
+                f"`orbctl status` when one does\n  `orbctl describe {known.app}.{view.name}` "
+                "shows why."
             )
         else:
             note(

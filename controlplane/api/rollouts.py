@@ -13,6 +13,7 @@ from controlplane.api.paused_services import why_down_in_pause, why_no_return
 from controlplane.api.replicas import NO_REASON, StateReason, state_reason
 from controlplane.api.services import Count, count_of
 from controlplane.api.shares import remarks, routed_share
+from controlplane.leader import AUTHOR
 from controlplane.reconcilers.absent_nodes import awaited_nodes, awaited_until
 from controlplane.reconcilers.cluster_members import WAITS_MS_MAX, awaited_members
 from controlplane.reconcilers.deadlines import result_awaited_until, way_out, why_it_stays
@@ -168,7 +169,8 @@ def _status_of(look: Look, survey: Survey, key: AppKey) -> str:
             f"{name} returned to release {release.restores} because release "
             f"{release.number - 1} failed{work}"
         )
-    return ""
+    ends_trial = release.restores and release.author == AUTHOR
+    return f"{name}: {release.reason}" if ends_trial else ""
 
 
 def _ways_on(look: Look, release: Release) -> str:

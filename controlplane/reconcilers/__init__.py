@@ -23,6 +23,7 @@ from controlplane.reconcilers.silent_nodes import losses, node_health, stand_ins
 from controlplane.reconcilers.steps import steps
 from controlplane.reconcilers.surplus_tasks import handover
 from controlplane.reconcilers.survey import Survey, look
+from controlplane.reconcilers.trials import trials
 from controlplane.reconcilers.unreachable import answers
 from controlplane.reconcilers.workers import workers
 from controlplane.state.commands import Single
@@ -52,6 +53,7 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
     handover,
     answers,
     releases,
+    trials,
     certificates,
     reap,
 )

@@ -64,6 +64,7 @@ from controlplane.state.commands import (
 )
 from controlplane.state.own_commands import (
     CorrectTimes,
+    EndTrial,
     FailCertificate,
     GiveBlocks,
     Happened,
@@ -142,6 +143,7 @@ def _handled(state: State, stamp: Stamp, command: Single) -> Answer:
             | SteerRollout()
             | AdvanceRollout()
             | MarkAnswered()
+            | EndTrial()
         ):
             return _on_rollouts(state, stamp, command)
         case SetAvailability() | SetLabels() | RemoveNode() | RegisterNode() | SetNodeStatus():
@@ -220,6 +222,7 @@ def _on_rollouts(
     | UndoRelease
     | RollBack
     | RestartServices
+    | EndTrial
     | SteerRollout
     | AdvanceRollout
     | MarkAnswered,
@@ -233,6 +236,18 @@ def _on_rollouts(
             return rollouts.roll_back(state, stamp, command)
         case RestartServices():
             return rollouts.restart(state, stamp, command)
+        case EndTrial():
+            return rollouts.end_trial(state, stamp, command)
+        case SteerRollout() | AdvanceRollout() | MarkAnswered():
+            return _on_steps(state, stamp, command)
+        case _:
+            assert_never(command)
+
+
+def _on_steps(
+    state: State, stamp: Stamp, command: SteerRollout | AdvanceRollout | MarkAnswered
+) -> Answer:
+    match command:
         case SteerRollout():
             return steering.steer(state, stamp, command)
         case AdvanceRollout():

@@ -11,6 +11,7 @@ from controlplane.state.own_commands import (
     CertificateCommand,
     CorrectTimes,
     CreateTasks,
+    EndTrial,
     GiveBlocks,
     Happened,
     LoseTasks,
@@ -299,6 +300,7 @@ Single = (
     | RollBack
     | AdvanceRollout
     | MarkAnswered
+    | EndTrial
     | RemovePredecessors
     | AssignTasks
     | Happened

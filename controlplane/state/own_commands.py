@@ -169,6 +169,17 @@ class MarkAnswered:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class EndTrial:
+    """Accept the untried version of a service, or roll it back, if its app is still at *release*
+    (controlplane.state.untried)."""
+
+    service: ServiceKey
+    release: int
+    failure: str = ""
+    """Why it is rolled back; empty if it has served."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RemovePredecessors:
     """Remove outgoing services before *release* is done, because their successors can start now
     (controlplane.state.predecessors)."""

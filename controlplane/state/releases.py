@@ -27,6 +27,7 @@ from controlplane.state import (
     replicas,
     scaling,
     tasks,
+    untried,
     unused_folders,
 )
 from controlplane.state.commands import Answer, Applied, Refused, SetReleaseStatus
@@ -224,6 +225,7 @@ def set_status(
     if status is ReleaseStatus.DONE:
         _let_go(state, stamp, release)
         moved_folders.settle(state, release.app)
+        untried.mark(state, release)
         if state.rules >= ENDS_STEPS_RULES:
             end_steps(state, stamp, release.app)
 
@@ -254,7 +256,9 @@ def _forget_old(state: State, key: AppKey) -> None:
     while len(kept) > RELEASES_PER_APP_MAX:
         good = last_done(state, key, number)
         needed = (number, good.number if good is not None else number)
-        used = releases_in_use(state, key, good) if state.rules >= KEEPS_POLICIES_RULES else ()
+        used = untried.ways_back(state, key)
+        if state.rules >= KEEPS_POLICIES_RULES:
+            used |= releases_in_use(state, key, good)
         _, oldest = min((each in used, each) for each in kept if each not in needed)
         blobs.drop_release(state, kept[oldest])
 

@@ -8,10 +8,13 @@ from controlplane.state import (
     counts,
     diffs,
     environments,
+    events,
     externals,
+    indexes,
     objections,
     releases,
     removed_work,
+    untried,
 )
 from controlplane.state.commands import (
     Answer,
@@ -24,6 +27,7 @@ from controlplane.state.commands import (
 )
 from controlplane.state.former_revisions import last_done
 from controlplane.state.new_revisions import Origin
+from controlplane.state.own_commands import EndTrial
 from controlplane.state.releases import Blame
 from controlplane.state.restored import (
     IGNORES_NOTATION_RULES,
@@ -297,6 +301,34 @@ def _objection_to_return(state: State, good: Release, spec: AppSpec) -> str | No
     if isinstance(complete, str):
         return complete
     return objections.to_spec(state, good.app, spec, "")
+
+
+def end_trial(state: State, stamp: Stamp, command: EndTrial) -> Answer:
+    """Accept an untried version, or undo it with those that were released untried along with it.
+    Other services stay: they may have served with their new versions for days."""
+    service, now = (
+        state.services.get(command.service),
+        releases.current(state, command.service.owner),
+    )
+    if service is None or now is None or not service.untried_after:
+        return Refused(f"{command.service.service} has no untried version")
+    if now.number != command.release:
+        why = f"{now.app.app} is at release {now.number}, not {command.release}"
+        return Refused(why, kind=Refusal.OUTDATED)
+    ending = untried.untried_with(state, service) if command.failure else [service]
+    for one in ending:
+        indexes.put_service(state, replace(one, untried_after=0))
+    if not command.failure:
+        return Applied(number=now.number)
+    names, to = tuple(one.key.service for one in ending), service.untried_after
+    why = f"its untried version has failed: {command.failure}"
+    reason = f"{', '.join(names)} rolled back to {to}: {why}"[: objections.REASON_CHARACTERS_MAX]
+    made = undo(state, stamp, UndoRelease(app=now.app, to=to, services=names, reason=reason))
+    if isinstance(made, Applied):
+        return replace(made, changed=True)
+    told = f"{service.key.service} of {now.app.app}: {why}; no way back to {to}: {made.why}"
+    events.record(state, stamp, "release.failed", told, events.of_app(now.app))
+    return Applied(number=now.number)
 
 
 def restart(state: State, stamp: Stamp, command: RestartServices) -> Answer:

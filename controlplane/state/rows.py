@@ -113,6 +113,9 @@ class Service:
     may_finish: bool = False
     """Whether exit code 0 can mean that it has finished: it is new, and was never a worker
     (controlplane.state.finishing). Only counts if *spec* permits it too."""
+    untried_after: int = 0
+    """The release to which it returns if its version, which no node could try, fails; 0 if there is
+    none (controlplane.state.untried). Since rules 3."""
 
     @property
     def is_open(self) -> bool:

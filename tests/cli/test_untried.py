@@ -8,7 +8,8 @@ from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import FakeCluster, a_release_view, a_service_view
 
 NOT_YET = (
-    "warning: no node runs this version of web; if it fails when one does, it is not rolled back"
+    "warning: no node runs this version of web, so it is untried; "
+    "check `orbctl status` when one does"
 )
 NOWHERE = "warning: web runs on no node: none that takes tasks suits it, so this version is untried"
 

@@ -34,6 +34,7 @@ from controlplane.state.commands import (
 )
 from controlplane.state.own_commands import (
     CorrectTimes,
+    EndTrial,
     GiveBlocks,
     MarkAnswered,
     MarkWorkers,
@@ -257,6 +258,8 @@ def _rollout(rng: Random, state: State, app: AppKey, service: Service | None) ->
     if service is not None:
         step = service.rollout.step + rng.choice([0, 1])
         reached = service.rollout.reached_at is None
+        failure = rng.choice(["", "it failed"])
+        commands.append(EndTrial(service=service.key, release=max(kept), failure=failure))
         commands.append(
             AdvanceRollout(
                 service=service.key, revision=service.revision, step=step, reached=reached

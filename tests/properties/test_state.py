@@ -43,6 +43,7 @@ from controlplane.state.commands import (
 )
 from controlplane.state.drafts import changed
 from controlplane.state.own_commands import (
+    EndTrial,
     FailCertificate,
     MarkAnswered,
     MarkCertificates,
@@ -234,6 +235,7 @@ SINGLES: st.SearchStrategy[Single] = st.one_of(
     st.builds(LoseTasks, tasks=TASK_LISTS, reason=st.just("down")),
     st.builds(ReapTasks, tasks=TASK_LISTS),
     CERTIFICATES,
+    st.builds(EndTrial, service=SERVICES, release=RELEASES, failure=st.sampled_from(["", "no"])),
     st.builds(MarkAnswered, service=SERVICES, revision=RELEASES, by=RELEASES),
     st.builds(
         RemovePredecessors,

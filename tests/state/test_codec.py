@@ -16,6 +16,7 @@ from controlplane.state.codec import (
 from controlplane.state.commands import Applied, Command, Entry, ForgetUser, Refusal, Refused
 from controlplane.state.own_commands import (
     CorrectTimes,
+    EndTrial,
     GiveBlocks,
     MarkAnswered,
     MarkWorkers,
@@ -65,6 +66,7 @@ THE_COMMANDS_OF_BLOCKS = (
 THE_COMMANDS_OF_RECOVERIES = (NoteRecovery(identity="0123456789abcdef"),)
 THE_COMMANDS_OF_USERS = (ForgetUser(user="ann"),)
 THE_COMMANDS_OF_ANSWERS = (MarkAnswered(service=a_service_key(), revision=2, by=1),)
+THE_COMMANDS_OF_TRIALS = (EndTrial(service=a_service_key(), release=2, failure="web/1 failed"),)
 THE_COMMANDS_OF_RENAMES = (
     RemovePredecessors(app=a_service_key().owner, release=2, names=("web",)),
 )
@@ -87,6 +89,7 @@ def test_the_samples_hold_every_kind_of_command() -> None:
         *THE_COMMANDS_OF_WORKERS,
         *THE_COMMANDS_OF_RENAMES,
         *THE_COMMANDS_OF_ANSWERS,
+        *THE_COMMANDS_OF_TRIALS,
     )
     assert {type(command) for command in samples} == set(get_args(Command))
 
@@ -174,6 +177,12 @@ def test_entries_about_renames_are_read_for_ever(rewrite: bool) -> None:  # noqa
 def test_entries_about_answers_are_read_for_ever(rewrite: bool) -> None:  # noqa: FBT001 - a fixture
     entries = [Entry(command=command, now=NOW) for command in THE_COMMANDS_OF_ANSWERS]
     text = golden("entries-answers.v1.hex", lines([*map(encode_entry, entries)]), rewrite=rewrite)
+    assert [decode_entry(bytes.fromhex(line)) for line in text.splitlines()] == entries
+
+
+def test_entries_about_trials_are_read_for_ever(rewrite: bool) -> None:  # noqa: FBT001 - a fixture
+    entries = [Entry(command=command, now=NOW) for command in THE_COMMANDS_OF_TRIALS]
+    text = golden("entries-trials.v1.hex", lines([*map(encode_entry, entries)]), rewrite=rewrite)
     assert [decode_entry(bytes.fromhex(line)) for line in text.splitlines()] == entries
 
 

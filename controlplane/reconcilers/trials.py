@@ -1,0 +1,89 @@
+"""Judges the version of a global service that no node could try before its release was done."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from controlplane.reconcilers.deadlines import NEW_LEADER_WAITS_MS, allowed_ms
+from controlplane.reconcilers.dependencies import unmet
+from controlplane.reconcilers.failing import FAILURES_OF_A_RELEASE_MAX, why_failed
+from controlplane.reconcilers.replica_tasks import Place, has_failed, is_over
+from controlplane.reconcilers.steps import size
+from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.updated import watch_ms
+from controlplane.state.last_tasks import has_completed_work
+from controlplane.state.own_commands import EndTrial
+from controlplane.state.tables import FAILURES_PER_REPLICA_MAX, Release, Service, Task
+from orb.ids import Millis
+from orb.lifecycle import ReleaseStatus
+
+FAILS_FOR_MS: Final = Millis(60_000)
+"""How long a replica must have been failing. When nodes return, the services that it needs start
+too."""
+
+
+def trials(survey: Survey) -> Iterator[EndTrial]:
+    """Accept such a version once it has served, or return to the one before if it fails first."""
+    for service in survey.global_services:
+        release = survey.release_of(service) if service.untried_after else None
+        if release is None:
+            continue
+        if _has_served(survey, service):
+            yield EndTrial(service=service.key, release=release.number)
+        elif _may_follow(release, service) and (why := _why_it_fails(survey, release, service)):
+            yield EndTrial(service=service.key, release=release.number, failure=why)
+
+
+def _has_served(survey: Survey, service: Service) -> bool:
+    """Whether a task of the newest revision has passed the monitoring period, or has completed."""
+    state, began = survey.state, survey.now - watch_ms(service)
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    return any(
+        has_completed_work(service.spec, task)
+        or (task.wanted and survey.is_proven(task) and (task.ready_since or 0) <= began)
+        for task in tasks
+        if task.revision == service.revision
+    )
+
+
+def _may_follow(release: Release, service: Service) -> bool:
+    """Whether a rollback may come after this release: it is done, or has itself rolled back to the
+    untried version in vain. Other releases end first, and a pause stays."""
+    failed, _, _ = (release.failed_replica or "").partition("/")
+    is_stuck = release.automatic and release.status is ReleaseStatus.PAUSED
+    return release.status is ReleaseStatus.DONE or (is_stuck and failed == service.key.service)
+
+
+def _why_it_fails(survey: Survey, release: Release, service: Service) -> str:
+    """Why more replicas fail than the service allows; empty if not, or if it lacks a dependency."""
+    places = (
+        one for one in survey.kept.get(service.key, ()) if one.replica.home not in survey.silent
+    )
+    whys = [why for place in places if (why := _of_replica(survey, release, place))]
+    if len(whys) <= service.spec.update.max_failure_ratio * size(survey, service):
+        return ""
+    return "" if any(unmet(survey, service)) else whys[0]
+
+
+def _of_replica(survey: Survey, release: Release, place: Place) -> str:
+    """Why the replica cannot run the newest revision; empty if it still may."""
+    service, home, failures = place.service, place.replica.home, place.replica.failures
+    if home is None or not survey.may_start(service, place.replica):
+        return ""
+    back_at = survey.state.nodes[home].status_since
+    for task in (one for one in place.wanted if one.revision == service.revision):
+        is_late = _is_late(survey, service, task, back_at)
+        return f"{place.replica.key.name} was not ready within the deadline" if is_late else ""
+    last = place.last
+    if last is None or last.revision != service.revision or not has_failed(place, last):
+        return ""
+    has_tried = len(failures) >= FAILURES_OF_A_RELEASE_MAX or is_over(place, survey.now)
+    first = 0 if len(failures) >= FAILURES_PER_REPLICA_MAX else min(failures, default=survey.now)
+    has_lasted = survey.now - max(first, back_at) >= FAILS_FOR_MS
+    return why_failed(release, place).why if has_tried and has_lasted else ""
+
+
+def _is_late(survey: Survey, service: Service, task: Task, back_at: Millis) -> bool:
+    """Whether the task has made no progress for the deadline, while its node and a leader ran."""
+    is_known = survey.now - survey.view.leading_since >= NEW_LEADER_WAITS_MS
+    waits_ms = survey.now - max(task.since, task.unready_since or 0, back_at)
+    return is_known and not task.ready and waits_ms > allowed_ms(service)

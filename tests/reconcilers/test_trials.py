@@ -1,0 +1,170 @@
+"""A version of a global service that is done untried is judged when its nodes return."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.api.rollouts import under_way
+from controlplane.state.commands import UndoRelease
+from controlplane.state.tables import RELEASES_PER_APP_MAX, Task
+from orb.lifecycle import Availability, TaskState
+from orb.spec import (
+    Condition,
+    Dependency,
+    FailureAction,
+    Mode,
+    ServiceSpec,
+    UpdateConfig,
+    UpdateOrder,
+)
+from orb.work import Report
+from tests.api.looks import a_look
+from tests.api.test_rollouts import ALL
+from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.test_steps import SHOP, WEB, S, a_toy, web
+
+GOOD = ["web app:v1"] * 3
+
+
+def agent(image: str = "app:v1", update: UpdateConfig | None = None) -> ServiceSpec:
+    return web(image, rollout=None, mode=Mode.GLOBAL, update=update)
+
+
+def api(image: str) -> ServiceSpec:
+    return replace(web(image, rollout=None, replicas=0), name="api")
+
+
+def set_all(toy: Toy, availability: Availability) -> None:
+    for node in list(toy.state.nodes):
+        toy.set_availability(node, availability)
+
+
+def drained(*specs: ServiceSpec) -> Toy:
+    toy = Toy()
+    toy.apply_app(*specs or [agent()])
+    toy.run(10)
+    set_all(toy, Availability.DRAINING)
+    toy.run(5)
+    toy.behaviour = lambda task: failed(task) if "bad" in image_of(toy, task) else None
+    return toy
+
+
+def release(toy: Toy, *specs: ServiceSpec) -> None:
+    toy.apply_app(*specs)
+    toy.run(1)
+    assert toy.release()[1] is S.DONE
+
+
+def come_back(toy: Toy, seconds: int = 150) -> None:
+    toy.silent.clear()
+    set_all(toy, Availability.ACTIVE)
+    toy.run(seconds, 2_000)
+
+
+def image_of(toy: Toy, task: Task) -> str:
+    return toy.state.spec_of(task).container.image
+
+
+def serving(toy: Toy) -> list[str]:
+    ready = (task for task in toy.state.tasks.values() if task.wanted and task.ready)
+    return sorted(f"{task.replica.service} {image_of(toy, task)}" for task in ready)
+
+
+@pytest.mark.parametrize("order", UpdateOrder)
+@pytest.mark.parametrize("is_drained", [False, True])
+def test_a_broken_version_is_rolled_back(*, order: UpdateOrder, is_drained: bool) -> None:
+    update = UpdateConfig(order=order)
+    toy = drained(agent(update=update)) if is_drained else a_toy(agent(update=update))
+    toy.silent[:] = () if is_drained else toy.state.nodes
+    toy.run(5)
+    toy.apply_app(agent("app:bad", update))
+    toy.run(3_600, 60_000)
+    assert toy.release() == (2, S.DONE, "")
+    toy.behaviour = lambda task: failed(task) if task.revision == 2 else None
+    come_back(toy)
+    assert (toy.release(), serving(toy)) == ((3, S.DONE, ""), GOOD)
+    why = "its untried version has failed: web/1 failed 6 times, last on n1: exit code 1"
+    said = list(under_way(a_look(toy.state), ALL))
+    assert said == [f"shop: release 3: web rolled back to 1: {why}"]
+
+
+def test_a_version_that_never_becomes_ready_is_rolled_back() -> None:
+    toy = drained()
+    release(toy, agent("app:v2"))
+    hangs = Report(task=0, state=TaskState.RUNNING, container_id="c")
+    toy.behaviour = lambda task: replace(hangs, task=task.id) if task.revision == 2 else None
+    come_back(toy, 2)
+    toy.run(700, 10_000)
+    assert (toy.release(), serving(toy)) == ((3, S.DONE, ""), GOOD)
+
+
+def test_a_version_that_has_served_stays() -> None:
+    toy = drained()
+    release(toy, agent("app:v2"))
+    toy.behaviour = failed  # while its database starts
+    come_back(toy, 30)
+    toy.behaviour = lambda _: None
+    toy.run(90, 2_000)
+    toy.behaviour = failed
+    toy.run(200, 5_000)
+    assert (toy.release(), toy.state.services[WEB].untried_after) == ((2, S.DONE, ""), 0)
+
+
+def test_other_services_keep_their_changes_however_many_releases_follow() -> None:
+    toy = drained(api("api:0"), agent())
+    for number in range(1, RELEASES_PER_APP_MAX + 3):
+        release(toy, api(f"api:{number}"), agent(f"app:bad{number // 20}"))
+    come_back(toy)
+    spec = toy.state.releases[SHOP][toy.release()[0]].spec
+    assert (spec.services, serving(toy)) == ((api(f"api:{number}"), agent()), GOOD)
+
+
+def test_untried_services_of_one_release_return_together() -> None:
+    toy = drained(replace(agent("log:v1"), name="log"), agent())
+    release(toy, replace(agent("log:bad"), name="log"), agent("app:bad"))
+    come_back(toy)
+    assert (toy.release(), serving(toy)) == ((3, S.DONE, ""), ["log log:v1"] * 3 + GOOD)
+
+
+def test_a_rollback_to_the_untried_version_goes_further() -> None:
+    toy = drained()
+    release(toy, agent("app:bad"))
+    come_back(toy, 2)
+    toy.apply_app(agent("app:bad2"))
+    toy.run(240, 2_000)
+    assert (toy.release(), serving(toy)) == ((5, S.DONE, ""), GOOD)
+
+
+def test_versions_do_not_take_turns_if_both_fail() -> None:
+    toy = drained()
+    release(toy, agent("app:v2"))
+    toy.behaviour = failed
+    come_back(toy, 2)
+    toy.run(1_200, 5_000)
+    assert toy.release()[:2] == (4, S.PAUSED)
+
+
+def test_it_is_not_blamed_while_a_dependency_is_down() -> None:
+    needs = (Dependency(service="db", condition=Condition.HEALTHY),)
+    db = replace(agent("db:v1"), name="db")
+    toy = drained(db, replace(agent(), depends_on=needs))
+    release(toy, db, replace(agent("app:v2"), depends_on=needs))
+    toy.behaviour = failed
+    come_back(toy)
+    assert toy.release() == (2, S.DONE, "")
+
+
+@pytest.mark.parametrize("action", [FailureAction.PAUSE, FailureAction.CONTINUE])
+def test_it_stays_if_the_manifest_wants_no_rollback(action: FailureAction) -> None:
+    toy = drained()
+    release(toy, agent("app:bad", UpdateConfig(failure_action=action)))
+    come_back(toy)
+    assert toy.release() == (2, S.DONE, "")
+
+
+def test_an_undo_ends_the_trial() -> None:
+    toy = drained()
+    release(toy, agent("app:v2"))
+    toy.do(UndoRelease(app=SHOP))
+    toy.run(1)
+    assert (toy.release(), toy.state.services[WEB].untried_after) == ((3, S.DONE, ""), 0)
