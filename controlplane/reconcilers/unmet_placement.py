@@ -1,8 +1,10 @@
-"""Keeps the old replicas of a global service while no node meets the placement of its new version.
+"""Keeps the old replicas of a global service while no node can take its new placement.
 
-That is usually a typing error. The release then waits and fails, like that of a replicated service.
+That is usually a typing error, or the new nodes are away. The release then waits and fails, like
+that of a replicated service.
 """
 
+from controlplane.state.cordons import takes
 from controlplane.state.former_revisions import in_last_done, retained_revision
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State
@@ -16,11 +18,13 @@ def old_homes(state: State, suitability: Suitability, service: Service) -> froze
     placement, app = service.spec.task.placement, state.apps.get(service.key.owner)
     if app is None or not service.spec.is_global or service.spec.is_job:
         return frozenset()
-    is_done = state.releases[app.key][app.release].status is ReleaseStatus.DONE
-    if is_done or suitability.count(placement, 1):
+    if state.releases[app.key][app.release].status is ReleaseStatus.DONE:
         return frozenset()
-    good, old = in_last_done(state, service), _old_revision(state, service)
-    if old is None or (good is not None and good.task.placement == placement):
+    good = in_last_done(state, service)
+    if good is not None and good.task.placement == placement:
+        return frozenset()
+    old = None if _has_node(state, suitability, service) else _old_revision(state, service)
+    if old is None:
         return frozenset()
     before = state.specs[service.key, old].placement
     homes = (one.home for one in state.replicas_in(service.key) if one.home is not None)
@@ -28,7 +32,25 @@ def old_homes(state: State, suitability: Suitability, service: Service) -> froze
         name
         for name in homes
         if suitability.suits(before, name)
+        and not suitability.suits(placement, name)
         and state.nodes[name].availability is not Availability.DRAINING
+    )
+
+
+def _has_node(state: State, suitability: Suitability, service: Service) -> bool:
+    """Whether a node suits the newest revision, and takes a task of it or has had one."""
+    placement = service.spec.task.placement
+    if not suitability.count(placement, 1):
+        return False
+    if any(
+        one.schedulable and suitability.suits(placement, name) for name, one in state.nodes.items()
+    ):
+        return True
+    return any(
+        takes(state, state.nodes[one.home], one.key)
+        or any(task.node and task.revision == service.revision for task in state.tasks_in(one.key))
+        for one in state.replicas_in(service.key)
+        if one.home is not None and suitability.suits(placement, one.home)
     )
 
 
@@ -45,6 +67,6 @@ def why_no_node(service: Service) -> str:
     platform = [f"platform: {placement.platform}"] if placement.platform else []
     asked = " and ".join(f"`{one}`" for one in (*placement.constraints, *platform))
     return (
-        f"no node meets {asked}, so {name} keeps its old version (compare with `orbctl get nodes`; "
-        f"to stop {name} on purpose, remove it from the manifest)"
+        f"no node that takes tasks meets {asked}, so {name} keeps its old version (compare with "
+        f"`orbctl get nodes`; to stop {name} on purpose, remove it from the manifest)"
     )

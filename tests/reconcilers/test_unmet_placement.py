@@ -25,8 +25,8 @@ from tests.reconcilers.test_steps import CANARY, SHOP, S, a_toy, versions, web
 
 AGENT = web(rollout=None, mode=Mode.GLOBAL)
 WHY = (
-    "no node meets `node.labels.role==egde`, so web keeps its old version (compare with `orbctl "
-    "get nodes`; to stop web on purpose, remove it from the manifest)"
+    "no node that takes tasks meets `node.labels.role==egde`, so web keeps its old version "
+    "(compare with `orbctl get nodes`; to stop web on purpose, remove it from the manifest)"
 )
 
 
@@ -111,6 +111,33 @@ def test_it_goes_on_when_a_node_gets_the_label() -> None:
     toy.apply_app(on("edge"))
     toy.run(60, 5_000)
     label(toy, "n2", "edge")
+    toy.run(60, 2_000)
+    assert (toy.release(), toy.living()) == ((2, S.DONE, ""), ["web/2@n2 r2 RUNNING"])
+
+
+@pytest.mark.parametrize("availability", [Availability.CORDONED, Availability.DRAINING, None])
+def test_it_moves_only_when_its_new_node_takes_tasks(availability: Availability | None) -> None:
+    toy = Toy()
+    label(toy, "n1", "old")
+    label(toy, "n2", "edge")
+    toy.apply_app(on("old"))
+    toy.silent[:] = [] if availability else ["n2"]
+    toy.set_availability("n2", availability or Availability.ACTIVE)
+    toy.run(30, 2_000)
+    toy.apply_app(on("edge"))
+    toy.run(300, 10_000)
+    assert (toy.release(), serving(toy)) == ((2, S.ROLLING, ""), ["web/1@n1 r1 RUNNING"])
+    toy.silent.clear()
+    toy.set_availability("n2", Availability.ACTIVE)
+    toy.run(60, 2_000)
+    assert (toy.release(), toy.living()) == ((2, S.DONE, ""), ["web/2@n2 r2 RUNNING"])
+
+
+def test_a_cordoned_node_with_a_replica_counts_as_its_node() -> None:
+    toy = a_toy(AGENT)
+    label(toy, "n2", "edge")
+    toy.set_availability("n2", Availability.CORDONED)
+    toy.apply_app(on("edge"))
     toy.run(60, 2_000)
     assert (toy.release(), toy.living()) == ((2, S.DONE, ""), ["web/2@n2 r2 RUNNING"])
 
