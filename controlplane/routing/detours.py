@@ -15,7 +15,7 @@ from controlplane.routing.renumbered import (
     spec_at,
     specs_at,
 )
-from controlplane.state.former_revisions import has_been_good
+from controlplane.state.former_revisions import has_been_good, is_off
 from controlplane.state.tables import Service, State
 from orb.colocation import service_in
 from orb.ids import ServiceKey
@@ -39,7 +39,7 @@ def detours_of(state: State, service: Service, targets: Sequence[Target]) -> Det
         changed = dict(_changed(entry_points_of(former), now))
         if not changed or _is_undone(state, service, former):
             continue
-        if _has_new_sidecar(state, service, revision):
+        if _has_other_sidecars(state, service, revision):
             continue
         places = [_places(target) for target in others[revision]]
         for where, own in changed.items():
@@ -72,14 +72,13 @@ def _is_undone(state: State, service: Service, former: ServiceSpec) -> bool:
     return is_same and has_been_good(state, service.key, service.spec)
 
 
-def _has_new_sidecar(state: State, service: Service, revision: int) -> bool:
-    """Whether a sidecar has changed since that revision. It may be the one that listens, and its
-    new version also joins old tasks."""
-    before = {one.name: one.task for one in specs_at(state, service, revision)}
-    return any(
-        one.name not in before or not one.task.runs_as(before[one.name])
-        for one in sharing_network(state, service)
-    )
+def _has_other_sidecars(state: State, service: Service, revision: int) -> bool:
+    """Whether a sidecar has come, changed or left since that revision. It may be the one that
+    listens, and old tasks get its new version or lose it too."""
+    former = (one for one in specs_at(state, service, revision) if _joins(one, service))
+    before = {one.name: one.task for one in former if not is_off(one)}
+    now = {one.name: one.task for one in sharing_network(state, service) if not is_off(one)}
+    return now.keys() != before.keys() or not all(now[name].runs_as(before[name]) for name in now)
 
 
 def sharing_network(state: State, service: Service) -> Iterator[ServiceSpec]:
@@ -87,5 +86,9 @@ def sharing_network(state: State, service: Service) -> Iterator[ServiceSpec]:
     ties = state.ties.get(service.key.owner)
     for name in () if ties is None else ties.followers.get(service.key.service, ()):
         spec = state.services[ServiceKey(*service.key.owner, name)].spec
-        if service_in(spec.task.container.networking.mode) == service.key.service:
+        if _joins(spec, service):
             yield spec
+
+
+def _joins(spec: ServiceSpec, service: Service) -> bool:
+    return service_in(spec.task.container.networking.mode) == service.key.service

@@ -120,20 +120,35 @@ def test_undoing_a_wrong_port_takes_effect_at_once(image: str, detours: tuple[De
     assert route(state).listens[0].detours == detours
 
 
+def proxy(image: str = "proxy:1", mode: str = "service:web", replicas: int = 1) -> ServiceSpec:
+    made = a_task_spec(image=image)
+    joining = replace(made.container, networking=Networking(mode=mode))
+    return a_service_spec("proxy", task=replace(made, container=joining), replicas=replicas)
+
+
+def detours_with(former: ServiceSpec, *now: ServiceSpec) -> tuple[Detour, ...]:
+    """The detours if the release also changes the *former* sidecar."""
+    before = spec("web", AT_80)
+    state = released(before, spec("web", AT_90), *(a_service("proxy", spec=one) for one in now))
+    releases = state.releases[WEB.owner]
+    releases[1] = replace(releases[1], spec=an_app_spec(before, former))
+    return route(state).listens[0].detours
+
+
 @pytest.mark.parametrize(("image", "detours"), [("proxy:1", TO_80), ("proxy:2", ())])
 def test_a_sidecar_that_changes_may_listen_at_the_new_port_of_old_tasks(
     image: str, detours: tuple[Detour, ...]
 ) -> None:
-    def proxy(image: str) -> ServiceSpec:
-        made = a_task_spec(image=image)
-        joining = replace(made.container, networking=Networking(mode="service:web"))
-        return a_service_spec("proxy", task=replace(made, container=joining))
+    assert detours_with(proxy(), proxy(image)) == detours
 
-    before = spec("web", AT_80)
-    state = released(before, spec("web", AT_90), a_service("proxy", spec=proxy(image)))
-    releases = state.releases[WEB.owner]
-    releases[1] = replace(releases[1], spec=an_app_spec(before, proxy("proxy:1")))
-    assert route(state).listens[0].detours == detours
+
+@pytest.mark.parametrize("now", [(), (proxy(mode=""),), (proxy(replicas=0),)])
+def test_a_sidecar_that_leaves_may_close_the_former_port(now: tuple[ServiceSpec, ...]) -> None:
+    assert detours_with(proxy(), *now) == ()
+
+
+def test_a_sidecar_that_gets_replicas_may_listen_at_the_new_port() -> None:
+    assert detours_with(proxy(replicas=0), proxy()) == ()
 
 
 def test_a_task_that_lacks_the_new_port_needs_no_detour() -> None:
