@@ -26,7 +26,10 @@ log = Logger("main")
 
 def can_bind(address: str) -> bool:
     """Whether ports can be bound to an IP address. A machine may allow that for any."""
-    return is_here(address) or not objection(address, 0)
+    try:
+        return is_here(address) or not objection(address, 0)
+    except OSError:  # the kernel has no IPv6
+        return False
 
 
 class KeptAddress:

@@ -1,10 +1,12 @@
 """An `address` that the machine does not have, after one that has worked."""
 
+import errno
+import socket
 from pathlib import Path
 
 import pytest
 
-from agent.kept_address import FILE, KeptAddress
+from agent.kept_address import FILE, KeptAddress, can_bind
 from tests.agent.test_changed_address import NEW, OLD, OTHER, Machine
 
 
@@ -53,3 +55,14 @@ async def test_the_agent_starts_again_when_the_address_works(tmp_path: Path) -> 
     machine = Machine(OTHER, OTHER, "", NEW, OTHER)
     await an_agent(tmp_path, OLD, NEW).until_usable(machine.find, machine)
     assert machine.addresses == [NEW, OTHER]
+
+
+def test_an_ipv6_address_cannot_work_on_a_kernel_without_ipv6(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def refuse(*_: int) -> None:
+        raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
+
+    with monkeypatch.context() as kernel:
+        kernel.setattr(socket, "socket", refuse)
+        assert not can_bind("2001:db8::1")
