@@ -76,8 +76,9 @@ _SOME_PORT_TAKEN: Final = re.compile(r"(?:socket|bind host port for \S+): addres
 
 _DISK_FULL: Final = "no space left on device"
 
-MAKES_PATHS: Final = "1.42"
-"""The API version since which a mount can create a missing path."""
+MAKES_PATHS: Final = "1.45"
+"""The API version since which a mount can create a missing path. Docker 23 to 25.0.3 know the
+option, but reject the path before they would create it."""
 ANNOTATIONS: Final = "1.43"
 SEVERAL_NETWORKS: Final = "1.44"
 """The API version since which a container can be created on all of its networks, with a MAC address

@@ -143,7 +143,8 @@ def _require(api_version: str, needed: str, key: str) -> None:
 
 
 def _is_old(mount: Mount, api_version: str) -> bool:
-    fits = ":" not in mount.source + mount.target  # the format separates its fields with colons
+    # The format separates its fields with colons, and has none for `recursive`.
+    fits = ":" not in mount.source + mount.target and not mount.recursive
     needs_old = fits and mount.create_host_path and not at_least(api_version, MAKES_PATHS)
     return mount.kind is MountKind.BIND and bool(needs_old or mount.selinux)
 
