@@ -138,6 +138,14 @@ class Engine:
             self._api = _first(self._api, made)
         return self._api
 
+    async def version(self) -> str:
+        """The version of the engine. Raises RuntimeFailure, also if it is Podman."""
+        said = await self.read((await self.connect()).version)
+        if any(part.get("Name") == "Podman Engine" for part in said.get("Components") or ()):
+            why = f"{self.host} belongs to Podman, which cannot replace the Docker Engine"
+            raise RuntimeFailure(f"{why}: install Docker, or set `docker-host`", temporary=True)
+        return str(said["Version"])
+
     async def pulls(self) -> docker.APIClient:
         """A separate client for pulls, whose answers may take long."""
         if self._pulls is None:

@@ -116,10 +116,9 @@ class DockerRuntime:
 
     async def facts(self) -> tuple[str, Sequence[str]]:
         """The Engine's version, and the tracked volumes on it."""
-        api = await self._engine.connect()
-        version = await self._engine.read(api.version)
+        version = await self._engine.version()
         self.outside_volumes = await outside_volumes(self._engine)
-        return str(version["Version"]), await self._volumes.here()
+        return version, await self._volumes.here()
 
     async def prepare(self, assignment: Assignment) -> None:
         """Pull the image if necessary. Raises RuntimeFailure."""
