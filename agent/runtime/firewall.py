@@ -132,6 +132,14 @@ class Firewall:
                 await self.put("\n".join([f"*{table}", *gone, *emptied, *dropped, "COMMIT", ""]))
 
 
+def as_saved(*rule: str) -> str:
+    """The line of `iptables-save` for a rule of `have_forwarding`."""
+    is_raw = rule[: len(RAW)] == RAW
+    return " ".join(
+        ("-A", "PREROUTING", *rule[len(RAW) :]) if is_raw else ("-A", FORWARDING, *rule)
+    )
+
+
 def precedes_engine(rules: str) -> bool:
     """Whether forwarded packets pass the reserved chain before those of the engine. An engine that
     restarts while containers run puts its own first, and they drop packets between networks."""

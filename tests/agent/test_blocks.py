@@ -206,14 +206,17 @@ def test_an_engine_may_keep_its_networks_apart(driver: str, why: str) -> None:
 
 def test_the_parts_of_a_network_reach_each_other() -> None:
     def listed(name: str, card: str, **labels: str) -> dict[str, Any]:
-        return {"Name": name, "Options": {BRIDGE_NAME: card}, "Labels": labels}
+        ipam = {"Config": [{"Subnet": f"10.9.{card[1]}.0/27"}]}
+        return {"Name": name, "Options": {BRIDGE_NAME: card}, "Labels": labels, "IPAM": ipam}
 
     first, other = listed("shop", "b0"), listed(part_name("shop", 1), "b1")
     strange, in_zone = listed("blog", "b2"), listed(part_name("shop", 2), "b3", **{LABEL_ZONE: "x"})
 
     assert list(ways_between([first, other, strange, in_zone])) == [
         ("-i", "b0", "-o", "b1", "-j", "ACCEPT"),
+        ("-t", "raw", "-d", "10.9.1.0/27", "-i", "b0", "-j", "ACCEPT"),
         ("-i", "b1", "-o", "b0", "-j", "ACCEPT"),
+        ("-t", "raw", "-d", "10.9.0.0/27", "-i", "b1", "-j", "ACCEPT"),
     ]
 
 

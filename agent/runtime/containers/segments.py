@@ -10,7 +10,8 @@ from typing import Any, Final
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.attachments import wanted
 from agent.runtime.containers.network_names import part_name
-from agent.runtime.firewall import FORWARDING, Firewall
+from agent.runtime.containers.subnets import Listed, subnets_of
+from agent.runtime.firewall import RAW, Firewall, as_saved
 from agent.runtime.zones import BRIDGE_NAME, LABEL_ZONE
 from orb.container import Ipam, NetworkSpec
 from orb.spec import ContainerSpec
@@ -37,18 +38,28 @@ def is_full(failure: RuntimeFailure, container: ContainerSpec) -> bool:
 def ways_between(networks: Iterable[Mapping[str, Any]]) -> Iterator[Sequence[str]]:
     """The rules that let the containers of all parts reach each other. Parts in the container
     network are covered by its firewall."""
-    interfaces = {
-        str(network.get("Name")): str(interface)
+    return (way for one, other in _pairs(networks) for way in _ways(one, other))
+
+
+def _pairs(networks: Iterable[Listed]) -> Iterator[tuple[Listed, Listed]]:
+    """Each two parts of one network, in both orders."""
+    named = {
+        str(network.get("Name")): network
         for network in networks
         if LABEL_ZONE not in (network.get("Labels") or {})
-        and (interface := (network.get("Options") or {}).get(BRIDGE_NAME))
+        and (network.get("Options") or {}).get(BRIDGE_NAME)
     }
-    for name in interfaces:
+    for name in named:
         parts = [part_name(name, part) for part in range(PARTS_MAX)]
-        for one, other in permutations(
-            [interfaces[part] for part in parts if part in interfaces], 2
-        ):
-            yield "-i", one, "-o", other, "-j", "ACCEPT"
+        yield from permutations([named[part] for part in parts if part in named], 2)
+
+
+def _ways(one: Listed, other: Listed) -> Iterator[Sequence[str]]:
+    """The rules for packets from *one* part to the *other*, as `iptables-save` writes them."""
+    coming, accept = ("-i", one["Options"][BRIDGE_NAME]), ("-j", "ACCEPT")
+    yield (*coming, "-o", other["Options"][BRIDGE_NAME], *accept)
+    for subnet in subnets_of(other):
+        yield (*RAW, "-d", str(subnet), *coming, *accept)
 
 
 async def open_ways(
@@ -57,7 +68,7 @@ async def open_ways(
     """Let the parts reach each other if *saved*, the current firewall, lacks the rules. Raises
     RuntimeFailure."""
     for way in ways_between(networks):
-        if firewall and f"-A {FORWARDING} {' '.join(way)}" not in saved:
+        if firewall and as_saved(*way) not in saved:
             await firewall.have_forwarding(*way)
 
 
@@ -65,7 +76,7 @@ async def drop_ways(
     firewall: Firewall | None, networks: Iterable[Mapping[str, Any]], gone: Mapping[str, Any]
 ) -> None:
     """Remove the rules of a *gone* network that was a part."""
-    interface = (gone.get("Options") or {}).get(BRIDGE_NAME)
-    for way in ways_between(networks):
-        if firewall and interface in way:
-            await firewall.drop_forwarding(*way)
+    for pair in _pairs(networks):
+        if firewall and gone in pair:
+            for way in _ways(*pair):
+                await firewall.drop_forwarding(*way)
