@@ -102,14 +102,16 @@ def _has_no_node_with_its_sharers(state: State, key: ReplicaKey) -> bool:
 
 def _has_no_room_with_its_sharers(state: State, key: ReplicaKey) -> bool:
     """Whether it is one of several replicas that must stop for a new shared volume, and no node has
-    room for their successors together, even after all have stopped."""
+    room for their successors together, even after all have stopped. Sharers that have served and
+    now wait for a node need their room too."""
     keys = (key, *colocation.sharing(state, key))
     due = {
         one: service.spec.task.reservations
         for one in keys
         if (service := state.services[one.owner]).is_open
         for task in state.tasks_in(one)
-        if task.wanted and task.node and task.revision != service.revision
+        if task.wanted
+        if (task.revision != service.revision if task.node else _has_served(state, one))
     }
     if key not in due or len(due) < 2 or any(homes.data_home(state, one) for one in keys):
         return False
@@ -121,6 +123,10 @@ def _has_no_room_with_its_sharers(state: State, key: ReplicaKey) -> bool:
     needed = sum(due.values(), Resources())
     nodes = (node for node in state.nodes.values() if node.schedulable)
     return not any(needed.fits(node.facts.capacity - held(node.name)) for node in nodes)
+
+
+def _has_served(state: State, key: ReplicaKey) -> bool:
+    return any(task.served_since is not None for task in state.tasks_in(key))
 
 
 def nodes_with_its_data(state: State, key: ReplicaKey) -> set[NodeName]:
