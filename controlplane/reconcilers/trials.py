@@ -10,10 +10,12 @@ from controlplane.reconcilers.replica_tasks import Place, has_failed, is_over
 from controlplane.reconcilers.steps import size
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import watch_ms
+from controlplane.state.diffs import by_name
 from controlplane.state.last_tasks import has_completed_work
 from controlplane.state.own_commands import EndTrial
 from controlplane.state.tables import FAILURES_PER_REPLICA_MAX, Release, Service, Task
-from orb.ids import Millis
+from controlplane.state.untried import is_harmless
+from orb.ids import Millis, ServiceKey
 from orb.lifecycle import ReleaseStatus
 
 FAILS_FOR_MS: Final = Millis(60_000)
@@ -27,10 +29,18 @@ def trials(survey: Survey) -> Iterator[EndTrial]:
         release = survey.release_of(service) if service.untried_after else None
         if release is None:
             continue
-        if _has_served(survey, service):
+        if not _has_way_back(survey, service) or _has_served(survey, service):
             yield EndTrial(service=service.key, release=release.number)
         elif _may_follow(release, service) and (why := _why_it_fails(survey, release, service)):
             yield EndTrial(service=service.key, release=release.number, failure=why)
+
+
+def _has_way_back(survey: Survey, service: Service) -> bool:
+    """Whether the version before does no harm and suits a node. If not, it may never have run."""
+    if not is_harmless(survey.state, service):
+        return False
+    then = by_name(survey.state.releases[service.key.owner][service.untried_after].spec)
+    return bool(survey.suitability.count(then[service.key.service].task.placement, 1))
 
 
 def _has_served(survey: Survey, service: Service) -> bool:
@@ -58,25 +68,41 @@ def _why_it_fails(survey: Survey, release: Release, service: Service) -> str:
     places = (
         one for one in survey.kept.get(service.key, ()) if one.replica.home not in survey.silent
     )
-    whys = [why for place in places if (why := _of_replica(survey, release, place))]
+    needs = (ServiceKey(*service.key.owner, one.service) for one in service.spec.depends_on)
+    met_at = max((_up_since(survey, key) for key in needs), default=Millis(0))
+    whys = [why for place in places if (why := _of_replica(survey, release, place, met_at))]
     if len(whys) <= service.spec.update.max_failure_ratio * size(survey, service):
         return ""
     return "" if any(unmet(survey, service)) else whys[0]
 
 
-def _of_replica(survey: Survey, release: Release, place: Place) -> str:
-    """Why the replica cannot run the newest revision; empty if it still may."""
+def _up_since(survey: Survey, key: ServiceKey) -> Millis:
+    """Since when a dependency has been ready or complete; now if it is starting or silent."""
+    state, times = survey.state, []
+    for task in (task for one in state.replicas_in(key) for task in state.tasks_in(one.key)):
+        if task.wanted:
+            since = None if task.node in survey.silent else task.ready_since
+            times.append(since or survey.now)
+        elif has_completed_work(state.services[key].spec, task):
+            times.append(task.since)
+    return min(times, default=Millis(0))
+
+
+def _of_replica(survey: Survey, release: Release, place: Place, met_at: Millis) -> str:
+    """Why the replica cannot run the newest revision; empty if it still may. It gets its time and
+    another attempt after *met_at*, when its dependencies came up."""
     service, home, failures = place.service, place.replica.home, place.replica.failures
     if home is None or not survey.may_start(service, place.replica):
         return ""
-    back_at = survey.state.nodes[home].status_since
+    back_at = max(survey.state.nodes[home].status_since, met_at)
     for task in (one for one in place.wanted if one.revision == service.revision):
         is_late = _is_late(survey, service, task, back_at)
         return f"{place.replica.key.name} was not ready within the deadline" if is_late else ""
     last = place.last
     if last is None or last.revision != service.revision or not has_failed(place, last):
         return ""
-    has_tried = len(failures) >= FAILURES_OF_A_RELEASE_MAX or is_over(place, survey.now)
+    has_failed_often = len(failures) >= FAILURES_OF_A_RELEASE_MAX and last.created_at >= back_at
+    has_tried = has_failed_often or is_over(place, survey.now)
     first = 0 if len(failures) >= FAILURES_PER_REPLICA_MAX else min(failures, default=survey.now)
     has_lasted = survey.now - max(first, back_at) >= FAILS_FOR_MS
     return why_failed(release, place).why if has_tried and has_lasted else ""

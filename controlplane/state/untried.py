@@ -10,9 +10,10 @@ from typing import Final
 from controlplane.state import indexes
 from controlplane.state.diffs import by_name
 from controlplane.state.drafts import changed
-from controlplane.state.former_revisions import last_done
+from controlplane.state.former_revisions import data_of, last_done
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.tables import Release, Service, State
+from orb.combined_specs import needed_by
 from orb.ids import AppKey, ServiceKey
 from orb.spec import FailureAction
 
@@ -36,7 +37,20 @@ def ways_back(state: State, app: AppKey) -> set[int]:
 def untried_with(state: State, service: Service) -> list[Service]:
     """The untried services of its app that return to the same release, including itself."""
     services = _services(state, service.key.owner)
-    return [one for one in services if one.untried_after == service.untried_after]
+    same = (one for one in services if one.untried_after == service.untried_after)
+    return [one for one in same if one is service or is_harmless(state, one)]
+
+
+def is_harmless(state: State, service: Service) -> bool:
+    """Whether it can return while nobody watches. Not with data, which even a version that was
+    never ready may have converted; nor if removed services would return, such as a job."""
+    kept = state.releases[service.key.owner]
+    had = by_name(kept[service.untried_after].spec) if service.untried_after in kept else {}
+    old = had.get(service.key.service)
+    if old is None or service.is_stateful or data_of(old.task) or data_of(service.spec.task):
+        return False
+    has = by_name(kept[state.apps[service.key.owner].release].spec)
+    return all(name in has for name in needed_by([old.name], had))
 
 
 def _services(state: State, app: AppKey) -> Iterator[Service]:

@@ -5,14 +5,18 @@ from dataclasses import replace
 import pytest
 
 from controlplane.api.rollouts import under_way
-from controlplane.state.commands import UndoRelease
+from controlplane.state.commands import SetLabels, UndoRelease
 from controlplane.state.tables import RELEASES_PER_APP_MAX, Task
+from orb.ids import NodeName
 from orb.lifecycle import Availability, TaskState
 from orb.spec import (
     Condition,
     Dependency,
     FailureAction,
     Mode,
+    Mount,
+    MountKind,
+    Placement,
     ServiceSpec,
     UpdateConfig,
     UpdateOrder,
@@ -168,3 +172,68 @@ def test_an_undo_ends_the_trial() -> None:
     toy.do(UndoRelease(app=SHOP))
     toy.run(1)
     assert (toy.release(), toy.state.services[WEB].untried_after) == ((3, S.DONE, ""), 0)
+
+
+def starts(task: Task, *, ready: bool) -> Report | None:
+    is_so = task.state is TaskState.RUNNING and task.ready == ready
+    report = Report(task=task.id, state=TaskState.RUNNING, ready=ready, container_id="c")
+    return None if is_so else report
+
+
+@pytest.mark.parametrize("condition", [Condition.HEALTHY, Condition.STARTED])
+@pytest.mark.parametrize("crashes", [False, True])
+@pytest.mark.parametrize("image", ["app:v2", "app:bad"])
+def test_it_gets_another_chance_when_a_slow_dependency_is_up(
+    *, condition: Condition, crashes: bool, image: str
+) -> None:
+    needs = (Dependency(service="db", condition=condition),)
+    db = replace(agent("db:v1"), name="db")
+    toy = drained(db, replace(agent(), depends_on=needs))
+    release(toy, db, replace(agent(image), depends_on=needs))
+    up_at = toy.now + 800_000
+
+    def behaviour(task: Task) -> Report | None:
+        if task.revision == 2 and (image == "app:bad" or toy.now < up_at + 20_000):
+            return failed(task) if crashes else starts(task, ready=False)
+        return starts(task, ready=toy.now >= up_at)
+
+    toy.behaviour = behaviour
+    come_back(toy, 2)
+    toy.run(1_600, 10_000)
+    assert serving(toy)[3:] == (GOOD if image == "app:bad" else ["web app:v2"] * 3)
+
+
+@pytest.mark.parametrize(
+    ("kind", "source"), [(MountKind.VOLUME, "data"), (MountKind.BIND, "/srv/data")]
+)
+def test_a_service_with_data_stays_also_if_others_return(kind: MountKind, source: str) -> None:
+    def db(image: str) -> ServiceSpec:
+        spec, mount = agent(image), Mount(kind=kind, source=source, target="/data")
+        container = replace(spec.task.container, mounts=(mount,))
+        return replace(spec, name="db", task=replace(spec.task, container=container))
+
+    toy = drained(db("db:v1"), agent())
+    release(toy, db("db:bad"), agent("app:bad"))
+    come_back(toy)
+    assert toy.state.releases[SHOP][toy.release()[0]].spec.services == (db("db:bad"), agent())
+
+
+def test_a_removed_service_does_not_return() -> None:
+    needs = (Dependency(service="seed", condition=Condition.STARTED),)
+    toy = drained(replace(agent("seed:v1"), name="seed"), replace(agent(), depends_on=needs))
+    release(toy, agent("app:bad"))
+    come_back(toy)
+    assert toy.release() == (2, S.DONE, "")
+
+
+def test_it_does_not_return_to_a_version_that_never_had_a_node() -> None:
+    placement = Placement(constraints=("node.labels.role==gpu",))
+    old, new = (
+        replace(one, task=replace(one.task, placement=placement))
+        for one in (agent(), agent("app:bad"))
+    )
+    toy = drained(old)
+    release(toy, new)
+    toy.do(SetLabels(node=NodeName("n1"), labels={"role": "gpu"}))
+    come_back(toy)
+    assert toy.release() == (2, S.DONE, "")
