@@ -70,8 +70,8 @@ def returns_to(
 
 
 def _only_waited_beside(place: Place, old: Task) -> bool:
-    """Whether the *old* task has crashed or was lost, and no new one has ever found a node."""
-    if place.service.stops_first or old.desired is not Desired.RUN:
+    """Whether the *old* task has crashed, was lost or had no node, and no new one ever had one."""
+    if place.service.stops_first or (old.desired is not Desired.RUN and old.node is not None):
         return False
     tasks = (*place.wanted, *place.stopping, *place.ended)
     return all(task.node is None for task in tasks if task.revision == place.service.revision)

@@ -13,6 +13,8 @@ from orb.spec import (
     Dependency,
     FailureAction,
     Mode,
+    Mount,
+    MountKind,
     Placement,
     ServiceSpec,
     UpdateConfig,
@@ -163,3 +165,17 @@ def test_a_service_that_runs_nowhere_does_not_hold_up_its_releases() -> None:
     toy.apply_app(on("egde"))
     toy.run(5)
     assert (toy.release(), toy.living()) == ((2, S.DONE, ""), [])
+
+
+def test_an_old_replica_returns_with_the_node_of_its_data_in_a_pause() -> None:
+    spec = web(rollout=None, replicas=1, update=UpdateConfig(failure_action=FailureAction.PAUSE))
+    mount = Mount(kind=MountKind.VOLUME, source="data", target="/data")
+    container = replace(spec.task.container, mounts=(mount,))
+    toy = a_toy(replace(spec, task=replace(spec.task, container=container)))
+    toy.apply_app(on("egde", spec))
+    toy.run(660, 20_000)
+    toy.silent[:] = ["n1"]
+    toy.run(200, 5_000)
+    toy.silent.clear()
+    toy.run(60, 5_000)
+    assert (toy.release()[1], serving(toy)) == (S.PAUSED, ["web/1@n1 r1 RUNNING"])
