@@ -6,6 +6,8 @@ import ssl
 from pathlib import Path
 from typing import Final
 
+from orb.system_calls import memfd_create
+
 _REASONS: Final = {
     "KEY_VALUES_MISMATCH": "its key does not belong to its certificate",
     "EE_KEY_TOO_SMALL": "its key is shorter than OpenSSL allows",
@@ -30,7 +32,7 @@ def objection_to(content: bytes) -> str:
     """The same for the content of a file, which never reaches a disk. Also empty if this process
     cannot have a file in memory: then only the agents decide."""
     try:
-        with os.fdopen(os.memfd_create("certificate"), "wb") as file:
+        with os.fdopen(memfd_create("certificate"), "wb") as file:
             file.write(content)
             file.flush()
             return objection(Path(f"/proc/self/fd/{file.fileno()}"))

@@ -6,7 +6,6 @@ buffers. The process ends some time after the agent.
 """
 
 import contextlib
-import ctypes
 import os
 import select
 import signal
@@ -15,6 +14,8 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
+
+from orb.system_calls import pidfd_getfd, pidfd_open
 
 KEPT_SECONDS: Final = 15
 """The helper process waits this long for the next agent. Then queries are refused, and clients ask
@@ -26,10 +27,6 @@ MARK: Final = "ORB_NAMES_AT"
 _SCRIPT: Final = f"echo; read -r _; exec sleep {KEPT_SECONDS}"
 """The program of the helper process. Its line says that it runs: until then, /proc does not show
 its environment. Its standard input closes when the agent ends, for any reason."""
-_PIDFD_OPEN: Final = 434
-_PIDFD_GETFD: Final = 438
-"""System calls that Python lacks, or lacks in some builds, such as those of uv. The numbers are the
-same on all architectures."""
 
 
 class KeptPort:
@@ -90,21 +87,13 @@ def _end(process: int) -> None:
     """Kill a process. Wait for its end if the kernel has pidfds."""
     with contextlib.suppress(OSError):
         os.kill(process, signal.SIGKILL)
-        descriptor = _opened(process)
+        descriptor = pidfd_open(process)
         try:
             ended = select.poll()
             ended.register(descriptor, select.POLLIN)
             ended.poll(END_MS)
         finally:
             os.close(descriptor)
-
-
-def _opened(process: int) -> int:
-    """A pidfd of a process. Raises OSError."""
-    descriptor: int = ctypes.CDLL(None).syscall(_PIDFD_OPEN, process, 0)
-    if descriptor < 0:
-        raise OSError("the kernel gives no descriptor of the process")
-    return descriptor
 
 
 def _network() -> int:
@@ -149,12 +138,14 @@ def _environment(process: Path) -> Sequence[bytes]:
 
 def _sockets_of(process: Path) -> Iterator[socket.socket]:
     """Duplicate the sockets of a process into this one. Raises OSError."""
-    descriptor = _opened(int(process.name))
+    descriptor = pidfd_open(int(process.name))
     try:
         for file in (process / "fd").iterdir():
             if file.is_socket():
-                number = ctypes.CDLL(None).syscall(_PIDFD_GETFD, descriptor, int(file.name), 0)
-                if number >= 0:
-                    yield socket.socket(fileno=number)
+                try:
+                    number = pidfd_getfd(descriptor, int(file.name))
+                except OSError:
+                    continue
+                yield socket.socket(fileno=number)
     finally:
         os.close(descriptor)

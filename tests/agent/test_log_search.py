@@ -19,6 +19,7 @@ from agent.runtime.log_search import Request, search, search_together
 from agent.search import search_logs
 from orb.clock import SystemClock
 from orb.ids import TaskId
+from orb.system_calls import pidfd_open
 from orb.v1 import agent_pb2 as pb
 from tests.agent.fake_link import FakeExchange
 
@@ -322,7 +323,7 @@ def test_an_agent_says_why_it_cannot_search(tmp_path: Path) -> None:
 def has_ended(process: int) -> bool:
     """Whether a process has ended or does so now: the end takes a moment after its signal."""
     try:
-        end = os.pidfd_open(process)
+        end = pidfd_open(process)
     except ProcessLookupError:
         return True
     try:

@@ -17,6 +17,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from orb.system_calls import pidfd_open
+
 
 class Preloaded:
     """A process that has been copied; as much of `subprocess.Popen` as clusters need."""
@@ -35,7 +37,7 @@ class Preloaded:
     def wait(self, timeout: float | None = None) -> int:
         """Its exit code, once it has ended."""
         if (code := self.poll()) is None:
-            end = os.pidfd_open(self.pid)
+            end = pidfd_open(self.pid)
             try:
                 select.select([end], [], [], timeout)
             finally:
@@ -47,7 +49,7 @@ class Preloaded:
     async def ended(self) -> int:
         """Like `wait`, while other coroutines run."""
         if self.poll() is None:
-            end = os.pidfd_open(self.pid)
+            end = pidfd_open(self.pid)
             loop = asyncio.get_running_loop()
             has_ended = asyncio.Event()
             loop.add_reader(end, has_ended.set)

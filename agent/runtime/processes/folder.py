@@ -18,6 +18,7 @@ from agent.runtime.processes.plan import MARK, MOUNT_PREFIX, Plan
 from agent.runtime.processes.supervisor import boot, start_time
 from orb.errors import Conflict
 from orb.ids import Millis, TaskId
+from orb.system_calls import pidfd_open, pidfd_send_signal
 
 T = TypeVar("T")
 
@@ -134,7 +135,7 @@ class Folder:
         descriptor = None if state is None else _open(state, state.pid, state.pid_start)
         if descriptor is not None:
             with contextlib.suppress(ProcessLookupError, PermissionError):
-                signal.pidfd_send_signal(descriptor, number)
+                pidfd_send_signal(descriptor, number)
             os.close(descriptor)
 
     def kill_leftovers(self) -> int:
@@ -143,7 +144,7 @@ class Folder:
         count = 0
         for descriptor in self._marked():
             with contextlib.suppress(ProcessLookupError):
-                signal.pidfd_send_signal(descriptor, signal.SIGKILL)
+                pidfd_send_signal(descriptor, signal.SIGKILL)
             os.close(descriptor)
             count += 1
         return count
@@ -159,7 +160,7 @@ class Folder:
             if not name.isdigit():
                 continue
             try:
-                descriptor = os.pidfd_open(int(name))
+                descriptor = pidfd_open(int(name))
             except OSError:
                 continue
             # Check again: the PID may have been reused before it was opened.
@@ -260,7 +261,7 @@ def _open(state: State, pid: int, start: int) -> int | None:
     if state.boot != boot():
         return None
     try:
-        descriptor = os.pidfd_open(pid)
+        descriptor = pidfd_open(pid)
     except ProcessLookupError:
         return None
     # Compare after opening: only then is it certain that the PID was not reused.

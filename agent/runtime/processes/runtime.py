@@ -40,6 +40,7 @@ from agent.runtime.processes.terminal import run_in_terminal, run_piped
 from agent.runtime.task_files import Places
 from orb.container import Hook
 from orb.ids import Millis, TaskId
+from orb.system_calls import pidfd_send_signal
 from orb.work import Assignment
 
 START_SECONDS: Final = 20.0
@@ -379,7 +380,7 @@ class ProcessRuntime:
 
 def _send(descriptor: int, number: int) -> None:
     with contextlib.suppress(ProcessLookupError):
-        signals.pidfd_send_signal(descriptor, number)
+        pidfd_send_signal(descriptor, number)
 
 
 async def _ends(descriptor: int, seconds: float) -> bool:

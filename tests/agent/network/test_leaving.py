@@ -55,7 +55,7 @@ def test_an_agent_of_another_cluster_may_answer_for_names_at_once(tmp_path: Path
 def test_builds_of_python_without_pidfd_open_are_enough() -> None:
     program = """
 import os, signal
-del os.pidfd_open, signal.pidfd_send_signal
+vars(os).pop("pidfd_open", None), vars(signal).pop("pidfd_send_signal", None)
 from agent.network.kept_port import KeptPort, let_go
 from agent.runtime.containers.observed import end_orphans
 first = KeptPort("test", "127.0.0.9", 0)
