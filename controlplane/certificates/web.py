@@ -129,6 +129,8 @@ def _opener(ca: Path | None) -> urllib.request.OpenerDirector:
         context = ssl.create_default_context(cafile=None if ca is None else str(ca))
     except OSError as error:
         raise Unreachable(f"the file in `acme-ca` ({ca}) cannot be used: {error}") from error
+    # Since Python 3.13 it refuses a CA as `openssl req -x509` makes it, which curl accepts.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     opener = urllib.request.OpenerDirector()
     opener.add_handler(urllib.request.ProxyHandler())
     opener.add_handler(urllib.request.HTTPSHandler(context=context))

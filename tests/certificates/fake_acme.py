@@ -399,10 +399,11 @@ def fetched_at(places: Mapping[str, tuple[str, int]]) -> Fetch:
 
 
 @contextmanager
-def serve(folder: Path, fetch: Fetch) -> Iterator[FakeDirectory]:
-    """A directory at `https://localhost:PORT`; `folder/ca.pem` is whom to trust for that."""
+def serve(folder: Path, fetch: Fetch, own: bytes = b"") -> Iterator[FakeDirectory]:
+    """A directory at `https://localhost:PORT`; `folder/ca.pem` is whom to trust for that. *own*:
+    the certificate and key of that authority."""
     now = SystemClock().now()
-    web, _ = pem.new_authority(now)
+    web = own or pem.new_authority(now)[0]
     (folder / "ca.pem").write_bytes(pem.certificates_of(web))
     (folder / "web.pem").write_bytes(pem.issue(web, "localhost", now)[0])
     directory = FakeDirectory(fetch=fetch)

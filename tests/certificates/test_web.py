@@ -7,6 +7,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
 
 from controlplane.certificates.acme import Acme, AcmeTrouble
 from controlplane.certificates.web import Outside, SystemWeb, Unreachable, off_the_loop
@@ -66,6 +68,31 @@ def test_a_certificate_is_had_over_https_from_a_private_directory(
         chain = asyncio.run(certificate(directory, tmp_path / "ca.pem"))
     assert pem.read(chain + HOST_KEY).names == (HOST,)
     assert len(directory.fetched) == 1
+
+
+def plain_authority() -> bytes:
+    """One as `openssl req -x509` makes it: without a key usage."""
+    whole, _ = pem.new_authority(SystemClock().now())
+    strict = x509.load_pem_x509_certificate(whole)
+    key = pem._own_key(whole)
+    plain = x509.CertificateBuilder(
+        strict.issuer,
+        strict.subject,
+        key.public_key(),
+        strict.serial_number,
+        strict.not_valid_before_utc,
+        strict.not_valid_after_utc,
+        [one for one in strict.extensions if not isinstance(one.value, x509.KeyUsage)],
+    ).sign(key, hashes.SHA256())
+    return plain.public_bytes(serialization.Encoding.PEM) + pem._key_pem(key)
+
+
+def test_a_private_directory_may_have_a_plain_authority(
+    tmp_path: Path, proxy: tuple[str, int]
+) -> None:
+    with serve(tmp_path, fetched_at({HOST: proxy}), plain_authority()) as directory:
+        asyncio.run(certificate(directory, tmp_path / "ca.pem"))
+    assert directory.issued == [HOST]
 
 
 def test_a_chain_whose_download_breaks_off_is_fetched_again(
