@@ -71,6 +71,11 @@ def parse_ip(text: str, whole: str) -> str:
         address = ipaddress.ip_address("127.0.0.1" if text == "localhost" else text)
     except ValueError as error:
         raise InvalidInput(f"{excerpt(whole)}: {excerpt(text)} is not an IP address") from error
+    if isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped is not None:
+        # Versions of Python write it differently, and another spec would replace the tasks.
+        scope = f"%{address.scope_id}" if address.scope_id else ""
+        high, low = divmod(int(address.ipv4_mapped), 1 << 16)
+        return f"::ffff:{high:x}:{low:x}{scope}"
     return "" if address.is_unspecified else str(address)
 
 
