@@ -18,6 +18,7 @@ from agent.lifecycle import EXIT_KILLED, Container
 from agent.runtime.base import Running, Runtime, RuntimeFailure
 from agent.runtime.lookups import Lookups
 from agent.runtime.placeholders import with_placeholders
+from agent.runtime.strict_paths import exists, is_dir
 from agent.runtime.task_files import is_needless
 from orb.host_paths import is_a_file
 from orb.lifecycle import Desired, TaskState
@@ -144,13 +145,13 @@ def has_files(bound: Sequence[str]) -> bool:
     """Whether all paths exist, and one is a file or a folder with files. One that cannot be read
     may have some."""
     try:
-        return all(Path(path).exists() for path in bound) and any(map(_has_content, bound))
+        return all(exists(Path(path)) for path in bound) and any(map(_has_content, bound))
     except OSError:
         return True
 
 
 def _has_content(path: str) -> bool:
-    if not Path(path).is_dir():
+    if not is_dir(Path(path)):
         return True
     with os.scandir(path) as entries:
         return any(entries)

@@ -9,6 +9,7 @@ import pytest
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.moving import moved
+from tests.agent.test_strict_paths import break_path
 
 
 def test_a_copy_counts_only_when_the_disk_has_written_it(
@@ -31,3 +32,11 @@ def test_a_copy_counts_only_when_the_disk_has_written_it(
         assert asyncio.run(moved(Path(data), folder))
 
     assert (folder / "rows").read_text() == "kept"
+
+
+def test_data_that_cannot_be_reached_is_not_taken_for_gone(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    break_path(monkeypatch, tmp_path / "data")
+    with pytest.raises(OSError, match="Stale file handle"):
+        asyncio.run(moved(tmp_path / "data", tmp_path / "folder"))

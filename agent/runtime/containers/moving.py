@@ -7,6 +7,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.strict_paths import exists, is_dir
 
 
 async def moved(data: Path, folder: Path) -> bool:
@@ -22,7 +23,7 @@ async def moved(data: Path, folder: Path) -> bool:
 
 
 def _is_due(data: Path, folder: Path) -> bool:
-    return data.is_dir() and not folder.exists()
+    return is_dir(data) and not exists(folder)
 
 
 def _renamed(data: Path, folder: Path) -> bool:

@@ -19,6 +19,7 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_OWNER, Owner
 from agent.runtime.containers.engine import Engine
+from agent.runtime.strict_paths import exists, is_dir
 from orb.logs import Logger
 from orb.volumes import VOLUMES_FOLDER
 
@@ -52,7 +53,7 @@ def check_folder(volume: Volume) -> None:
     """Check that the disk for volumes, if there is a separate one, is mounted. Raises
     RuntimeFailure."""
     folder = _device(volume)
-    if folder.parent.name == VOLUMES_FOLDER and not folder.is_dir():
+    if folder.parent.name == VOLUMES_FOLDER and not is_dir(folder):
         name = volume["Name"]
         raise RuntimeFailure(
             f"the data of the volume {name} is not at {folder}: is its disk mounted? If it was "
@@ -112,7 +113,7 @@ async def past_users(
         and _seconds(each["State"]["FinishedAt"]) < copied_at
         for each in seen
     )
-    return users if is_unused and (users or not _exists(former)) else None
+    return users if is_unused and (users or not is_dir(former)) else None
 
 
 async def left_behind(
@@ -125,7 +126,7 @@ async def left_behind(
     for volume in volumes:
         folder = root / volume["Name"]
         former = _former_place(volume, folder)
-        if former is None or not _exists(former):
+        if former is None or not is_dir(former):
             continue
         with contextlib.suppress(docker.errors.NotFound):  # a container has just been removed
             if await past_users(engine, volume, folder, owner) is None:
@@ -143,21 +144,17 @@ def _former_place(volume: Volume, folder: Path) -> Path | None:
     former = _device(volume)
     if former.parent.name != VOLUMES_FOLDER or former == folder:
         return None
-    is_same = former.is_dir() and folder.is_dir() and former.samefile(folder)  # by a link
+    is_same = is_dir(former) and is_dir(folder) and former.samefile(folder)  # by a link
     return None if is_same else former
 
 
 def _copied_at(folder: Path, former: Path) -> float | None:
     """When *folder* was copied from the *former* one, in seconds since the epoch; infinite if that
     was moved instead, and None if *folder* cannot stand for it."""
-    if not folder.is_dir() or (_has_files(former) and not _has_files(folder)):
+    if not is_dir(folder) or (_has_files(former) and not _has_files(folder)):
         return None
-    is_moved = former.parent.is_dir() and not former.exists()
+    is_moved = is_dir(former.parent) and not exists(former)
     return math.inf if is_moved else folder.stat().st_ctime
-
-
-def _exists(folder: Path) -> bool:
-    return folder.is_dir()
 
 
 def _device(volume: Volume) -> Path:
@@ -178,4 +175,4 @@ def _is_empty(folder: Path) -> bool:
 
 
 def _has_files(folder: Path) -> bool:
-    return folder.is_dir() and any(folder.iterdir())
+    return is_dir(folder) and any(folder.iterdir())

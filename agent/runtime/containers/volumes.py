@@ -49,6 +49,7 @@ from agent.runtime.containers.volume_places import (
     past_users,
 )
 from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
+from agent.runtime.strict_paths import is_dir
 from orb.ids import AppKey, ReplicaKey
 from orb.logs import Logger
 from orb.spec import MountKind, VolumeSpec
@@ -100,7 +101,7 @@ class Volumes:
         ours = [each for each in listed if each["Name"] in mine]
         self.trouble = await left_behind(self._engine, ours, root, self._owner.label)
         pruned = (name for name in self._book if name not in there)
-        kept = (self._book[name] for name in pruned if root is not None and (root / name).is_dir())
+        kept = (self._book[name] for name in pruned if root is not None and is_dir(root / name))
         return sorted({*mine.values(), *kept, *(key.removeprefix(SHARED) for key in shared)})
 
     async def have(self, assignment: Assignment) -> Assignment:
@@ -210,7 +211,7 @@ class Volumes:
             if root is not None:  # else only the engine knows the volumes
                 check_folder(found)
         else:
-            if root is None or not (root / name).is_dir():
+            if root is None or not is_dir(root / name):
                 self._check_new(name, labels[LABEL_VOLUME], root)
             if root is None or not await self._bound(name, root, labels):
                 await create_in_engine(self._engine, name, labels)
@@ -386,7 +387,7 @@ def _is_made(folder: Path) -> bool:
 def _is_seen(mountpoint: str) -> bool:
     """Whether this process sees the volume that the engine has just created: otherwise the engine
     would not see our folders either."""
-    return Path(mountpoint).is_dir()
+    return is_dir(Path(mountpoint))
 
 
 def _read(book: Path | None) -> dict[str, str]:
