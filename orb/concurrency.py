@@ -63,12 +63,13 @@ async def run_to_its_end(work: Coroutine[object, object, T]) -> T:
     """Run *work* to its end, even if the caller is cancelled meanwhile."""
     doing = asyncio.ensure_future(work)
     try:
-        return await asyncio.shield(doing)
+        await asyncio.wait({doing})  # `shield` would log its error since Python 3.14
     except asyncio.CancelledError:
         # Nobody needs its error, and asyncio would log it; also after a second cancellation.
         doing.add_done_callback(lambda done: done.cancelled() or done.exception())
         await asyncio.wait({doing})
         raise
+    return doing.result()
 
 
 def one_at_a_time(

@@ -131,7 +131,9 @@ class TaskContainers:
             stopping = self._stop(task, signal, grace_ms)
             self._stops[task] = asyncio.create_task(stopping)  # noqa: TID251 - `close` waits for it
             self._stops[task].add_done_callback(lambda _: self._end_stop(task))
-        await asyncio.shield(self._stops[task])
+        stopped = self._stops[task]
+        await asyncio.wait({stopped})  # `shield` would log its error since Python 3.14
+        stopped.result()
 
     async def close(self) -> None:
         """Give up the stops that are under way; the next agent begins them anew."""
