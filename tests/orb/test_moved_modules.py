@@ -67,6 +67,5 @@ def test_an_installation_has_no_simulation(tmp_path: Path) -> None:
     command = [sys.executable, "-I", "-S", "-c", program]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
 
-    assert done.stderr.splitlines()[-1] == (
-        "ModuleNotFoundError: No module named 'controlplane.sim'"
-    )
+    error = done.stderr.splitlines()[-1].partition(". ")[0]  # Python 3.15 adds advice
+    assert error == "ModuleNotFoundError: No module named 'controlplane.sim'"
