@@ -51,6 +51,7 @@ from agent.runtime.containers.other_writers import OtherWriters
 from agent.runtime.containers.outside_volumes import outside_volumes
 from agent.runtime.containers.past_the_node import DefaultRoutes
 from agent.runtime.containers.pauses import pauses_of
+from agent.runtime.containers.remapped_users import remap_owners
 from agent.runtime.containers.split_networks import split_of
 from agent.runtime.containers.streams import Relayed
 from agent.runtime.containers.taken_ports import Adjust, past_taken_ports
@@ -138,6 +139,7 @@ class DockerRuntime:
         if found and found["State"] != "created":
             return check_ended(await self._inspect(found["Id"], assignment.task), assignment)
         assignment = await self._with_ports(as_made(self._owner, assignment))
+        await remap_owners(self._engine, assignment, self._places)
         resolver = self._resolving()
         by_node = resolver is not None and bool(assignment.spec.ports)  # its DNS knows the name
         async with self._networks.attached(assignment, by_node=by_node) as networks:
