@@ -10,7 +10,7 @@ from agent.config import AgentConfig, RuntimeKind
 from agent.network.setup import Made, make
 from agent.previous_runtime import previous_runtime
 from agent.reporter import Reporter
-from agent.runtime.base import Runtime, RuntimeFailure
+from agent.runtime.base import Runtime, RuntimeFailure, WrongEngine
 from agent.runtime.blocks import Blocks
 from agent.runtime.firewall import Firewall
 from agent.runtime.mount_table import mount_table
@@ -52,20 +52,25 @@ async def choose_runtime(
 
 
 async def _docker_if_used(config: AgentConfig, address: str, made: Made) -> Runtime | None:
-    """Docker if it ran tasks here before, or if no processes did and an engine answers."""
+    """Docker if it ran tasks here before, or if no processes did and an engine answers. Also
+    if that is Podman: the machine is meant for containers, so commands must not run on it."""
     left = previous_runtime(config.data)
     if left is RuntimeKind.PROCESS:
         return None
     runtime = _docker(config, address, made)
+    seconds = KNOWN_DOCKER_SECONDS if left else AUTO_DOCKER_SECONDS
+    remedy = "`runtime = process` has tasks run as processes instead"
     try:
-        async with asyncio.timeout(KNOWN_DOCKER_SECONDS if left else AUTO_DOCKER_SECONDS):
+        async with asyncio.timeout(seconds):
             await runtime.facts()
+    except WrongEngine as failure:
+        log.warning("waiting for a Docker Engine", why=failure, remedy=remedy)
     except (RuntimeFailure, TimeoutError) as failure:
+        why = str(failure) or f"no answer within {seconds:g} s"
         if left is RuntimeKind.DOCKER:
-            remedy = "`runtime = process` has tasks run as processes instead"
-            log.warning("containers ran here: waiting for the engine", why=failure, remedy=remedy)
+            log.warning("containers ran here: waiting for the engine", why=why, remedy=remedy)
             return runtime
-        log.warning("no Docker Engine answers: tasks run as processes", why=str(failure))
+        log.warning("no Docker Engine answers: tasks run as processes", why=why)
         await runtime.close()
         return None
     return runtime

@@ -118,6 +118,10 @@ class RuntimeFailure(Exception):
         """The HTTP status of the engine's refusal; 0 if there is none."""
 
 
+class WrongEngine(RuntimeFailure):
+    """An engine answers that Orb cannot use."""
+
+
 def without_room(failure: RuntimeFailure) -> RuntimeFailure:
     """The failure, caused by a full disk or a taken port: another node may have room."""
     failure.path_missing = failure.no_room = True

@@ -1,6 +1,7 @@
-"""A machine on which Podman answers in place of the Docker Engine."""
+"""A machine on which Podman or nobody answers in place of the Docker Engine."""
 
 import json
+import socket
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -8,6 +9,7 @@ from threading import Thread
 
 import pytest
 
+from agent import runtime_choice
 from agent.config import read_config
 from agent.reporter import Reporter
 from agent.runtime.base import Runtime, RuntimeFailure
@@ -48,15 +50,11 @@ async def chosen(folder: Path, host: str, wish: str) -> Runtime:
     return (await choose_runtime(config, SystemClock(), "127.0.0.1", Reporter()))[0]
 
 
-async def test_it_counts_as_a_machine_without_an_engine(tmp_path: Path, host: str) -> None:
-    runtime = await chosen(tmp_path, host, "auto")
-    await runtime.close()
-
-    assert runtime.name == "process"
-
-
-async def test_an_agent_that_needs_docker_names_the_reason(tmp_path: Path, host: str) -> None:
-    runtime = await chosen(tmp_path, host, "docker")
+@pytest.mark.parametrize("wish", ["auto", "docker"])
+async def test_the_agent_names_the_reason_and_runs_no_processes(
+    tmp_path: Path, host: str, wish: str
+) -> None:
+    runtime = await chosen(tmp_path, host, wish)
     with pytest.raises(RuntimeFailure) as failure:
         await runtime.facts()
     await runtime.close()
@@ -65,3 +63,15 @@ async def test_an_agent_that_needs_docker_names_the_reason(tmp_path: Path, host:
         f"{host} belongs to Podman, which cannot replace the Docker Engine: install Docker, or set "
         "`docker-host`"
     )
+
+
+async def test_a_timeout_is_logged_as_the_reason(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(runtime_choice, "AUTO_DOCKER_SECONDS", 0)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        runtime = await chosen(tmp_path, f"tcp://127.0.0.1:{silent.getsockname()[1]}", "auto")
+    await runtime.close()
+
+    logged = [vars(one)["orb_fields"] for one in caplog.records if one.name == "orb.main"]
+    assert logged == [{"why": "no answer within 0 s"}]

@@ -20,7 +20,7 @@ import docker.errors
 import requests
 import urllib3.exceptions
 
-from agent.runtime.base import RuntimeFailure, without_room
+from agent.runtime.base import RuntimeFailure, WrongEngine, without_room
 
 ARCHIVE_SECONDS_MAX: Final = 1_800
 """An engine writes the whole archive to disk before it sends the first byte, and unpacks the whole
@@ -143,7 +143,7 @@ class Engine:
         said = await self.read((await self.connect()).version)
         if any(part.get("Name") == "Podman Engine" for part in said.get("Components") or ()):
             why = f"{self.host} belongs to Podman, which cannot replace the Docker Engine"
-            raise RuntimeFailure(f"{why}: install Docker, or set `docker-host`", temporary=True)
+            raise WrongEngine(f"{why}: install Docker, or set `docker-host`", temporary=True)
         return str(said["Version"])
 
     async def pulls(self) -> docker.APIClient:
