@@ -2,6 +2,7 @@
 uv. Each raises OSError."""
 
 import ctypes
+import errno
 import os
 from typing import Final
 
@@ -30,6 +31,8 @@ def pidfd_getfd(pidfd: int, descriptor: int) -> int:
 
 def memfd_create(name: str) -> int:
     """A descriptor of a new file in memory, which the caller closes."""
+    if not hasattr(_LIBRARY, "memfd_create"):  # glibc before 2.27
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
     return _checked(_LIBRARY.memfd_create(name.encode(), _MFD_CLOEXEC))
 
 

@@ -26,3 +26,10 @@ def test_a_process_gets_signals_until_it_has_ended() -> None:
 def test_a_certificate_is_checked_without_memfd_create(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(os, "memfd_create", raising=False)
     assert objection_to(b"none") == "a certificate or the key in it is missing or damaged"
+
+
+def test_only_agents_check_a_certificate_if_the_c_library_lacks_it_too(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("orb.system_calls._LIBRARY", object())
+    assert objection_to(b"none") == ""
