@@ -17,7 +17,7 @@ from orb.lifecycle import NodeStatus
 from orb.routes import Target, Trouble
 from orb.spec import PublishMode
 
-NO_PROXY = "no proxy: apt-get install haproxy"
+NO_PROXY = "no proxy: apt-get install haproxy, unless the agent has `proxy = off`"
 NAMES_MAX = 5
 """Nodes named in one line; the rest are counted."""
 

@@ -111,11 +111,10 @@ def test_where_a_published_port_does_not_answer_for_want_of_a_proxy_is_said() ->
     spec = a_service_spec(replicas=0, task=a_task_spec(ports=(Port(target=80, published=80),)))
     state = a_state_with(a_service(spec=spec), proxied("n1"), proxied("n2", ""))
     found = describe(a_look(state), Asked("default", "web"))
-    assert found.explanation == ("it does not answer on n2: no proxy: apt-get install haproxy",)
+    advice = "no proxy: apt-get install haproxy, unless the agent has `proxy = off`"
+    assert found.explanation == (f"it does not answer on n2: {advice}",)
     node = describe(a_look(state), Asked("default", "n2"))
-    assert node.explanation == (
-        "it does not forward requests to services: no proxy: apt-get install haproxy",
-    )
+    assert node.explanation == (f"it does not forward requests to services: {advice}",)
 
 
 def test_that_nothing_published_answers_is_a_problem_of_the_cluster() -> None:
@@ -123,7 +122,7 @@ def test_that_nothing_published_answers_is_a_problem_of_the_cluster() -> None:
     without, one = proxied("n1", proxy=""), proxied("n2")
     told = (
         "published ports and host names do not answer on any node: no proxy: apt-get install "
-        "haproxy"
+        "haproxy, unless the agent has `proxy = off`"
     )
 
     def problems(*records: object) -> tuple[str, ...]:
