@@ -214,7 +214,11 @@ BIND: Final[Table] = table(
         "creates the path if no node has it; `false`: runs only on nodes that have it",
     ),
     honoured("propagation", "whether later mounts are visible on the other side"),
-    honoured("recursive", "whether mounts below the path are included, and how"),
+    honoured(
+        "recursive",
+        "whether mounts below the path are included, and how; with it, Docker before 25.0.4 does "
+        "not create a missing path",
+    ),
     honoured("selinux", "`z` or `Z`: labels the path, so that containers may use it"),
 )
 VOLUME_OPTIONS: Final[Table] = table(
