@@ -5,11 +5,13 @@ that of a replicated service.
 """
 
 from controlplane.state.cordons import takes
-from controlplane.state.former_revisions import in_last_done, retained_revision
+from controlplane.state.former_revisions import in_last_done, is_off, retained_revision
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State
-from orb.ids import NodeName
+from orb.ids import NodeName, ServiceKey
 from orb.lifecycle import Availability, ReleaseStatus
+from orb.second_writers import may_be_renamed, second_writers
+from orb.spec import AppSpec
 
 
 def old_homes(state: State, suitability: Suitability, service: Service) -> frozenset[NodeName]:
@@ -24,7 +26,7 @@ def old_homes(state: State, suitability: Suitability, service: Service) -> froze
     if good is not None and good.task.placement == placement:
         return frozenset()
     old = None if _has_node(state, suitability, service) else _old_revision(state, service)
-    if old is None:
+    if old is None or _has_moved(state, service, old) or _makes_way(state, suitability, service):
         return frozenset()
     before = state.specs[service.key, old].placement
     homes = (one.home for one in state.replicas_in(service.key) if one.home is not None)
@@ -38,7 +40,7 @@ def old_homes(state: State, suitability: Suitability, service: Service) -> froze
 
 
 def _has_node(state: State, suitability: Suitability, service: Service) -> bool:
-    """Whether a node suits the newest revision, and takes a task of it or has had one."""
+    """Whether a node suits the newest revision, and takes a task of it."""
     placement = service.spec.task.placement
     if not suitability.count(placement, 1):
         return False
@@ -48,10 +50,37 @@ def _has_node(state: State, suitability: Suitability, service: Service) -> bool:
         return True
     return any(
         takes(state, state.nodes[one.home], one.key)
-        or any(task.node and task.revision == service.revision for task in state.tasks_in(one.key))
         for one in state.replicas_in(service.key)
         if one.home is not None and suitability.suits(placement, one.home)
     )
+
+
+def _has_moved(state: State, service: Service, old: int) -> bool:
+    """Whether a task with the new placement has had a node. The replicas of the *old* revision have
+    stopped then, and their data is out of date."""
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    return any(
+        state.spec_of(task).placement == service.spec.task.placement
+        for task in tasks
+        if task.node and (task.revision > old or task.revision == service.revision)
+    )
+
+
+def _makes_way(state: State, suitability: Suitability, service: Service) -> bool:
+    """Whether the release switches on a similar service with the same data. The two take turns, and
+    must not write to it together."""
+    app = service.key.owner
+    for other in (state.services[ServiceKey(*app, name)] for name in state.services_of_app[app]):
+        was, placement = in_last_done(state, other), other.spec.task.placement
+        is_coming = was is None or is_off(was) or was.task.placement != placement
+        if other is not service and is_coming and suitability.count(placement, 1):
+            both, now, then = (
+                AppSpec(name=app.app, services=specs)
+                for specs in ((service.spec, other.spec), (service.spec,), (other.spec,))
+            )
+            if any(map(may_be_renamed, second_writers(both, now, then))):
+                return True
+    return False
 
 
 def _old_revision(state: State, service: Service) -> int | None:

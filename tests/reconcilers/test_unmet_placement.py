@@ -179,3 +179,57 @@ def test_an_old_replica_returns_with_the_node_of_its_data_in_a_pause() -> None:
     toy.silent.clear()
     toy.run(60, 5_000)
     assert (toy.release()[1], serving(toy)) == (S.PAUSED, ["web/1@n1 r1 RUNNING"])
+
+
+def with_data(spec: ServiceSpec, target: str = "/data") -> ServiceSpec:
+    mount = Mount(kind=MountKind.VOLUME, source="data", target=target)
+    container = replace(spec.task.container, mounts=(mount,))
+    update = UpdateConfig(order=UpdateOrder.STOP_FIRST)
+    return replace(spec, task=replace(spec.task, container=container), update=update)
+
+
+@pytest.mark.parametrize("was_declared", [False, True])
+def test_it_makes_way_for_a_service_that_takes_turns_on_its_data(*, was_declared: bool) -> None:
+    toy, blue = Toy(), with_data(AGENT)
+    green = replace(blue, name="green")
+    label(toy, "n1", "edge")
+    toy.apply_app(*[on("off", green)] * was_declared, on("edge", blue))
+    toy.run(20)
+    toy.apply_app(on("edge", green), on("off", blue))
+    toy.run(60, 2_000)
+    assert (toy.release(), toy.living()) == ((2, S.DONE, ""), ["green/1@n1 r2 RUNNING"])
+
+
+def test_it_does_not_make_way_for_a_new_helper_on_its_data() -> None:
+    toy, spec = Toy(), with_data(AGENT)
+    backup = replace(with_data(web("copy:1", rollout=None, mode=Mode.GLOBAL), "/in"), name="backup")
+    label(toy, "n1", "edge")
+    toy.apply_app(on("edge", spec))
+    toy.run(20)
+    toy.apply_app(on("edge", backup), on("egde", spec))
+    toy.run(60, 2_000)
+    assert serving(toy) == ["backup/1@n1 r2 RUNNING", "web/1@n1 r1 RUNNING"]
+
+
+@pytest.mark.parametrize("is_released_again", [False, True])
+def test_old_replicas_do_not_return_once_it_has_moved(*, is_released_again: bool) -> None:
+    update = UpdateConfig(failure_action=FailureAction.CONTINUE)
+    good, bad = (
+        replace(web(image, rollout=None, replicas=1, update=update), name="api")
+        for image in ("api:v1", "api:bad")
+    )
+    toy = Toy()
+    label(toy, "n2", "edge")
+    toy.apply_app(good, with_data(AGENT))
+    toy.run(20)
+    toy.behaviour = lambda task: failed(task) if task.replica.service == "api" else None
+    toy.apply_app(bad, on("edge", with_data(AGENT)))
+    toy.run(120, 2_000)
+    assert (toy.release()[1], serving(toy)[-1:]) == (S.FAILED, ["web/2@n2 r2 RUNNING"])
+    if is_released_again:
+        toy.set_availability("n2", Availability.DRAINING)
+        toy.apply_app(bad, on("edge", with_data(web("app:v2", rollout=None, mode=Mode.GLOBAL))))
+    else:
+        label(toy, "n2", "other")
+    toy.run(60, 2_000)
+    assert [one for one in toy.living() if one.startswith("web")] == []
