@@ -163,6 +163,22 @@ def _with_services_undone(state: State, command: UndoRelease, now: Release) -> R
     return replace(state.releases[now.app][max(found)], spec=spec)
 
 
+def with_secrets_in_use(
+    state: State, now: Release, to: int, names: Collection[str]
+) -> Release | None:
+    """The target if these services return to release *to*, with the contents that secrets have
+    *now*: a person may have gone back from the stored ones. None if it is not kept."""
+    before = state.releases[now.app].get(to)
+    if before is None:
+        return None
+    then = with_current_secrets(state, before)
+    for one in now.spec.secrets:
+        if one.external:
+            then = externals.with_content(then, one.stored_name, one.digest)
+    then = _with_counts_of(now.spec, beside_others(now.spec, then, names))
+    return replace(before, spec=with_services(now.spec, then, names))
+
+
 def _version_of(name: str) -> _Part:
     """Selects a service without its number of replicas, which does not count as a version."""
 

@@ -38,6 +38,7 @@ from controlplane.state.restored import (
     is_unchanged,
     target,
     with_current_secrets,
+    with_secrets_in_use,
     without_failed,
 )
 from controlplane.state.stamp import Stamp
@@ -76,6 +77,12 @@ def undo(state: State, stamp: Stamp, command: UndoRelease) -> Answer:
     found = target(state, command)
     if found is None:
         return Refused(_why_no_target(state, now, command))
+    return _restore(state, stamp, command, now, found)
+
+
+def _restore(
+    state: State, stamp: Stamp, command: UndoRelease, now: Release, found: Release
+) -> Answer:
     complete = externals.completed(state, command.app.environment, found.spec)
     if isinstance(complete, str):
         return Refused(complete)
@@ -323,7 +330,9 @@ def end_trial(state: State, stamp: Stamp, command: EndTrial) -> Answer:
     names, to = tuple(one.key.service for one in ending), service.untried_after
     why = f"its untried version has failed: {command.failure}"
     reason = f"{', '.join(names)} rolled back to {to}: {why}"[: objections.REASON_CHARACTERS_MAX]
-    made = undo(state, stamp, UndoRelease(app=now.app, to=to, services=names, reason=reason))
+    back = UndoRelease(app=now.app, to=to, services=names, reason=reason, with_secrets=True)
+    found = with_secrets_in_use(state, now, to, names)
+    made = _restore(state, stamp, back, now, found) if found else Refused("it is no longer kept")
     if isinstance(made, Applied):
         return replace(made, changed=True)
     told = f"{service.key.service} of {now.app.app}: {why}; no way back to {to}: {made.why}"

@@ -5,8 +5,9 @@ from dataclasses import replace
 import pytest
 
 from controlplane.api.rollouts import under_way
-from controlplane.state.commands import SetLabels, UndoRelease
+from controlplane.state.commands import ApplyApp, SetLabels, UndoRelease
 from controlplane.state.tables import RELEASES_PER_APP_MAX, Task
+from orb.contents import FileKind
 from orb.ids import NodeName
 from orb.lifecycle import Availability, TaskState
 from orb.spec import (
@@ -24,7 +25,9 @@ from orb.spec import (
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.api.test_rollouts import ALL
+from tests.factories import a_grant, an_app_with_files, with_files
 from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.test_new_secrets import set_secret
 from tests.reconcilers.test_steps import SHOP, WEB, S, a_toy, web
 
 GOOD = ["web app:v1"] * 3
@@ -237,3 +240,34 @@ def test_it_does_not_return_to_a_version_that_never_had_a_node() -> None:
     toy.do(SetLabels(node=NodeName("n1"), labels={"role": "gpu"}))
     come_back(toy)
     assert toy.release() == (2, S.DONE, "")
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_secrets_stay_as_the_app_has_them(*, is_restored: bool) -> None:
+    def apply_with(image: str) -> None:
+        grant = a_grant("pass", b"", kind=FileKind.SECRET, target="/run/secrets/pass")
+        specs = (with_files(one, grant) for one in (api("api:1"), agent(image)))
+        toy.do(ApplyApp(environment="default", spec=an_app_with_files(*specs, external=("pass",))))
+        toy.run(1)
+
+    toy = Toy()
+    toy.behaviour = lambda task: failed(task) if "bad" in image_of(toy, task) else None
+    set_secret(toy, b"first")
+    apply_with("app:v1")
+    toy.run(10)
+    set_all(toy, Availability.DRAINING)
+    toy.run(5)
+    apply_with("app:bad")
+    set_secret(toy, b"second")
+    toy.run(1)
+    if is_restored:
+        toy.do(UndoRelease(app=SHOP, to=2, with_secrets=True))
+        toy.run(1)
+    before = toy.state.releases[SHOP][toy.release()[0]].spec
+    come_back(toy)
+    after = toy.state.releases[SHOP][toy.release()[0]].spec
+    assert (after.secrets, after.services[0], serving(toy)) == (
+        before.secrets,
+        before.services[0],
+        GOOD,
+    )
