@@ -85,7 +85,7 @@ async def check_undo(state: State, command: UndoRelease) -> None:
         check_trust(state, command.app.environment, found.spec, asked)
     check_volumes(state, command.app, found.spec)
     check_successors(state, command.app, found.spec)
-    spec = found.spec if command.with_secrets else restored.with_current_secrets(state, found)
+    spec = restored.undone_spec(state, command, found)
     for name, content in _new_certificates(state, command.app, spec).items():
         await _check(name, content)
 

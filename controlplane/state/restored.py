@@ -59,6 +59,13 @@ def with_current_secrets(state: State, release: Release) -> AppSpec:
     return externals.as_stored(state, release.app.environment, release.spec)
 
 
+def undone_spec(state: State, command: UndoRelease, found: Release) -> AppSpec:
+    """The app after an undo to its `target`. Services that it does not name keep their secrets: a
+    person may have gone back from the stored ones."""
+    is_final = command.services and state.rules >= KEEPS_OTHERS_RULES
+    return found.spec if is_final else _spec(state, command, found)
+
+
 def is_unchanged(state: State, command: UndoRelease, now: Release) -> bool:
     """Whether there are earlier releases, and all have the same spec: *now* only restarted tasks,
     or changed nothing but stored secrets."""

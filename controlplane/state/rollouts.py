@@ -37,7 +37,7 @@ from controlplane.state.restored import (
     is_restored,
     is_unchanged,
     target,
-    with_current_secrets,
+    undone_spec,
     with_secrets_in_use,
     without_failed,
 )
@@ -87,7 +87,7 @@ def _restore(
     if isinstance(complete, str):
         return Refused(complete)
     found = replace(found, spec=complete)
-    spec = found.spec if command.with_secrets else with_current_secrets(state, found)
+    spec = undone_spec(state, command, found)
     spec = spec if command.services else removed_work.left_out(state, found, spec)
     work = tuple(removed_work.notes(found, spec))
     refused = objections.to_spec(state, command.app, spec, command.reason)
@@ -330,7 +330,7 @@ def end_trial(state: State, stamp: Stamp, command: EndTrial) -> Answer:
     names, to = tuple(one.key.service for one in ending), service.untried_after
     why = f"its untried version has failed: {command.failure}"
     reason = f"{', '.join(names)} rolled back to {to}: {why}"[: objections.REASON_CHARACTERS_MAX]
-    back = UndoRelease(app=now.app, to=to, services=names, reason=reason, with_secrets=True)
+    back = UndoRelease(app=now.app, to=to, services=names, reason=reason)
     found = with_secrets_in_use(state, now, to, names)
     made = _restore(state, stamp, back, now, found) if found else Refused("it is no longer kept")
     if isinstance(made, Applied):

@@ -1,10 +1,13 @@
 """A new stored secret that a service cannot use."""
 
+from dataclasses import replace
+
 import pytest
 
-from controlplane.state.commands import ApplyApp, SetSecret
+from controlplane.state.commands import ApplyApp, SetSecret, UndoRelease
 from controlplane.state.tables import Task
 from orb.contents import FileKind
+from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction, ServiceSpec, UpdateConfig, UpdateOrder
 from orb.work import Report
@@ -104,3 +107,22 @@ def test_later_releases_try_a_wrong_secret_no_longer_than_the_first_one() -> Non
     for number in (3, 4):
         release(f"v{number}")
         assert (served(toy), toy.release()[1]) == ([1, number], ReleaseStatus.PAUSED)
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_an_undo_of_one_service_leaves_others_their_restored_secret(*, is_shared: bool) -> None:
+    toy, db, shop = Toy(), with_secret(UpdateOrder.STOP_FIRST), AppKey("default", "shop")
+    web = replace(db, name="web") if is_shared else a_service_spec("web", replicas=1)
+    set_secret(toy, b"good")
+    for image in ("app:v1", "app:v2"):
+        task = replace(web.task, container=replace(web.task.container, image=image))
+        app = an_app_with_files(db, replace(web, task=task), external=("pass",))
+        toy.do(ApplyApp(environment="default", spec=app))
+        toy.run(40, 2_000)
+    set_secret(toy, b"bad")
+    toy.run(40, 2_000)
+    toy.do(UndoRelease(app=shop, to=2, with_secrets=True))
+    toy.run(40, 2_000)
+    toy.do(UndoRelease(app=shop, to=1, services=("web",)))
+    toy.run(40, 2_000)
+    assert (served(toy), toy.release()) == ([4, 5], (5, ReleaseStatus.DONE, ""))
