@@ -43,6 +43,24 @@ def holders_of_data(survey: Survey, service: Service) -> Iterator[Task]:
         yield from _holders(survey, service, wanted, _leaving(survey, service))
         for data, tasks in _given_to_newest(survey, service, wanted):
             yield from _holders(survey, service, data, tasks)
+        yield from _holders(survey, service, wanted, _switched_off(survey, service, wanted))
+
+
+def _switched_off(survey: Survey, service: Service, wanted: frozenset[str]) -> Iterator[Task]:
+    """Tasks of global services with the *wanted* data that stop because of a new placement, if the
+    service runs nowhere yet. The two may take turns, like services that are scaled to 0 and up."""
+    state = survey.state
+    own = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    if any(task.wanted and task.node for task in own):
+        return
+    for other in survey.data_users(service.key.owner, wanted):
+        may_leave = other.key != service.key and other.spec.is_global and not other.spec.is_job
+        for place in survey.unsettled.get(other.key, ()) if may_leave else ():
+            for task in (
+                () if survey.keeps(other, place.replica) else (*place.wanted, *place.stopping)
+            ):
+                if state.spec_of(task).placement != other.spec.task.placement:
+                    yield task
 
 
 def is_kept_outside(survey: Survey, service: Service, ring: Services) -> bool:

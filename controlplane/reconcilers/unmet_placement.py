@@ -4,8 +4,17 @@ That is usually a typing error, or the new nodes are away. The release then wait
 that of a replicated service.
 """
 
+from collections.abc import Iterator
+
 from controlplane.state.cordons import takes
-from controlplane.state.former_revisions import in_last_done, is_off, retained_revision
+from controlplane.state.forgotten import USER
+from controlplane.state.former_revisions import (
+    data_of,
+    in_last_done,
+    is_off,
+    last_done,
+    retained_revision,
+)
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State
 from orb.ids import NodeName, ServiceKey
@@ -29,7 +38,7 @@ def old_homes(state: State, suitability: Suitability, service: Service) -> froze
     if old is None or _has_moved(state, service, old) or _makes_way(state, suitability, service):
         return frozenset()
     before = state.specs[service.key, old].placement
-    homes = (one.home for one in state.replicas_in(service.key) if one.home is not None)
+    homes = _with_current_data(state, service, old)
     return frozenset(
         name
         for name in homes
@@ -66,13 +75,32 @@ def _has_moved(state: State, service: Service, old: int) -> bool:
     )
 
 
+def _with_current_data(state: State, service: Service, old: int) -> Iterator[NodeName]:
+    """The homes of its replicas, except those with data that have been down since before a node was
+    forgotten during the release. The service may have moved there, of which no task is left."""
+    app = state.apps[service.key.owner]
+    good = last_done(state, app.key, app.release)
+    later = (
+        one for one in state.releases[app.key].values() if not good or one.number > good.number
+    )
+    nodes = (at for name, at in state.forgotten.items() if not name.startswith(USER))
+    has_data = service.is_stateful or data_of(state.specs[service.key, old])
+    forgotten_at = max(nodes, default=0) if has_data else 0
+    may_have_moved = forgotten_at >= min(one.at for one in later)
+    for replica in state.replicas_in(service.key):
+        tasks = state.tasks_in(replica.key)
+        has_run = (task.wanted or task.since > forgotten_at for task in tasks)
+        if replica.home is not None and (not may_have_moved or any(has_run)):
+            yield replica.home
+
+
 def _makes_way(state: State, suitability: Suitability, service: Service) -> bool:
     """Whether the release switches on a similar service with the same data. The two take turns, and
-    must not write to it together."""
-    app = service.key.owner
+    must not write to it together. One that no good release had also makes way if that returns."""
+    app, is_new = service.key.owner, in_last_done(state, service) is None
     for other in (state.services[ServiceKey(*app, name)] for name in state.services_of_app[app]):
         was, placement = in_last_done(state, other), other.spec.task.placement
-        is_coming = was is None or is_off(was) or was.task.placement != placement
+        is_coming = is_new or was is None or is_off(was) or was.task.placement != placement
         if other is not service and is_coming and suitability.count(placement, 1):
             both, now, then = (
                 AppSpec(name=app.app, services=specs)

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.api.rollouts import rollouts
-from controlplane.state.commands import SetLabels
+from controlplane.state.commands import RemoveNode, SetLabels
 from orb.ids import NodeName
 from orb.lifecycle import Availability
 from orb.spec import (
@@ -233,3 +233,51 @@ def test_old_replicas_do_not_return_once_it_has_moved(*, is_released_again: bool
         label(toy, "n2", "other")
     toy.run(60, 2_000)
     assert [one for one in toy.living() if one.startswith("web")] == []
+
+
+@pytest.mark.parametrize("was_declared", [False, True])
+@pytest.mark.parametrize("seconds", [10, 60])
+def test_services_that_take_turns_never_run_together(seconds: int, *, was_declared: bool) -> None:
+    toy, blue = Toy(stops_slowly=True), with_data(AGENT)
+    green = replace(blue, name="green")
+    label(toy, "n1", "edge")
+    toy.apply_app(*[on("off", green)] * was_declared, on("edge", blue))
+    toy.run(20)
+    toy.apply_app(on("edge", green), on("off", blue))
+    toy.run(1)
+    assert serving(toy) == ["web/1@n1 r1 STOP RUNNING"]
+    toy.run(seconds, 1_000)
+    assert toy.living() == ["green/1@n1 r2 RUNNING"]
+    toy.apply_app(on("off", green), on("edge", blue))
+    toy.run(1)
+    assert serving(toy) == ["green/1@n1 r2 STOP RUNNING"]
+    toy.run(40, 1_000)
+    assert (toy.release(), toy.living()) == ((3, S.DONE, ""), ["web/1@n1 r3 RUNNING"])
+
+
+@pytest.mark.parametrize(
+    ("role", "left"), [("edge", []), ("egde", ["web/1@n1 r1 RUNNING"])], ids=["moved", "stayed"]
+)
+def test_outdated_data_is_not_used_when_a_node_is_forgotten(role: str, left: list[str]) -> None:
+    update = UpdateConfig(failure_action=FailureAction.PAUSE)
+    good, bad = (
+        replace(web(image, rollout=None, replicas=1, update=update), name="api")
+        for image in ("api:v1", "api:bad")
+    )
+    toy = Toy()
+    label(toy, "n1", "old")
+    label(toy, "n2", "edge")
+    toy.apply_app(good, on("old", with_data(AGENT)))
+    toy.run(20)
+    toy.behaviour = lambda task: failed(task) if task.replica.service == "api" else None
+    toy.apply_app(bad, on(role, with_data(AGENT)))
+    toy.run(120, 2_000)
+    toy.silent[:] = ["n2"]
+    toy.run(60, 5_000)
+    toy.do(RemoveNode(node=NodeName("n2")))
+    toy.run(20, 2_000)
+    crashing = [task.id for task in toy.state.tasks.values()]
+    toy.behaviour = lambda task: failed(task) if task.id in crashing else None
+    toy.run(60, 2_000)
+    living = [one for one in toy.living() if one.startswith("web")]
+    assert (toy.release()[1], living) == (S.PAUSED, left)
