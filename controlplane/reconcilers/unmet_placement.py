@@ -1,26 +1,16 @@
 """Keeps the old replicas of a global service while no node can take its new placement.
 
 That is usually a typing error, or the new nodes are away. The release then waits and fails, like
-that of a replicated service.
+that of a replicated service. A service with data is not kept: it may make way for another writer,
+or its data may have become out of date since it stopped.
 """
 
-from collections.abc import Iterator
-
 from controlplane.state.cordons import takes
-from controlplane.state.forgotten import USER
-from controlplane.state.former_revisions import (
-    data_of,
-    in_last_done,
-    is_off,
-    last_done,
-    retained_revision,
-)
+from controlplane.state.former_revisions import data_of, in_last_done, retained_revision
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State
-from orb.ids import NodeName, ServiceKey
+from orb.ids import NodeName
 from orb.lifecycle import Availability, ReleaseStatus
-from orb.second_writers import may_be_renamed, second_writers
-from orb.spec import AppSpec
 
 
 def old_homes(state: State, suitability: Suitability, service: Service) -> frozenset[NodeName]:
@@ -35,10 +25,10 @@ def old_homes(state: State, suitability: Suitability, service: Service) -> froze
     if good is not None and good.task.placement == placement:
         return frozenset()
     old = None if _has_node(state, suitability, service) else _old_revision(state, service)
-    if old is None or _has_moved(state, service, old) or _makes_way(state, suitability, service):
+    if old is None or _has_data(state, service, old) or _has_moved(state, service, old):
         return frozenset()
     before = state.specs[service.key, old].placement
-    homes = _with_current_data(state, service, old)
+    homes = (one.home for one in state.replicas_in(service.key) if one.home is not None)
     return frozenset(
         name
         for name in homes
@@ -64,51 +54,21 @@ def _has_node(state: State, suitability: Suitability, service: Service) -> bool:
     )
 
 
+def _has_data(state: State, service: Service, old: int) -> bool:
+    """Whether its newest or its *old* revision has volumes or writes to its node."""
+    specs = (service.spec.task, state.specs[service.key, old])
+    return service.is_stateful or any(map(data_of, specs))
+
+
 def _has_moved(state: State, service: Service, old: int) -> bool:
     """Whether a task with the new placement has had a node. The replicas of the *old* revision have
-    stopped then, and their data is out of date."""
+    stopped then."""
     tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
     return any(
         state.spec_of(task).placement == service.spec.task.placement
         for task in tasks
         if task.node and (task.revision > old or task.revision == service.revision)
     )
-
-
-def _with_current_data(state: State, service: Service, old: int) -> Iterator[NodeName]:
-    """The homes of its replicas, except those with data that have been down since before a node was
-    forgotten during the release. The service may have moved there, of which no task is left."""
-    app = state.apps[service.key.owner]
-    good = last_done(state, app.key, app.release)
-    later = (
-        one for one in state.releases[app.key].values() if not good or one.number > good.number
-    )
-    nodes = (at for name, at in state.forgotten.items() if not name.startswith(USER))
-    has_data = service.is_stateful or data_of(state.specs[service.key, old])
-    forgotten_at = max(nodes, default=0) if has_data else 0
-    may_have_moved = forgotten_at >= min(one.at for one in later)
-    for replica in state.replicas_in(service.key):
-        tasks = state.tasks_in(replica.key)
-        has_run = (task.wanted or task.since > forgotten_at for task in tasks)
-        if replica.home is not None and (not may_have_moved or any(has_run)):
-            yield replica.home
-
-
-def _makes_way(state: State, suitability: Suitability, service: Service) -> bool:
-    """Whether the release switches on a similar service with the same data. The two take turns, and
-    must not write to it together. One that no good release had also makes way if that returns."""
-    app, is_new = service.key.owner, in_last_done(state, service) is None
-    for other in (state.services[ServiceKey(*app, name)] for name in state.services_of_app[app]):
-        was, placement = in_last_done(state, other), other.spec.task.placement
-        is_coming = is_new or was is None or is_off(was) or was.task.placement != placement
-        if other is not service and is_coming and suitability.count(placement, 1):
-            both, now, then = (
-                AppSpec(name=app.app, services=specs)
-                for specs in ((service.spec, other.spec), (service.spec,), (other.spec,))
-            )
-            if any(map(may_be_renamed, second_writers(both, now, then))):
-                return True
-    return False
 
 
 def _old_revision(state: State, service: Service) -> int | None:

@@ -200,19 +200,19 @@ def test_it_makes_way_for_a_service_that_takes_turns_on_its_data(*, was_declared
     assert (toy.release(), toy.living()) == ((2, S.DONE, ""), ["green/1@n1 r2 RUNNING"])
 
 
-def test_it_does_not_make_way_for_a_new_helper_on_its_data() -> None:
-    toy, spec = Toy(), with_data(AGENT)
-    backup = replace(with_data(web("copy:1", rollout=None, mode=Mode.GLOBAL), "/in"), name="backup")
-    label(toy, "n1", "edge")
-    toy.apply_app(on("edge", spec))
-    toy.run(20)
-    toy.apply_app(on("edge", backup), on("egde", spec))
+@pytest.mark.parametrize(("had", "has"), [(True, True), (True, False), (False, True)])
+def test_a_service_with_data_stops(*, had: bool, has: bool) -> None:
+    toy = a_toy(with_data(AGENT) if had else AGENT)
+    toy.apply_app(on("egde", with_data(AGENT) if has else AGENT))
     toy.run(60, 2_000)
-    assert serving(toy) == ["backup/1@n1 r2 RUNNING", "web/1@n1 r1 RUNNING"]
+    assert (toy.release(), toy.living()) == ((2, S.DONE, ""), [])
 
 
+@pytest.mark.parametrize("spec", [AGENT, with_data(AGENT)], ids=["plain", "with data"])
 @pytest.mark.parametrize("is_released_again", [False, True])
-def test_old_replicas_do_not_return_once_it_has_moved(*, is_released_again: bool) -> None:
+def test_old_replicas_do_not_return_once_it_has_moved(
+    spec: ServiceSpec, *, is_released_again: bool
+) -> None:
     update = UpdateConfig(failure_action=FailureAction.CONTINUE)
     good, bad = (
         replace(web(image, rollout=None, replicas=1, update=update), name="api")
@@ -220,15 +220,16 @@ def test_old_replicas_do_not_return_once_it_has_moved(*, is_released_again: bool
     )
     toy = Toy()
     label(toy, "n2", "edge")
-    toy.apply_app(good, with_data(AGENT))
+    toy.apply_app(good, spec)
     toy.run(20)
     toy.behaviour = lambda task: failed(task) if task.replica.service == "api" else None
-    toy.apply_app(bad, on("edge", with_data(AGENT)))
+    toy.apply_app(bad, on("edge", spec))
     toy.run(120, 2_000)
     assert (toy.release()[1], serving(toy)[-1:]) == (S.FAILED, ["web/2@n2 r2 RUNNING"])
     if is_released_again:
         toy.set_availability("n2", Availability.DRAINING)
-        toy.apply_app(bad, on("edge", with_data(web("app:v2", rollout=None, mode=Mode.GLOBAL))))
+        container = replace(spec.task.container, image="app:v2")
+        toy.apply_app(bad, on("edge", replace(spec, task=replace(spec.task, container=container))))
     else:
         label(toy, "n2", "other")
     toy.run(60, 2_000)
@@ -255,10 +256,7 @@ def test_services_that_take_turns_never_run_together(seconds: int, *, was_declar
     assert (toy.release(), toy.living()) == ((3, S.DONE, ""), ["web/1@n1 r3 RUNNING"])
 
 
-@pytest.mark.parametrize(
-    ("role", "left"), [("edge", []), ("egde", ["web/1@n1 r1 RUNNING"])], ids=["moved", "stayed"]
-)
-def test_outdated_data_is_not_used_when_a_node_is_forgotten(role: str, left: list[str]) -> None:
+def test_outdated_data_is_not_used_when_a_node_is_forgotten() -> None:
     update = UpdateConfig(failure_action=FailureAction.PAUSE)
     good, bad = (
         replace(web(image, rollout=None, replicas=1, update=update), name="api")
@@ -270,7 +268,7 @@ def test_outdated_data_is_not_used_when_a_node_is_forgotten(role: str, left: lis
     toy.apply_app(good, on("old", with_data(AGENT)))
     toy.run(20)
     toy.behaviour = lambda task: failed(task) if task.replica.service == "api" else None
-    toy.apply_app(bad, on(role, with_data(AGENT)))
+    toy.apply_app(bad, on("edge", with_data(AGENT)))
     toy.run(120, 2_000)
     toy.silent[:] = ["n2"]
     toy.run(60, 5_000)
@@ -280,4 +278,4 @@ def test_outdated_data_is_not_used_when_a_node_is_forgotten(role: str, left: lis
     toy.behaviour = lambda task: failed(task) if task.id in crashing else None
     toy.run(60, 2_000)
     living = [one for one in toy.living() if one.startswith("web")]
-    assert (toy.release()[1], living) == (S.PAUSED, left)
+    assert (toy.release()[1], living) == (S.PAUSED, [])
