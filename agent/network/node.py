@@ -145,7 +145,7 @@ class NodeNetwork:
     async def find(self) -> None:
         """Detect the proxy, and load the last known routes."""
         if not await self._parts.proxy.find():
-            log.warning("no proxy: apt-get install haproxy")
+            log.warning("no HAProxy 2.6 or newer: apt-get install haproxy")
         elif self._table is None:
             self._table = self._parts.store.load()
             here = self._parts.certificates.here

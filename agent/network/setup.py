@@ -56,9 +56,9 @@ MESH_FOLDER: Final = "mesh"
 ROUTES_FILE: Final = "routes.pb"
 NEIGHBOURS_FILE: Final = "taken-{}-ports.json"
 NO_PROXY: Final = (
-    "HAProxy is missing or does not run, so containers here may not find services: `apt-get "
-    "install haproxy`, then `orbctl restart APP -e ENV` for the apps that have started here "
-    "without it; if the node needs no proxy, give its agent `proxy = off`"
+    "HAProxy is missing, is older than 2.6 or does not run, so containers here may not find "
+    "services: `apt-get install haproxy`, then `orbctl restart APP -e ENV` for the apps that have "
+    "started here without it; if the node needs no proxy, give its agent `proxy = off`"
 )
 
 

@@ -21,7 +21,14 @@ from agent.network.proxy.config import NO_BALANCERS, Balancers, Setting
 from agent.network.proxy.left_proxies import end_moved
 from agent.network.proxy.lists import certificate_list_in, shown_by
 from agent.network.proxy.neighbours import Neighbours
-from agent.network.proxy.process import FILE, HaproxyProcess, connections_max, state_of, worker_user
+from agent.network.proxy.process import (
+    FILE,
+    HaproxyProcess,
+    connections_max,
+    is_too_old,
+    state_of,
+    worker_user,
+)
 from agent.network.proxy.socket import Processes
 from agent.network.proxy.workers import Workers
 from orb.clock import Clock
@@ -85,10 +92,12 @@ class Haproxy:
         )
 
     async def find(self) -> str:
-        """The installed version: `haproxy 2.6.12`; empty: none."""
+        """The installed version: `haproxy 2.6.12`; empty: none that Orb can use."""
         if self._setting.log:
             await end_moved(self._setting.log, self._process)
         version = await self._process.version()
+        if is_too_old(version) and not self.found:  # once one is found, the search does not resume
+            version = ""
         self.found = f"haproxy {version}" if version else ""
         if self._bound is None and self._process.running() and self._shape_left() == REPLACED:
             # The files do not tell which ports it has.

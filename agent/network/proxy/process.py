@@ -32,6 +32,7 @@ PID_FILE: Final = "haproxy.pid"
 SOCKET: Final = "master.sock"
 SPARE_FILES: Final = tuple(f"spare-{number}" for number in range(6))
 """Empty files that reserve inodes for the next start, which has some sockets twice for a moment."""
+OLDEST: Final = (2, 6)
 CHECK_SECONDS: Final = 60.0
 USER: Final = "haproxy"
 """The user of the workers if the agent runs as root and this user exists."""
@@ -310,6 +311,12 @@ class HaproxyProcess:
             await kill_program(process)
             raise
         return process.returncode or 0, said.decode(errors="replace")
+
+
+def is_too_old(version: str) -> bool:
+    """Whether an HAProxy of that version rejects every configuration of Orb."""
+    found = re.match(r"(\d+)\.(\d+)", version)
+    return found is not None and tuple(map(int, found.groups())) < OLDEST
 
 
 def state_of(process: int) -> str:

@@ -7,6 +7,7 @@ import pytest
 
 from agent.config import AgentConfig, ProxyKind
 from agent.network.base import NoNetwork
+from agent.network.proxy.haproxy import Haproxy
 from agent.network.setup import NO_PROXY, PROXY_FOLDER, ROUTES_FILE, Made, make
 from agent.network.store import DiskRoutes
 from agent.reporter import Reporter
@@ -48,3 +49,16 @@ def test_a_cluster_on_one_machine_only_misses_a_proxy_that_it_had(tmp_path: Path
 def test_nodes_that_need_no_proxy_have_no_problem(tmp_path: Path) -> None:
     assert a_node(tmp_path, ProxyKind.OFF).trouble(OUTWARD) == ""
     assert a_node(tmp_path, containers=False).trouble(OUTWARD) == ""
+
+
+async def test_one_that_is_too_old_counts_as_missing_until_it_is_upgraded(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Containers would otherwise ask a DNS server that never learns of a service."""
+    monkeypatch.setenv("PATH", str(tmp_path))
+    program, proxy, found = tmp_path / "haproxy", Haproxy(tmp_path / "proxy", SystemClock(), ""), []
+    for version in ("1.8.27-493ce0b", "2.4.22-f8e3218", "2.6.12-1", "3.3-dev1"):
+        program.write_text(f"#!/bin/sh\necho HAProxy version {version} 2023/12/23\n")
+        program.chmod(0o755)
+        found.append(await proxy.find())
+    assert found == ["", "", "haproxy 2.6.12", "haproxy 3.3"]
