@@ -4,6 +4,7 @@
 """
 
 import asyncio
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import IPv4Network
 from typing import Final, Protocol
@@ -19,6 +20,8 @@ from orb.logs import Logger
 log = Logger("mesh")
 
 EMPTY: Final = Holder("")
+NFT_OLDEST: Final = (1, 0, 6)
+"""The oldest `nft` that is known to accept the table."""
 
 
 class Forwarding(Protocol):
@@ -73,12 +76,25 @@ class Firewall:
         table = await asyncio.to_thread(table_of, plan, before.slots if before else None)
         if before is None or not await self._change_to(table, before):
             table = await asyncio.to_thread(table_of, plan)
-            await self._change(whole(table))
+            await self._replace(table)
         if before is None or before.chains.keys() != table.chains.keys():
             self._outline = await self._shown(table.name)
         self._in_force = table
         if not is_watched or before is None:
             await self._pass_on(plan)
+
+    async def _replace(self, table: Table) -> None:
+        """Apply the whole table. Raises MeshFailure, which names an old `nft` as the cause: that
+        one only lists syntax errors."""
+        try:
+            await self._change(whole(table))
+        except MeshFailure as failure:
+            found = re.search(r" v(\d+)\.(\d+)\.(\d+)", await self._commands.run("nft", "-v"))
+            if found is None or tuple(map(int, found.groups())) >= NFT_OLDEST:
+                raise
+            remedy = f"install nftables {'.'.join(map(str, NFT_OLDEST))} or newer"
+            why = f"`nft` {'.'.join(found.groups())} rejects the rules: {remedy}"
+            raise MeshFailure(why) from failure
 
     async def _change_to(self, table: Table, before: Table) -> bool:
         """Return whether the kernel accepted the changes."""
