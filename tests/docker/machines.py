@@ -18,6 +18,13 @@ from tests.cluster.harness import Cluster, a_cluster
 from tests.cluster.wires import Wires, wired
 
 ENGINE = 'exec dockerd --data-root "$1/engine" --userland-proxy=false >>"$1/engine.log" 2>&1'
+OWN_CARDS = """
+mkdir /run/sys
+mount -t sysfs sysfs /run/sys
+mount --bind /run/sys/class/net /sys/class/net
+mount --bind /run/sys/devices/virtual/net /sys/devices/virtual/net
+"""
+"""/sys shows the interfaces of whoever has mounted it. A new one as a whole would hide cgroups."""
 START_SECONDS = 60.0
 
 
@@ -49,6 +56,7 @@ class Machine:
         assert first.stdout.readline() == "started\n"
         self.pid = child_of(first)
         self.boots += 1
+        self.run("sh", "-ec", OWN_CARDS)
         self.wires.plug(f"w{self.number}-{self.boots}", self.pid, self.address)
         self.folder.mkdir(parents=True, exist_ok=True)
         command = self.command("sh", "-c", ENGINE, "sh", str(self.folder))
