@@ -12,7 +12,7 @@ from controlplane.state.indexes import DISKS_RULES
 from controlplane.state.tables import Release, State
 from controlplane.state.undone_services import beside_others
 from orb.colocation import ties_of
-from orb.combined_specs import needed_by, with_services
+from orb.combined_specs import limited, needed_by, with_services
 from orb.equivalent_specs import means_the_same
 from orb.lifecycle import ReleaseStatus
 from orb.second_writers import second_writers
@@ -179,7 +179,8 @@ def with_secrets_in_use(
     if before is None:
         return None
     then = with_current_secrets(state, before)
-    for one in now.spec.secrets:
+    own = limited(now.spec, [one for one in now.spec.services if one.name in names])
+    for one in (*now.spec.secrets, *own.secrets):  # others may have another content of the same one
         if one.external:
             then = externals.with_content(then, one.stored_name, one.digest)
     then = _with_counts_of(now.spec, beside_others(now.spec, then, names))

@@ -271,3 +271,34 @@ def test_secrets_stay_as_the_app_has_them(*, is_restored: bool) -> None:
         before.services[0],
         GOOD,
     )
+
+
+@pytest.mark.parametrize("restored", ["api", "web"])
+def test_it_keeps_its_own_content_of_a_secret_that_another_service_has_too(restored: str) -> None:
+    def apply_with(image: str) -> None:
+        grant = a_grant("pass", b"", kind=FileKind.SECRET, target="/run/secrets/pass")
+        specs = (with_files(one, grant) for one in (api("api:1"), agent(image)))
+        toy.do(ApplyApp(environment="default", spec=an_app_with_files(*specs, external=("pass",))))
+        toy.run(10)
+
+    def digests() -> list[list[str]]:
+        services = toy.state.releases[SHOP][toy.release()[0]].spec.services
+        return [[grant.digest for grant in one.task.container.files] for one in services]
+
+    toy = Toy()
+    toy.behaviour = lambda task: failed(task) if "bad" in image_of(toy, task) else None
+    for content in (b"first", b"second"):
+        set_secret(toy, content)
+        apply_with("app:v1")
+    set_all(toy, Availability.DRAINING)
+    toy.run(5)
+    apply_with("app:bad")
+    if restored == "web":
+        set_secret(toy, b"third")
+        toy.run(10)
+    to = 1 if restored == "api" else 3
+    toy.do(UndoRelease(app=SHOP, to=to, services=(restored,), with_secrets=True))
+    toy.run(10)
+    before = digests()
+    come_back(toy)
+    assert (digests(), serving(toy)) == (before, GOOD)
