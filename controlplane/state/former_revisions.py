@@ -13,6 +13,7 @@ from controlplane.state.choices import is_as_declared
 from controlplane.state.failed_rollbacks import has_started, spec_before_rollback
 from controlplane.state.records import Rollout
 from controlplane.state.shares import is_in_steps, withdrawn_with
+from controlplane.state.suitability import without_newly_placed
 from controlplane.state.tables import RELEASES_PER_APP_MAX, Release, Service, State, Task
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Desired, ReleaseStatus
@@ -272,8 +273,7 @@ def outgoing(state: State, app: AppKey, number: int, spec: AppSpec) -> Mapping[s
         runs: list[tuple[ServiceSpec, Mapping[str, ServiceSpec]]] = [(old, then)]
         if state.rules >= CHECKS_RUNNING_SPEC_RULES:
             runs.append((now[name], sharing))
-        if state.rules >= CHECKS_RUNNING_TASKS_RULES:
-            runs += _running(state, key)
+        runs += _running(state, key) if state.rules >= CHECKS_RUNNING_TASKS_RULES else ()
         if not any(_must_leave_first(state, one, beside, spec) for one, beside in runs):
             found[name] = old
     return found
@@ -286,7 +286,8 @@ def _sharing(
     if state.rules < OFF_SHARES_NOTHING_RULES:
         return services
     running = {one.name for one in spec.services if not is_off(one)}
-    return {name: one for name, one in services.items() if not (is_off(one) and name in running)}
+    others = without_newly_placed(state.nodes, services, spec)
+    return {name: one for name, one in others.items() if not (is_off(one) and name in running)}
 
 
 def _with_new_secrets(state: State, good: Release, now: ServiceSpec) -> ServiceSpec:

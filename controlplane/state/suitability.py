@@ -9,7 +9,7 @@ from controlplane.state.tables import Node
 from orb.constraints import LABEL_PREFIX, Constraint, Operator, canonical_arch, matches, parse
 from orb.errors import InvalidInput
 from orb.ids import NodeName
-from orb.spec import Placement
+from orb.spec import AppSpec, Placement, ServiceSpec
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +67,20 @@ class Suitability:
         known = self._attributes[node.name]
         parsed = (_parse(text) for text in placement.constraints)
         return all(each is not None and matches(each, known) for each in parsed)
+
+
+def without_newly_placed(
+    nodes: Mapping[NodeName, Node], services: Mapping[str, ServiceSpec], spec: AppSpec
+) -> Mapping[str, ServiceSpec]:
+    """The *services* without global ones that no node suits, and to which *spec* gives one."""
+    suitability, found = Suitability(nodes), dict(services)
+    for new in spec.services:
+        old = services.get(new.name)
+        if old is not None and old.is_global and old.task.placement != new.task.placement:
+            had, has = (suitability.count(one.task.placement, 1) for one in (old, new))
+            if has and not had:
+                del found[new.name]
+    return found
 
 
 def attributes(node: Node) -> dict[str, str]:

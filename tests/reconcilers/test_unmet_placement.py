@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.api.rollouts import rollouts
-from controlplane.state.commands import RemoveNode, SetLabels
+from controlplane.state.commands import RemoveNode, SetLabels, UndoRelease
 from orb.ids import NodeName
 from orb.lifecycle import Availability
 from orb.spec import (
@@ -279,3 +279,25 @@ def test_outdated_data_is_not_used_when_a_node_is_forgotten() -> None:
     toy.run(60, 2_000)
     living = [one for one in toy.living() if one.startswith("web")]
     assert (toy.release()[1], living) == (S.PAUSED, [])
+
+
+@pytest.mark.parametrize("way", ["apply", "undo", "rollback"])
+def test_a_removed_service_stops_before_its_twin_is_switched_on_again(way: str) -> None:
+    toy, blue = Toy(stops_slowly=True), with_data(AGENT)
+    label(toy, "n1", "edge")
+    label(toy, "n2", "edge")
+    toy.apply_app(on("edge", blue))
+    toy.run(20)
+    if way == "rollback":
+        toy.behaviour = lambda task: failed(task) if task.replica.name == "green/2" else None
+    toy.apply_app(on("edge", replace(blue, name="green")), on("off", blue))
+    most = 0
+    for second in range(200):
+        if (second, way) == (60, "apply"):
+            toy.apply_app(on("edge", blue))
+        if (second, way) == (60, "undo"):
+            toy.do(UndoRelease(app=SHOP))
+        toy.run(1, 1_000)
+        most = max(most, sum(not task.ended for task in toy.state.tasks_at(NodeName("n1"))))
+    back = ["web/1@n1 r3 RUNNING", "web/2@n2 r3 RUNNING"]
+    assert (most, toy.release(), toy.living()) == (1, (3, S.DONE, ""), back)
