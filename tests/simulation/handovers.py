@@ -1,15 +1,16 @@
-"""Releases that most simulations lack: one that refuses requests, and a rename with a volume."""
+"""Releases that most simulations lack: one that refuses requests, one that no node can try, and a
+rename with a volume."""
 
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
 from controlplane.reconcilers import decide
-from controlplane.state.commands import ApplyApp, Single
+from controlplane.state.commands import ApplyApp, SetAvailability, Single
 from controlplane.state.view import Measured, Outage, View
 from orb.ids import AppKey, Millis, ServiceKey
-from orb.lifecycle import ReleaseStatus
-from orb.spec import Dependency, Port, ServiceSpec
+from orb.lifecycle import Availability, ReleaseStatus
+from orb.spec import Dependency, Mode, Port, ServiceSpec
 from tests.factories import a_service_spec, a_task_spec, a_volume, an_app_spec
 from tests.simulation.checks import Violated
 from tests.simulation.control import Decide
@@ -52,6 +53,30 @@ def rename_with_a_volume(seed: int, nodes: int, decide: Decide = decide) -> None
         _release(world, 60_000, waiting, a_service_spec("db"))
     if world.control.state.releases[SHOP][2].status is not ReleaseStatus.DONE:
         raise Violated("a renamed service has not taken over")
+
+
+def release_while_drained(seed: int, nodes: int, decide: Decide = decide) -> None:
+    """Give a global service a version that crashes while all nodes are drained. Raises Violated if
+    the good one does not serve after their return."""
+
+    def set_all(availability: Availability, milliseconds: int) -> None:
+        for node in list(world.control.state.nodes):
+            world.people.ask(SetAvailability(node=node, availability=availability))
+        world.run(milliseconds)
+
+    world = _calm(seed, nodes, decide)
+    good, bad = (
+        replace(a_service_spec("web", task=a_task_spec(image=image)), mode=Mode.GLOBAL)
+        for image in ("app:v1", "crash:v2")
+    )
+    _release(world, 60_000, good)
+    set_all(Availability.DRAINING, 30_000)
+    _release(world, 30_000, bad)
+    set_all(Availability.ACTIVE, 240_000)
+    state = world.control.state
+    ready = (task for task in state.tasks.values() if task.wanted and task.ready)
+    if [state.spec_of(task).container.image for task in ready] != ["app:v1"] * nodes:
+        raise Violated("an untried version that crashes has stayed")
 
 
 def _calm(seed: int, nodes: int, decide: Decide) -> World:

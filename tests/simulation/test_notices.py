@@ -11,6 +11,7 @@ from controlplane.reconcilers.clock import clock
 from controlplane.reconcilers.rebalance import rebalance
 from controlplane.reconcilers.renamed import renamed
 from controlplane.reconcilers.survey import Survey, look
+from controlplane.reconcilers.trials import trials
 from controlplane.reconcilers.unreachable import answers
 from controlplane.reconcilers.workers import workers
 from controlplane.state.commands import Single
@@ -19,7 +20,11 @@ from orb.ids import Millis
 from orb.lifecycle import ReleaseStatus
 from tests.simulation.checks import Violated
 from tests.simulation.corrections import correct_a_clock, give_addresses, notice_a_worker
-from tests.simulation.handovers import refuse_under_a_new_leader, rename_with_a_volume
+from tests.simulation.handovers import (
+    refuse_under_a_new_leader,
+    release_while_drained,
+    rename_with_a_volume,
+)
 from tests.simulation.life import simulate
 from tests.simulation.loads import under_load
 from tests.simulation.returns import come_back
@@ -32,6 +37,7 @@ NOTICES = {"joiners": 6, "reap": 6}
 RELEASES = {
     answers: (refuse_under_a_new_leader, "refuses all requests"),
     renamed: (rename_with_a_volume, "has not taken over"),
+    trials: (release_while_drained, "crashes has stayed"),
 }
 Reconcile = Callable[[Survey], Iterable[Single]]
 
