@@ -66,3 +66,9 @@ def test_an_ipv6_address_cannot_work_on_a_kernel_without_ipv6(
     with monkeypatch.context() as kernel:
         kernel.setattr(socket, "socket", refuse)
         assert not can_bind("2001:db8::1")
+
+
+def test_an_address_that_cannot_be_written_is_not_kept(tmp_path: Path) -> None:
+    (tmp_path / FILE).symlink_to(tmp_path / "missing" / FILE)
+    an_agent(tmp_path, OLD).remember(OLD, has_engine=True)
+    assert an_agent(tmp_path, OLD).instead_of(NEW) == ""

@@ -6,9 +6,9 @@ import pytest
 
 from controlplane.api.rollouts import under_way
 from controlplane.state.commands import ApplyApp, SetLabels, UndoRelease
-from controlplane.state.tables import RELEASES_PER_APP_MAX, Task
+from controlplane.state.tables import RELEASES_PER_APP_MAX, State, Task
 from orb.contents import FileKind
-from orb.ids import NodeName
+from orb.ids import Millis, NodeName
 from orb.lifecycle import Availability, TaskState
 from orb.spec import (
     Condition,
@@ -302,3 +302,27 @@ def test_it_keeps_its_own_content_of_a_secret_that_another_service_has_too(resto
     before = digests()
     come_back(toy)
     assert (digests(), serving(toy)) == (before, GOOD)
+
+
+def test_a_new_leader_waits_for_reports_before_it_calls_a_replica_late() -> None:
+    toy = drained()
+    release(toy, agent("app:v2"))
+    toy.behaviour = lambda task: starts(task, ready=False) if task.revision == 2 else None
+    come_back(toy, 10)
+    toy.leading_since = toy.now = Millis(toy.now + 3_600_000)
+    toy.beat()
+    toy.run(60, 5_000)
+    assert toy.release() == (2, S.DONE, "")
+    toy.run(120, 5_000)
+    assert (toy.release(), serving(toy)) == ((3, S.DONE, ""), GOOD)
+
+
+@pytest.mark.parametrize(("rules", "way_back"), [(1, 0), (2, 0), (3, 1)])
+def test_no_trial_starts_while_older_servers_may_apply_the_log(rules: int, way_back: int) -> None:
+    toy = Toy(state=State(rules=rules))
+    toy.apply_app(agent())
+    toy.run(10)
+    set_all(toy, Availability.DRAINING)
+    toy.run(5)
+    release(toy, agent("app:v2"))
+    assert toy.state.services[WEB].untried_after == way_back

@@ -6,6 +6,7 @@ import pytest
 
 from controlplane.api.rollouts import rollouts
 from controlplane.state.commands import RemoveNode, SetLabels, UndoRelease
+from controlplane.state.former_revisions import outgoing
 from orb.ids import NodeName
 from orb.lifecycle import Availability
 from orb.spec import (
@@ -22,6 +23,7 @@ from orb.spec import (
 )
 from tests.api.looks import a_look
 from tests.api.test_rollouts import ALL
+from tests.factories import an_app_spec
 from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_steps import CANARY, SHOP, S, a_toy, versions, web
 
@@ -301,3 +303,12 @@ def test_a_removed_service_stops_before_its_twin_is_switched_on_again(way: str) 
         most = max(most, sum(not task.ended for task in toy.state.tasks_at(NodeName("n1"))))
     back = ["web/1@n1 r3 RUNNING", "web/2@n2 r3 RUNNING"]
     assert (most, toy.release(), toy.living()) == (1, (3, S.DONE, ""), back)
+
+
+def test_a_removed_service_stays_beside_one_that_ran_with_it_and_only_moves() -> None:
+    toy, blue = Toy(), with_data(AGENT)
+    label(toy, "n1", "edge")
+    toy.apply_app(on("edge", replace(blue, name="green")), on("edge", blue))
+    toy.run(20)
+    spec = an_app_spec(blue)
+    assert list(outgoing(toy.state, SHOP, 2, spec)) == ["green"]

@@ -57,8 +57,8 @@ async def test_one_that_is_too_old_counts_as_missing_until_it_is_upgraded(
     """Containers would otherwise ask a DNS server that never learns of a service."""
     monkeypatch.setenv("PATH", str(tmp_path))
     program, proxy, found = tmp_path / "haproxy", Haproxy(tmp_path / "proxy", SystemClock(), ""), []
-    for version in ("1.8.27-493ce0b", "2.4.22-f8e3218", "2.6.12-1", "3.3-dev1"):
+    for version in ("1.8.27-493ce0b", "2.4.22-f8e3218", "2.6.12-1", "3.3-dev1", "2.4.1"):
         program.write_text(f"#!/bin/sh\necho HAProxy version {version} 2023/12/23\n")
         program.chmod(0o755)
         found.append(await proxy.find())
-    assert found == ["", "", "haproxy 2.6.12", "haproxy 3.3"]
+    assert found == ["", "", "haproxy 2.6.12", "haproxy 3.3", "haproxy 2.4.1"]
