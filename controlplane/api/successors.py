@@ -4,12 +4,19 @@ A removed service serves until its release is done. If another one takes over it
 on the nodes, as after a rename, it must stop before that. So the successor must find a place first.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from controlplane.api.look import option_for
 from controlplane.state.cordons import keeps_data_users
 from controlplane.state.diffs import by_name
-from controlplane.state.former_revisions import is_off, outgoing, own_name, successors, volumes_of
+from controlplane.state.former_revisions import (
+    is_off,
+    outgoing,
+    own_name,
+    sharers,
+    successors,
+    volumes_of,
+)
 from controlplane.state.releases import current
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.suitability import Suitability
@@ -42,6 +49,29 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
                 raise _refusal(state, old, new, why, "wait until they do; ")
             if why := _why_it_cannot_start(state, old.spec, tasks, new):
                 raise _refusal(state, old, new, why)
+        if tasks:
+            _check_switched_on(state, old, beside, spec)
+
+
+def _check_switched_on(
+    state: State, old: Service, beside: Mapping[str, ServiceSpec], spec: AppSpec
+) -> None:
+    """Raises Conflict if *old* stops for a service that *spec* switches on, and no node could take
+    that. Any node counts, because it may have data of its own there."""
+    running, suitability = sharers(state, beside, spec), Suitability(state.nodes)
+    for new in successors(state, old.spec, running, spec):
+        if new.name in beside and new.name not in running:
+            reasons = [
+                _objection(suitability, new, one, is_open=_may_take(state, one))
+                for one in state.nodes.values()
+                if suitability.suits(new.task.placement, one.name)
+            ]
+            if all(reasons):
+                raise _refusal(state, old, new, next(iter(reasons), "no node suits it"))
+
+
+def _may_take(state: State, node: Node) -> bool:
+    return node.schedulable or keeps_data_users(state, node)
 
 
 def _refusal(state: State, old: Service, new: ServiceSpec, why: str, first: str = "") -> Conflict:

@@ -262,7 +262,7 @@ def outgoing(state: State, app: AppKey, number: int, spec: AppSpec) -> Mapping[s
     was_good = {} if good is None else diffs.by_name(good.spec)
     names = state.services_of_app.get(app, ())
     now = {name: state.services[ServiceKey(*app, name)].spec for name in names}
-    sharing, shared_then = _sharing(state, now, spec), _sharing(state, was_good, spec)
+    sharing, shared_then = sharers(state, now, spec), sharers(state, was_good, spec)
     found: dict[str, ServiceSpec] = {}
     for name in names:
         key = ServiceKey(*app, name)
@@ -279,10 +279,10 @@ def outgoing(state: State, app: AppKey, number: int, spec: AppSpec) -> Mapping[s
     return found
 
 
-def _sharing(
+def sharers(
     state: State, services: Mapping[str, ServiceSpec], spec: AppSpec
 ) -> Mapping[str, ServiceSpec]:
-    """The *services* without those that have no replicas and get some in *spec*."""
+    """The *services* without those that have no replicas or no node and get them in *spec*."""
     if state.rules < OFF_SHARES_NOTHING_RULES:
         return services
     running = {one.name for one in spec.services if not is_off(one)}

@@ -5,8 +5,10 @@ from dataclasses import replace
 import pytest
 
 from controlplane.api.rollouts import rollouts
+from controlplane.api.successors import check_successors
 from controlplane.state.commands import RemoveNode, SetLabels, UndoRelease
 from controlplane.state.former_revisions import outgoing
+from orb.errors import Conflict
 from orb.ids import NodeName
 from orb.lifecycle import Availability
 from orb.spec import (
@@ -312,3 +314,33 @@ def test_a_removed_service_stays_beside_one_that_ran_with_it_and_only_moves() ->
     toy.run(20)
     spec = an_app_spec(blue)
     assert list(outgoing(toy.state, SHOP, 2, spec)) == ["green"]
+
+
+@pytest.mark.parametrize("is_global", [False, True])
+def test_a_removal_is_refused_if_the_twin_that_is_switched_on_fits_nowhere(
+    *, is_global: bool
+) -> None:
+    toy, single = Toy(), with_data(web(rollout=None, replicas=1))
+    twin = on("edge", with_data(AGENT) if is_global else single)
+    label(toy, "n1", "edge")
+    off = on("egde", twin) if is_global else replace(twin, replicas=0)
+    toy.apply_app(on("edge", replace(single, name="old")), off)
+    toy.run(20)
+    check_successors(toy.state, SHOP, an_app_spec(twin))
+    huge = replace(twin.task, reservations=replace(twin.task.reservations, memory_bytes=1 << 50))
+    with pytest.raises(Conflict, match=r"old would stop, .* it reserves more than n1 has"):
+        check_successors(toy.state, SHOP, an_app_spec(replace(twin, task=huge)))
+
+
+def test_a_twin_may_return_to_another_node_than_that_of_the_removed_service() -> None:
+    toy, blue = Toy(), with_data(AGENT)
+    label(toy, "n1", "edge")
+    label(toy, "n2", "new")
+    toy.apply_app(on("edge", blue))
+    toy.run(20)
+    toy.apply_app(on("new", replace(blue, name="green")), on("off", blue))
+    toy.run(60)
+    check_successors(toy.state, SHOP, an_app_spec(on("edge", blue)))
+    toy.do(UndoRelease(app=SHOP))
+    toy.run(60)
+    assert serving(toy) == ["web/1@n1 r3 RUNNING"]
