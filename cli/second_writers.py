@@ -64,7 +64,8 @@ def refuse_beside_unselected(
         old = found.staying.name
         stays = old in whole.unselected and old not in ended
         if stays and are_databases(found) and is_likely_renamed(found):
-            raise _refusal(found, f"no enabled profile selects {old}: scale it to 0 first")
+            how = "remove it from the manifest" if found.staying.is_global else "scale it to 0"
+            raise _refusal(found, f"no enabled profile selects {old}: {how} first")
 
 
 def _refusal(found: SecondWriter, remedy: str) -> InvalidInput:

@@ -79,6 +79,8 @@ def _refusal(state: State, old: Service, new: ServiceSpec, why: str, first: str 
     stop = f"`orbctl scale {app}.{name}=0{option_for(state, environment)}`"
     if old.spec.autoscale is not None:
         stop = f"apply it {TURNED_OFF}"
+    elif old.spec.is_global:
+        stop = "apply a manifest whose only change is to remove it"
     return Conflict(
         f"{name} would stop, and {new.name}, which takes over from it, could not start: {why}",
         remedy=f"{first}if {name} may stop, do that first: {stop}",

@@ -15,7 +15,7 @@ from controlplane.state.tables import Node, State
 from orb.errors import Conflict
 from orb.ids import AppKey, Millis
 from orb.lifecycle import Availability, Desired, NodeStatus
-from orb.spec import AppSpec, Placement, Port, PublishMode, ServiceSpec, VolumeSpec
+from orb.spec import AppSpec, Mode, Placement, Port, PublishMode, ServiceSpec, VolumeSpec
 from orb.v1 import control_pb2 as pb
 from tests.factories import (
     a_node,
@@ -139,6 +139,21 @@ def test_the_command_to_stop_a_service_names_its_environment() -> None:
     assert (
         caught.value.remedy == "if db may stop, do that first: `orbctl scale shop.db=0 -e staging`"
     )
+
+
+def test_a_global_service_is_removed_first_because_it_cannot_be_scaled() -> None:
+    old, toy = replace(database(), mode=Mode.GLOBAL), Toy(nodes=1)
+    moved = replace(database("pg", placement=ON_N2), mode=Mode.GLOBAL)
+    web = a_service_spec("web", replicas=1)
+    toy.apply_app(old, web)
+    toy.run(20)
+    assert refusal(toy.state, moved, web)[1] == (
+        "if db may stop, do that first: apply a manifest whose only change is to remove it"
+    )
+    check_successors(toy.state, SHOP, an_app_spec(web))
+    toy.apply_app(web)
+    toy.run(20)
+    check_successors(toy.state, SHOP, an_app_spec(moved, web))
 
 
 def a_silent_shop(*, is_braked: bool, is_on: bool = True) -> State:

@@ -176,3 +176,14 @@ def test_services_may_still_share_data(
     tmp_path: Path, old: Services, new: Services, *, keep: bool
 ) -> None:
     assert applied(tmp_path, old, new, "pg", keep=keep) == ["db", "pg"]
+
+
+def test_a_global_database_without_its_profile_is_removed_and_not_scaled(tmp_path: Path) -> None:
+    db = writer(deploy={"mode": "global"})
+    with pytest.raises(InvalidInput) as refused:
+        applied(tmp_path, {"db": db}, {"db": {**db, "profiles": ["old"]}, "pg": db}, keep=False)
+    assert refused.value.remedy == (
+        "no enabled profile selects db: remove it from the manifest first; "
+        "if they are meant to share it, add --share-data once"
+    )
+    assert applied(tmp_path, {"db": db}, {"pg": db}, keep=False) == ["pg"]
