@@ -18,13 +18,14 @@ from cli.describe import describe
 from cli.dev import dev
 from cli.environment_commands import env, secret
 from cli.exec import exec_
+from cli.forget import forget
 from cli.formatting import system_error
 from cli.get import events, get
 from cli.graph import graph
 from cli.init import init
 from cli.logs import logs
 from cli.manifest_commands import config, new, schema
-from cli.nodes import cordon, drain, forget, label, uncordon
+from cli.nodes import cordon, drain, label, uncordon
 from cli.other_tools import ALIASES, INSTEAD, unknown_option
 from cli.plan import plan
 from cli.queries import PlanFailed, StillGoing

@@ -1,6 +1,5 @@
-"""`orbctl cordon, uncordon, drain, label, forget`: commands for nodes."""
+"""`orbctl cordon, uncordon, drain, label`: commands for nodes."""
 
-import shlex
 from typing import TYPE_CHECKING
 
 import click
@@ -15,7 +14,7 @@ from cli.screen import Screen, bar, note
 from cli.suggestions import in_scope, suggest_for_all
 from orb.cluster import NodeView
 from orb.constraints import check_label
-from orb.errors import Conflict, InvalidInput, NotFound
+from orb.errors import InvalidInput, NotFound
 from orb.lifecycle import Availability
 from orb.spec import DEFAULT_ENVIRONMENT
 
@@ -110,8 +109,8 @@ def drain(
         for node in nodes:
             await client.set_availability(node, Availability.DRAINING, job_timeout_ms=limit)
             view = await _node(client, node)
-            _warn_of_last_images(view)
-            _warn_of_idle_data(view)
+            warn_of_last_images(view)
+            warn_of_idle_data(view)
         if detach:
             click.echo(f"{', '.join(nodes)}: draining")
             return
@@ -146,95 +145,8 @@ def label(scope: Scope, *, node: str, changes: tuple[str, ...]) -> None:
     scope.run(work)
 
 
-@click.command()
-@click.argument("node", required=False, shell_complete=complete_name)
-@click.option("--user", metavar="USER", help="Withdraw the access of a person instead.")
-@yes_option
-@with_scope
-def forget(scope: Scope, *, node: str | None, user: str | None, yes: bool) -> None:
-    """Remove a node that is lost for good, with its tasks.
-
-    Its certificate is refused from now on. To add the machine again, create a new one with `orbctl
-    init --renew --node NODE`. The same holds for a person with --user, such as `ann` for the
-    certificate `user:ann`.
-    """
-    if (node is None) is (user is None):
-        raise click.UsageError("name either a node, or a person with --user")
-    if user is not None:
-        _forget_user(scope, user, yes=yes)
-    elif node is not None:
-        _forget_node(scope, node, yes=yes)
-
-
-def _forget_user(scope: Scope, user: str, *, yes: bool) -> None:
-    name = user.removeprefix("user:")
-    scope.confirm(
-        f"The servers will refuse every certificate of {plain(name)} that exists now, and end what "
-        "this person has open.",
-        yes=yes,
-    )
-    is_known = scope.run(lambda client: client.forget_user(name))
-    click.echo(
-        f"{plain(name)} has no access from now on. `orbctl init --renew --user {plain(name)}` "
-        f"creates a certificate that works again. {_renewed_with_all(f'users/{plain(name)}')}"
-    )
-    if not is_known:
-        note(
-            "warning: the leading server has seen no certificate with this name since it started: "
-            "check the name, which is that in `certs/users`"
-        )
-
-
-def _renewed_with_all(folder: str) -> str:
-    """`orbctl init` asks no server, so it cannot know who was forgotten."""
-    return f"So does a renewal of all certificates, unless you delete `certs/{folder}`."
-
-
-def _forget_node(scope: Scope, node: str, *, yes: bool) -> None:
-    found = scope.run(lambda client: client.nodes(node))
-    if found:
-        _confirm_removal(found[0], yes=yes)
-    if scope.run(lambda client: client.remove_node(node)):
-        click.echo(
-            f"{node} is removed, and its certificate is refused from now on. `orbctl init --renew "
-            f"--node {node}` creates a new one, with which it can join again. "
-            + _renewed_with_all(f"nodes/{node}")
-        )
-    else:
-        click.echo(f"{node} is removed. It can join again, because some servers are outdated.")
-    if found and (labels := found[0].labels):
-        words = plain(shlex.join(f"{key}={value}" for key, value in labels.items()))
-        note(
-            f"{node} had the labels {words}. If it joins again, it has only those that its agent "
-            f"sets: give it the others with `orbctl label {node}`"
-        )
-
-
-def _confirm_removal(view: NodeView, *, yes: bool) -> None:
-    node = view.name
-    if view.state == "ready":
-        raise Conflict(
-            f"{node} answers; only a silent node can be forgotten",
-            remedy=f"drain it with `orbctl drain {node}`, stop its agent, then forget it",
-        )
-    _warn_of_last_images(view)
-    _warn_of_idle_data(view)
-    if view.idle_data:
-        note(
-            f"warning: once {node} is removed, replicas that are scaled down no longer wait for "
-            "it: they can start empty, or with an older copy, on another node. To replace or "
-            "rename its machine, follow `Add and remove nodes` in docs/install.md"
-        )
-    confirm(
-        f"{node} is {view.state}. Its tasks are replaced on other nodes. Replicas with named "
-        "volumes there still wait for it. Those with only anonymous volumes or bound folders can "
-        "start empty on another node. If it returns, its tasks end, and it needs a new "
-        "certificate to join.",
-        yes=yes,
-    )
-
-
-def _warn_of_last_images(view: NodeView) -> None:
+def warn_of_last_images(view: NodeView) -> None:
+    """Name the services whose image may leave with the node."""
     if view.last_images:
         note(
             f"warning: {view.name} may have the last copy of the image of these services, which "
@@ -243,7 +155,8 @@ def _warn_of_last_images(view: NodeView) -> None:
         )
 
 
-def _warn_of_idle_data(view: NodeView) -> None:
+def warn_of_idle_data(view: NodeView) -> None:
+    """Name the data on the node that no replica uses."""
     if view.idle_data:
         names = plain(listed([*view.idle_data], DATA_MAX))
         if len(view.idle_data) > DATA_MAX:

@@ -93,6 +93,8 @@ class NodeView:
     """While it is drained: services scaled to 0 whose image no registry or staying node has."""
     idle_data: tuple[str, ...] = ()
     """While it is drained or silent: services and apps with data there that no replica uses."""
+    databases: tuple[str, ...] = ()
+    """While it is drained or silent: known databases whose replicas have their data there."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

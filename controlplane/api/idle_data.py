@@ -1,7 +1,7 @@
-"""Finds the data that a drain or `forget` leaves behind because no replica runs with it.
+"""Finds the data that a drain or `forget` leaves behind.
 
-It is no obstacle: scaling to 0 is the way to empty a node for a repair. But nobody must take the
-node for empty and wipe it.
+Data with which no replica runs is no obstacle to a drain: scaling to 0 is the way to empty a node
+for a repair. But nobody must take the node for empty and wipe it.
 """
 
 from collections.abc import Iterator
@@ -9,9 +9,10 @@ from collections.abc import Iterator
 from controlplane.api.look import Look
 from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.state import homes
+from controlplane.state.bound_paths import node_with_copies
 from controlplane.state.left_data import FOLDERS, WHOLE_SERVICE, folders_on
 from controlplane.state.tables import Node, Service, State
-from orb.data_folders import database_folders
+from orb.data_folders import database_folders, has_database
 from orb.ids import AppKey, ReplicaKey, ServiceKey
 from orb.lifecycle import Availability, NodeStatus
 
@@ -23,6 +24,25 @@ def with_idle_data(look: Look, node: Node) -> list[ServiceKey]:
         return []
     removed = (*_of_removed_replicas(look, node), *_of_missing_replicas(look.state, node))
     return sorted({*_of_kept_replicas(look, node), *removed})
+
+
+def with_databases(look: Look, node: Node) -> list[ServiceKey]:
+    """The known databases with data on such a node. Those with named volumes wait for it also after
+    `forget`, but only until they are scaled down or their app is deleted."""
+    keys = look.with_data_on(node.name) if _may_leave(node) else ()
+    return sorted({key.owner for key in keys if _is_database_on(look.state, key, node)})
+
+
+def _is_database_on(state: State, key: ReplicaKey, node: Node) -> bool:
+    service, replica = state.services.get(key.owner), state.replicas[key]
+    if service is None or service.spec.is_global:
+        return False
+    task = service.spec.task
+    if database_folders(task) and node.name in {replica.bound, node_with_copies(state, replica)}:
+        return True
+    named = (one.target for one in task.container.mounts if one.is_local and not one.read_only)
+    is_known = any(has_database(task, "", target) for target in (*named, *service.keeps))
+    return is_known and homes.data_home(state, key) == node.name
 
 
 def with_former_data(state: State, node: Node) -> list[AppKey]:

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from controlplane.api.idle_data import with_former_data, with_idle_data
+from controlplane.api.idle_data import with_databases, with_former_data, with_idle_data
 from controlplane.api.look import Filter, Look, amounts, option_for
 from controlplane.api.mesh import mesh_of, why_without_blocks
 from controlplane.api.moving_databases import moves
@@ -75,6 +75,7 @@ def node_view(look: Look, node: Node) -> NodeView:
         tied_tasks=sum(homes.ties_to_node(look.state, each) for each in _to_move(look, node)),
         last_images=tuple(_turned_off_with_image(look, node)),
         idle_data=tuple(_idle_data(look, node)),
+        databases=tuple(map(full_name, with_databases(look, node))),
     )
 
 
