@@ -13,8 +13,10 @@ from urllib.parse import urlsplit
 from orb.errors import InvalidInput, Unavailable
 from orb.ids import Millis
 from orb.metric_tables import Distribution, Family, Kind, Table, Value
+from orb.otlp_settings import Signal, headers, tls_files
 
 if TYPE_CHECKING:
+    import grpc
     from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import (
         ExportMetricsServiceRequest,
     )
@@ -94,15 +96,9 @@ def connect(endpoint: str) -> Collector:
 
 class _Connected:
     def __init__(self, endpoint: str) -> None:
-        import grpc
-
         self.waited_s = 0.0
-        parts = urlsplit(endpoint if "://" in endpoint else f"http://{endpoint}")
-        if parts.scheme == "https":
-            tls = grpc.ssl_channel_credentials()
-            self._channel = grpc.aio.secure_channel(parts.netloc, tls)
-        else:
-            self._channel = grpc.aio.insecure_channel(parts.netloc)
+        self._place = urlsplit(endpoint if "://" in endpoint else f"http://{endpoint}")
+        self._channels: dict[Signal, grpc.aio.Channel] = {}
 
     async def metrics(
         self, source: Attributes, tables: Iterable[Table], since: Millis, now: Millis
@@ -111,12 +107,13 @@ class _Connected:
             MetricsServiceStub,
         )
 
-        send = MetricsServiceStub(self._channel).Export  # type: ignore[no-untyped-call]  # generated
         rejected = None
         for request in requests(source, tables, since, now):
             if request is None:
                 await asyncio.sleep(0)
-            elif (part := await self._send(send, request)).rejected_data_points:
+            elif (
+                part := await self._send("METRICS", MetricsServiceStub, request)
+            ).rejected_data_points:
                 rejected = part
         if rejected is not None:
             raise PartlyRejected(rejected.error_message)
@@ -136,21 +133,35 @@ class _Connected:
                 )
                 record.body.string_value = line.text.encode(errors="replace").decode()
                 record.attributes.extend(_pairs({"log.iostream": line.stream}))
-        send = LogsServiceStub(self._channel).Export  # type: ignore[no-untyped-call]  # generated
-        if (part := await self._send(send, request)).rejected_log_records:
+        if (part := await self._send("LOGS", LogsServiceStub, request)).rejected_log_records:
             raise PartlyRejected(part.error_message)
 
     async def close(self) -> None:
-        await self._channel.close(None)
+        while self._channels:
+            await self._channels.popitem()[1].close(None)
 
-    async def _send(self, send: Callable[..., Any], request: object) -> Any:
+    def _open(self, signal: Signal) -> "grpc.aio.Channel":
+        import grpc
+
+        if self._place.scheme != "https":
+            return grpc.aio.insecure_channel(self._place.netloc)
+        try:
+            tls = grpc.ssl_channel_credentials(*tls_files(signal))
+        except OSError as error:
+            raise Unavailable(f"a file for TLS with the collector is unreadable: {error}") from None
+        return grpc.aio.secure_channel(self._place.netloc, tls)
+
+    async def _send(self, signal: Signal, stub: Callable[..., Any], request: object) -> Any:
         """Send a message; returns what the answer says about rejected parts."""
         import grpc
 
+        if signal not in self._channels:
+            self._channels[signal] = self._open(signal)
+        send = stub(self._channels[signal]).Export
         loop = asyncio.get_running_loop()
         began = loop.time()
         try:
-            return (await send(request, timeout=SEND_S)).partial_success
+            return (await send(request, timeout=SEND_S, metadata=headers(signal))).partial_success
         except grpc.aio.AioRpcError as error:
             code = error.code().name
             passing = {

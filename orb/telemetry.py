@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 from orb.errors import InvalidInput
 from orb.metric_tables import ONE, Distribution, Family, Kind, Table
+from orb.otlp_settings import setting
 
 if TYPE_CHECKING:
     from opentelemetry.context import Context
@@ -164,8 +165,8 @@ SECONDS: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.
 def start(service: str, instance: str, endpoint: str) -> "Telemetry":
     """Send traces and metrics of *instance* (`s1`) of *service* (`orb-server`) to *endpoint*.
 
-    With an empty *endpoint* nothing is made. Raises InvalidInput if it is no address, or the
-    exporter is missing.
+    With an empty *endpoint* nothing is made. Raises InvalidInput if it is no address, the
+    exporter is missing, or a variable of OpenTelemetry has a wrong value.
     """
     if not endpoint:
         return Telemetry(None, None)
@@ -176,6 +177,15 @@ def start(service: str, instance: str, endpoint: str) -> "Telemetry":
             f"`otlp-endpoint` is no address: {error}", remedy="write it as http://collector:4317"
         ) from None
     try:
+        return _start(service, instance, endpoint)
+    except (ValueError, OSError) as error:
+        raise InvalidInput(
+            f"OpenTelemetry cannot start: {error}", remedy="correct the variable `OTEL_…` for that"
+        ) from None
+
+
+def _start(service: str, instance: str, endpoint: str) -> "Telemetry":
+    try:
         from opentelemetry.exporter.otlp.proto.grpc.metric_exporter import OTLPMetricExporter
         from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
     except ImportError as error:
@@ -183,12 +193,22 @@ def start(service: str, instance: str, endpoint: str) -> "Telemetry":
             "`otlp-endpoint` is set, but the OTLP exporter is not installed",
             remedy="install `orb[otlp]`, or leave the option out",
         ) from error
+    from grpc import Compression
     from opentelemetry.sdk.metrics.export import PeriodicExportingMetricReader
     from opentelemetry.sdk.trace.export import BatchSpanProcessor
 
     insecure = not endpoint.startswith("https://")
-    spans = OTLPSpanExporter(endpoint=endpoint, insecure=insecure, timeout=EXPORT_TIMEOUT_S)
-    metrics = OTLPMetricExporter(endpoint=endpoint, insecure=insecure, timeout=EXPORT_TIMEOUT_S)
+    # The exporters themselves would fail at other values, even at the standard's `none`.
+    of_spans, of_metrics = (
+        Compression.Gzip if value.strip().lower() == "gzip" else Compression.NoCompression
+        for value in (setting("TRACES", "COMPRESSION"), setting("METRICS", "COMPRESSION"))
+    )
+    spans = OTLPSpanExporter(
+        endpoint=endpoint, insecure=insecure, timeout=EXPORT_TIMEOUT_S, compression=of_spans
+    )
+    metrics = OTLPMetricExporter(
+        endpoint=endpoint, insecure=insecure, timeout=EXPORT_TIMEOUT_S, compression=of_metrics
+    )
     processor = BatchSpanProcessor(spans, max_queue_size=SPANS_WAITING_MAX)
     reader = PeriodicExportingMetricReader(metrics, export_interval_millis=METRICS_EVERY_MS)
     return start_with(service, instance, processor, reader)

@@ -18,13 +18,20 @@ class Receiver:
         self.address = ""
         self.rejects = ""
         """Why it drops one item of each message; empty if it keeps all."""
+        self.headers: list[dict[str, str]] = []
+        """Those of each message, without gRPC's own."""
 
-    async def take_metrics(self, request: Any, _context: Any) -> Any:
+    def _note(self, context: Any) -> None:
+        self.headers.append({k: v for k, v in context.invocation_metadata() if k != "user-agent"})
+
+    async def take_metrics(self, request: Any, context: Any) -> Any:
+        self._note(context)
         self.metrics.append(request)
         part = {"rejected_data_points": int(bool(self.rejects)), "error_message": self.rejects}
         return metrics_service_pb2.ExportMetricsServiceResponse(partial_success=part)
 
-    async def take_logs(self, request: Any, _context: Any) -> Any:
+    async def take_logs(self, request: Any, context: Any) -> Any:
+        self._note(context)
         self.logs.append(request)
         part = {"rejected_log_records": int(bool(self.rejects)), "error_message": self.rejects}
         return logs_service_pb2.ExportLogsServiceResponse(partial_success=part)
@@ -48,7 +55,9 @@ def pairs(thing: Any) -> dict[str, str]:
 
 
 @asynccontextmanager
-async def receiving(bytes_max: int = 4 * 1024 * 1024) -> AsyncIterator[Receiver]:
+async def receiving(
+    bytes_max: int = 4 * 1024 * 1024, tls: grpc.ServerCredentials | None = None
+) -> AsyncIterator[Receiver]:
     options = [("grpc.max_receive_message_length", bytes_max)]
     receiver, server = Receiver(), grpc.aio.server(options=options)
     metrics, logs = (
@@ -57,7 +66,10 @@ async def receiving(bytes_max: int = 4 * 1024 * 1024) -> AsyncIterator[Receiver]
     )
     metrics_service_pb2_grpc.add_MetricsServiceServicer_to_server(metrics(), server)
     logs_service_pb2_grpc.add_LogsServiceServicer_to_server(logs(), server)
-    receiver.address = f"http://127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+    if tls is None:
+        receiver.address = f"http://127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+    else:
+        receiver.address = f"https://127.0.0.1:{server.add_secure_port('127.0.0.1:0', tls)}"
     await server.start()
     try:
         yield receiver

@@ -1,0 +1,37 @@
+"""Reads OpenTelemetry's standard variables for the connection to a collector."""
+
+import os
+import re
+from pathlib import Path
+from typing import Final, Literal
+from urllib.parse import unquote
+
+Signal = Literal["TRACES", "METRICS", "LOGS"]
+
+_HEADER_NAME: Final = re.compile(r"[0-9a-z_.-]+(?<!-bin)")
+_HEADER_VALUE: Final = re.compile(r"[ -~]*")
+
+
+def setting(signal: Signal, name: str) -> str:
+    """The variable for one kind of data, else the general one; empty if neither is set."""
+    own = os.environ.get(f"OTEL_EXPORTER_OTLP_{signal}_{name}")
+    return own or os.environ.get(f"OTEL_EXPORTER_OTLP_{name}", "")
+
+
+def headers(signal: Signal) -> tuple[tuple[str, str], ...]:
+    """The headers of each message, without those that gRPC cannot send as text."""
+    pairs = (pair.split("=", 1) for pair in setting(signal, "HEADERS").split(",") if "=" in pair)
+    found = {unquote(name).strip().lower(): unquote(value).strip() for name, value in pairs}
+    return tuple(
+        (name, value)
+        for name, value in found.items()
+        if _HEADER_NAME.fullmatch(name) and _HEADER_VALUE.fullmatch(value)
+    )
+
+
+def tls_files(signal: Signal) -> list[bytes | None]:
+    """The trusted authorities, and the client's key and certificate. Raises OSError."""
+    paths = [setting(signal, name) for name in ("CERTIFICATE", "CLIENT_KEY", "CLIENT_CERTIFICATE")]
+    if not all(paths[1:]):  # gRPC needs both
+        paths[1:] = "", ""
+    return [Path(path).read_bytes() if path else None for path in paths]

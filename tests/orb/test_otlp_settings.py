@@ -1,0 +1,74 @@
+"""OpenTelemetry's standard variables hold for all that Orb sends."""
+
+import asyncio
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import grpc
+import pytest
+
+from orb import telemetry
+from orb.errors import InvalidInput, Unavailable
+from orb.ids import Millis
+from orb.otlp import Written, connect
+from orb.tls import Authority, Identity
+from tests.receiver import Receiver, receiving
+
+PREFIX = "OTEL_EXPORTER_OTLP_"
+
+
+def send_both(tls: grpc.ServerCredentials | None = None) -> Receiver:
+    async def story() -> Receiver:
+        async with receiving(tls=tls) as receiver:
+            collector = connect(receiver.address)
+            try:
+                await collector.metrics({}, [], Millis(1), Millis(2))
+                await collector.logs([({}, [Written(Millis(5), "stdout", "hello")])])
+            finally:
+                await collector.close()
+            return receiver
+
+    return asyncio.run(story())
+
+
+def test_metrics_and_lines_have_the_headers(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(f"{PREFIX}HEADERS", "Authorization=Basic%20YQ==, X-Team = a b")
+    monkeypatch.setenv(f"{PREFIX}LOGS_HEADERS", "x-team=c")
+    assert send_both().headers == [
+        {"authorization": "Basic YQ==", "x-team": "a b"},
+        {"x-team": "c"},
+    ]
+
+
+def test_headers_that_grpc_cannot_send_are_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(f"{PREFIX}HEADERS", "a,,=b,c d=e,f=g%0Ag,h=é,i-bin=j,k=l")
+    assert send_both().headers == [{"k": "l"}, {"k": "l"}]
+
+
+def test_a_collector_may_have_a_private_authority_and_ask_for_a_certificate(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    files = Authority.create("c").issue(Identity("server", "s1"), tmp_path, ["127.0.0.1"])
+    pair = (files.key.read_bytes(), files.certificate.read_bytes())
+    tls = grpc.ssl_server_credentials([pair], files.ca.read_bytes(), require_client_auth=True)
+    monkeypatch.setenv(f"{PREFIX}CERTIFICATE", str(files.ca))
+    monkeypatch.setenv(f"{PREFIX}CLIENT_KEY", str(files.key))
+    monkeypatch.setenv(f"{PREFIX}CLIENT_CERTIFICATE", str(files.certificate))
+    assert send_both(tls).headers == [{}, {}]
+    files.key.unlink()
+    with pytest.raises(Unavailable, match="a file for TLS with the collector is unreadable"):
+        send_both(tls)
+
+
+def test_a_program_starts_with_the_compression_none() -> None:
+    code = "from orb import telemetry; telemetry.start('s', 'i', 'http://127.0.0.1:1').close()"
+    variables = {**os.environ, f"{PREFIX}COMPRESSION": "none"}
+    subprocess.run([sys.executable, "-c", code], env=variables, check=True, timeout=60)
+
+
+def test_a_missing_file_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(f"{PREFIX}CERTIFICATE", str(tmp_path / "missing.pem"))
+    with pytest.raises(InvalidInput, match=r"OpenTelemetry cannot start: .*missing\.pem"):
+        telemetry.start("orb-server", "s1", "https://127.0.0.1:1")
