@@ -157,13 +157,21 @@ class _Connected:
 
         if signal not in self._channels:
             self._channels[signal] = self._open(signal)
-        send = stub(self._channels[signal]).Export
+        channel = self._channels[signal]
+        send = stub(channel).Export
         loop = asyncio.get_running_loop()
         began = loop.time()
         try:
             return (await send(request, timeout=SEND_S, metadata=headers(signal))).partial_success
         except grpc.aio.AioRpcError as error:
             code = error.code().name
+            if (
+                code == "DEADLINE_EXCEEDED"
+                and channel.get_state() is grpc.ChannelConnectivity.READY
+            ):
+                # A firewall may have forgotten the connection, which TCP notices after a quarter
+                # of an hour. Pings are no remedy: collectors end connections that send them often.
+                await self.close()
             passing = {
                 "RESOURCE_EXHAUSTED": Exhausted,
                 "DEADLINE_EXCEEDED": TooSlow,

@@ -20,8 +20,13 @@ class Receiver:
         """Why it drops one item of each message; empty if it keeps all."""
         self.headers: list[dict[str, str]] = []
         """Those of each message, without gRPC's own."""
+        self.peers: list[str] = []
+        """The address from which each message came."""
+        self.fails: grpc.StatusCode | None = None
+        """The answer to lines, if it is an error."""
 
     def _note(self, context: Any) -> None:
+        self.peers.append(context.peer())
         self.headers.append({k: v for k, v in context.invocation_metadata() if k != "user-agent"})
 
     async def take_metrics(self, request: Any, context: Any) -> Any:
@@ -32,6 +37,8 @@ class Receiver:
 
     async def take_logs(self, request: Any, context: Any) -> Any:
         self._note(context)
+        if self.fails is not None:
+            await context.abort(self.fails)
         self.logs.append(request)
         part = {"rejected_log_records": int(bool(self.rejects)), "error_message": self.rejects}
         return logs_service_pb2.ExportLogsServiceResponse(partial_success=part)

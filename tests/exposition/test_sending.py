@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
+import grpc
 import pytest
 
 from controlplane.exposition.source import send_metrics
@@ -148,6 +149,26 @@ def test_lines_come_with_who_wrote_them() -> None:
     assert pairs(group.resource) == {"service.name": "web"}
     assert (record.time_unix_nano, record.body.string_value) == (5_000_000, "no")
     assert pairs(record) == {"log.iostream": "stderr"}
+
+
+@pytest.mark.parametrize(
+    ("code", "connections"),
+    [(grpc.StatusCode.DEADLINE_EXCEEDED, 2), (grpc.StatusCode.UNAVAILABLE, 1)],
+)
+def test_only_a_connection_without_an_answer_is_replaced(
+    code: grpc.StatusCode, connections: int
+) -> None:
+    async def story() -> Receiver:
+        async with receiving() as receiver:
+            collector, receiver.fails = connect(receiver.address), code
+            with pytest.raises(Unavailable):
+                await collector.logs([])
+            receiver.fails = None
+            await collector.logs([])
+            await collector.close()
+            return receiver
+
+    assert len(set(asyncio.run(story()).peers)) == connections
 
 
 def test_a_partial_success_is_an_error_but_holds_back_no_other_message() -> None:
