@@ -84,6 +84,7 @@ _OPTIONS: Final = (
     ("grpc.max_receive_message_length", REQUEST_BYTES_MAX),
     ("grpc.max_send_message_length", REPLY_BYTES_MAX),
     ("grpc.keepalive_time_ms", KEEPALIVE_EVERY_MS),
+    ("grpc.keepalive_permit_without_calls", 1),  # or a NAT forgets an orbctl that builds images
     ("grpc.keepalive_timeout_ms", KEEPALIVE_ANSWER_MS),
     ("grpc.http2.ping_timeout_ms", PING_ANSWER_MS),
     ("grpc.http2.max_pings_without_data", 0),
