@@ -31,6 +31,10 @@ RETRY_MAX_S: Final = 1.0
 UNACKNOWLEDGED_MS: Final = 3_000
 """If a peer acknowledges nothing for this long, its connection is replaced (a silent partition)."""
 
+PROBE_IDLE_S: Final = 15
+"""An idle connection is probed this often. Followers send each other nothing until an election,
+and a firewall may have forgotten their connection by then."""
+
 EXPLAIN_AFTER_S: Final = 3.0
 """A server that is unreachable for this long is logged; each new cause is logged too."""
 
@@ -152,6 +156,9 @@ class Link:
         raw = transport.get_extra_info("socket")
         if raw is not None:
             raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MS)
+            raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, PROBE_IDLE_S)
+            raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, PROBE_IDLE_S)
+            raw.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         changed()
         ended, _ = await asyncio.wait([protocol.closed], timeout=RETRY_MAX_S)
         if ended:

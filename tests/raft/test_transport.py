@@ -5,6 +5,7 @@ import contextlib
 import os
 import pickle
 import random
+import socket
 import ssl
 import struct
 from collections.abc import AsyncIterator, Callable
@@ -15,6 +16,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from controlplane.raft import wire
+from controlplane.raft.links import PROBE_IDLE_S, Link
 from controlplane.raft.messages import Append, Hello, Message, PreVote, Vote, decode, encode
 from controlplane.raft.peer_listener import HANDSHAKES_MAX
 from controlplane.raft.settings import MESSAGE_BYTES_MAX
@@ -103,6 +105,25 @@ async def drop(writer: asyncio.StreamWriter) -> None:
 def greeting(*payloads: bytes) -> bytes:
     hello = wire.frame(encode(Hello("0123456789abcdef", "127.0.0.1:1")))
     return wire.GREETING + hello + b"".join(wire.frame(payload) for payload in payloads)
+
+
+async def test_an_idle_connection_is_probed_so_that_no_firewall_forgets_it(
+    contexts: Contexts,
+) -> None:
+    async with listening(contexts) as (port, _):
+        link = Link("s1", [f"127.0.0.1:{port}"], contexts["s2"][1], random.Random(1))
+        keeping = asyncio.ensure_future(link.keep(lambda: None))
+        await until(lambda: bool(link.reached))
+        assert link._current is not None
+        assert link._current.transport is not None
+        raw = link._current.transport.get_extra_info("socket")
+        found = (
+            raw.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE),
+            raw.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE),
+        )
+        keeping.cancel()
+        await asyncio.gather(keeping, return_exceptions=True)
+    assert found == (1, PROBE_IDLE_S)
 
 
 async def test_messages_go_both_ways_between_known_members(contexts: Contexts) -> None:
