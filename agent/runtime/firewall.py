@@ -1,6 +1,7 @@
 """Changes the machine's firewall through `iptables`, which the Docker Engine uses too."""
 
 import os
+import re
 import shutil
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -24,6 +25,9 @@ MOVES_MAX: Final = 2
 
 Rule = tuple[str, str, tuple[str, ...]]
 """Table, chain, and the rule itself."""
+Place = tuple[str, str, int]
+"""An address of the machine (empty: all), a protocol, and a port."""
+_REDIRECTION: Final = r"(?:-d (\S+)/32 )?.*-p (\w+) .*--dport (\d+) -j DNAT --to-destination (\S+)$"
 
 
 class Firewall:
@@ -138,6 +142,12 @@ def as_saved(*rule: str) -> str:
     return " ".join(
         ("-A", "PREROUTING", *rule[len(RAW) :]) if is_raw else ("-A", FORWARDING, *rule)
     )
+
+
+def redirections(rules: str, chain: str) -> dict[Place, str]:
+    """The address and port to which *chain* leads each place. The first rule counts."""
+    found = re.findall(f"^-A {chain} {_REDIRECTION}", rules, re.MULTILINE)
+    return {(address, protocol, int(port)): to for address, protocol, port, to in reversed(found)}
 
 
 def precedes_engine(rules: str) -> bool:

@@ -5,10 +5,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from agent.runtime.containers.firewall_rules import (
     APART,
     CHECK_SECONDS,
     NOT_FORWARDED,
+    OUTDATED,
     REMEDY,
     Rules,
 )
@@ -33,6 +36,7 @@ COMMIT
 COMMIT
 """
 SHOP = {
+    "Id": "shop",
     "Driver": "bridge",
     "Options": {"com.docker.network.bridge.name": "orb-1"},
     "IPAM": {"Config": [{"Subnet": "10.234.0.0/24"}]},
@@ -74,7 +78,26 @@ def without(*words: str) -> str:
     return "\n".join(line for line in lines if not any(word in line for word in words))
 
 
-def troubles(folder: Path, *texts: str, engine: str = "") -> list[str]:
+def a_container(network: str = "shop", address: str = "192.0.2.1") -> dict[str, Any]:
+    """One with a port that is published at that address, and one that is not."""
+    published = {"IP": address, "PrivatePort": 80, "PublicPort": 32_768, "Type": "tcp"}
+    return {
+        "Id": "c0ffee",
+        "State": "running",
+        "Ports": [published, {"PrivatePort": 81, "Type": "tcp"}],
+        "NetworkSettings": {"Networks": {"n": {"NetworkID": network, "IPAddress": "10.234.0.2"}}},
+    }
+
+
+def leading(*targets: str, address: str = "-d 192.0.2.1/32 ") -> str:
+    """The engine's rules, with some that lead the published port to these places."""
+    match = f"-A DOCKER {address}! -i orb-1 -p tcp -m tcp --dport 32768"
+    return ENGINE + "".join(f"{match} -j DNAT --to-destination {to}\n" for to in targets)
+
+
+def troubles(
+    folder: Path, *texts: str, engine: str = "", containers: Sequence[Mapping[str, Any]] = ()
+) -> list[str]:
     """What is told after each check, while the firewall has these rules one after the other."""
     (folder / "orb-1").mkdir(exist_ok=True)
 
@@ -82,7 +105,7 @@ def troubles(folder: Path, *texts: str, engine: str = "") -> list[str]:
         firewall, told = Saved(""), []
         rules = Rules(firewall, Known(engine), None, cards=folder, ip_forward=folder / "forward")
         for firewall.text in texts:
-            await rules.check()
+            await rules.check(containers)
             told.append(rules.trouble)
             await asyncio.sleep(CHECK_SECONDS)
         return told
@@ -106,6 +129,35 @@ def test_a_flush_of_all_chains_and_a_reload_that_leaves_none_are_told(tmp_path: 
 
     assert all(troubles(tmp_path, flushed, flushed)[1:])
     assert all(troubles(tmp_path, ENGINE, "", "")[2:])
+
+
+@pytest.mark.parametrize(
+    "targets", [(), ("10.234.0.3:80",), ("10.234.0.2:81",), ("10.234.0.3:80", "10.234.0.2:80")]
+)
+def test_a_port_that_restored_rules_lead_elsewhere_is_told(
+    tmp_path: Path, targets: tuple[str, ...]
+) -> None:
+    right, old = leading("10.234.0.2:80"), leading(*targets)
+
+    told = troubles(tmp_path, right, old, old, right, containers=[a_container()])
+
+    assert told == ["", "", f"{OUTDATED}; {REMEDY}", ""]
+
+
+@pytest.mark.parametrize(
+    ("saved", "container"),
+    [
+        (leading("10.234.0.2:80", address=""), a_container(address="0.0.0.0")),  # noqa: S104
+        (leading("172.18.0.3:80"), a_container(network="an overlay")),
+        (ENGINE, a_container(address="::")),
+        (ENGINE, {**a_container(), "State": "exited"}),
+        ("", a_container()),
+    ],
+)
+def test_ports_that_need_no_other_rule_are_no_problem(
+    tmp_path: Path, saved: str, container: Mapping[str, Any]
+) -> None:
+    assert troubles(tmp_path, saved, saved, containers=[container]) == ["", ""]
 
 
 def test_a_kernel_that_forwards_no_packets_is_told(tmp_path: Path) -> None:

@@ -165,8 +165,9 @@ def test_the_firewall_leads_to_them_and_lets_answers_come_back_by_the_node() -> 
     )
 
 
-def test_ports_are_open_behind_the_rules_of_people_and_before_those_of_the_engine() -> None:
-    """An engine that restarts puts its own rules first."""
+def test_rules_are_put_again_if_they_are_behind_those_of_the_engine_or_outdated() -> None:
+    """An engine that restarts puts its own rules first. `iptables-restore` brings back saved ones,
+    which may be as many."""
 
     class Remembering(Firewall):
         texts: tuple[str, ...] = ()
@@ -181,7 +182,7 @@ def test_ports_are_open_behind_the_rules_of_people_and_before_those_of_the_engin
     owner, firewall = Owner("feed", "n1"), Remembering()
     here, chain = Openings(owner, "10.0.0.1", firewall, FakeKernel()), chain_of(owner)
     here.look(INSPECTED, a_running())
-    mine = [f"-A {chain} …", f"-A {chain}-BACK …", f"-A {chain} …", "-A FORWARD -j DOCKER-USER"]
+    mine = [f"-A {chain}-BACK …", f"-A {chain} …", "-A FORWARD -j DOCKER-USER"]
     jump, engine = f"-A FORWARD -j {chain}", "-A FORWARD -j DOCKER-ISOLATION-STAGE-1"
     mine += [f"-A {place} -j {chain}" for place in ("PREROUTING", "OUTPUT", "POSTROUTING")]
 
@@ -192,9 +193,15 @@ def test_ports_are_open_behind_the_rules_of_people_and_before_those_of_the_engin
 
     async def story() -> list[int]:
         await here.open()
-        return [await opened_after(jump, engine), await opened_after(engine, jump)]
+        (written,) = (line for line in firewall.texts[0].splitlines() if "-j DNAT" in line)
+        lead = written.replace("-p tcp", "-p tcp -m tcp")  # as `iptables-save` shows it
+        return [
+            await opened_after(lead, jump, engine),
+            await opened_after(lead, engine, jump),
+            await opened_after(lead.replace("172.18.0.4", "172.18.0.5"), jump, engine),
+        ]
 
-    assert asyncio.run(story()) == [1, 2]
+    assert asyncio.run(story()) == [1, 2, 3]
 
 
 def test_a_port_in_host_mode_is_published_at_all_addresses_of_the_node() -> None:

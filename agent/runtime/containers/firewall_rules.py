@@ -8,13 +8,14 @@ restores its rules only at its next start. The same holds for the forwarding of 
 
 import asyncio
 import contextlib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Protocol
 
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.firewall import FORWARDING
+from agent.runtime.firewall import FORWARDING, redirections
+from agent.runtime.zones import BRIDGE_NAME
 from orb.logs import Logger
 
 CHECK_SECONDS: Final = 10.0
@@ -31,9 +32,17 @@ NOT_FORWARDED: Final = (
     "the kernel forwards no packets, so containers and other machines do not reach each other; run "
     "`sysctl net.ipv4.ip_forward=1`, and correct the file in /etc/sysctl.d that sets it to 0"
 )
+OUTDATED: Final = (
+    "the firewall has outdated rules of the Docker Engine, as after `netfilter-persistent reload`: "
+    "ports lead to the wrong container or to none"
+)
 IP_FORWARD: Final = Path("/proc/sys/net/ipv4/ip_forward")
 CARDS: Final = Path("/sys/class/net")
+_EVERYWHERE: Final = "0.0.0.0"  # noqa: S104 - nothing is bound
 _NO_MASQUERADE: Final = ("com.docker.network.bridge.enable_ip_masquerade", "false")
+
+Listed = Mapping[str, Any]
+"""A container or a network, as the engine lists it."""
 
 log = Logger("firewall")
 
@@ -97,10 +106,12 @@ class Rules:
         self._checked_at = -CHECK_SECONDS
         self._misses = 0
         self._has_seen_engine = False
+        self._misled = frozenset[str]()
+        """The containers whose ports led elsewhere at the last check."""
         self.trouble = ""
         """The problem with the engine's rules, and the remedy; empty if there is none."""
 
-    async def check(self) -> None:
+    async def check(self, containers: Collection[Listed] = ()) -> None:
         """Check the rules, unless that was done recently, and restore the agent's."""
         now = asyncio.get_running_loop().time()
         if now - self._checked_at < CHECK_SECONDS:
@@ -121,8 +132,12 @@ class Rules:
             return
         bridges = [one for one in bridges_in(networks) if (self._cards / one.interface).exists()]
         lack = next(self._missing_rules(saved, bridges), "") or self._bridge_down(bridges)
+        plain = on_bridges(containers, networks, self._cards) if self._has_seen_engine else ()
+        before, self._misled = self._misled, frozenset(misled(saved, plain))
         if not lack and bridges and _is_off(self._ip_forward):
             self._set_trouble(NOT_FORWARDED)
+        elif not lack and before & self._misled:  # at one check, it may just have ended
+            self._set_trouble(f"{OUTDATED}; {REMEDY}")
         else:
             self._report_after_repetition(lack)
 
@@ -165,12 +180,38 @@ def bridges_in(networks: Iterable[Mapping[str, Any]]) -> Iterator[Bridge]:
     key, no = _NO_MASQUERADE
     for network in networks:
         options = network.get("Options") or {}
-        interface = options.get("com.docker.network.bridge.name", "")
+        interface = options.get(BRIDGE_NAME, "")
         is_led = not network.get("Internal") and options.get(key, "").lower() != no
         if network.get("Driver") == "bridge" and interface and is_led:
             pools = (network.get("IPAM") or {}).get("Config") or ()
             subnets = tuple(str(pool["Subnet"]) for pool in pools if "." in pool.get("Subnet", ""))
             yield Bridge(interface, subnets)
+
+
+def on_bridges(
+    containers: Iterable[Listed], networks: Iterable[Listed], cards: Path
+) -> Iterator[Listed]:
+    """The running containers whose networks are all bridges of this machine that the engine does
+    not close. Others may use addresses and routes that the agent does not know."""
+    names = ((one, (one.get("Options") or {}).get(BRIDGE_NAME)) for one in networks)
+    here = (one for one, name in names if name and (cards / name).exists())
+    usual = {one.get("Id") for one in here if not one.get("Internal")}
+    for container in containers:
+        own = {one["NetworkID"] for one in container["NetworkSettings"]["Networks"].values()}
+        if container["State"] == "running" and own and own <= usual:
+            yield container
+
+
+def misled(saved: str, containers: Iterable[Listed]) -> Iterator[str]:
+    """The IDs of containers with a published port that the engine's rules do not lead to them."""
+    led = redirections(saved, "DOCKER")
+    for container in containers:
+        addresses = [one["IPAddress"] for one in container["NetworkSettings"]["Networks"].values()]
+        for port in container.get("Ports") or ():
+            if port.get("PublicPort") and "." in (at := port.get("IP", "")):
+                place = ("" if at == _EVERYWHERE else at, port["Type"], port["PublicPort"])
+                if led.get(place) not in {f"{one}:{port['PrivatePort']}" for one in addresses}:
+                    yield container["Id"]
 
 
 def lacking(saved: str, bridges: Iterable[Bridge]) -> Iterator[str]:

@@ -30,7 +30,7 @@ from agent.runtime.containers.ingress_ports import IngressPorts, Routes, is_on_n
 from agent.runtime.containers.network_namespaces import within
 from agent.runtime.containers.own_sockets import OwnSockets
 from agent.runtime.containers.steady_ports import Found, SteadyPorts
-from agent.runtime.firewall import Firewall, is_behind_people
+from agent.runtime.firewall import Firewall, is_behind_people, redirections
 from orb.logs import Logger
 from orb.work import BoundPort
 
@@ -162,9 +162,11 @@ class Openings:
 
     def check(self, saved: str) -> None:
         """Schedule all rules for the next `open` if *saved*, the current firewall, lacks some:
-        other programs may have deleted them. An engine that restarts puts its own before them."""
+        other programs may have deleted them, or restored older ones. An engine that restarts puts
+        its own before them."""
         has_all = _count(saved, self._chain) >= _count(self._in_force, self._chain) + JUMPS
-        if not (has_all and is_behind_people(saved, self._chain)):
+        is_current = redirections(saved, self._chain) == redirections(self._in_force, self._chain)
+        if not (has_all and is_current and is_behind_people(saved, self._chain)):
             self._in_force = self._in_force and PUT_AGAIN
 
     @property

@@ -229,7 +229,7 @@ class DockerRuntime:
         await self._networks.sweep()  # first: ports depend on the networks that it finds
         seen = await asyncio.gather(*(self._look(*each) for each in found.items()))
         if self._rules:
-            await self._rules.check()
+            await self._rules.check(found.values())
         if self._openings:
             self._openings.keep(known)
             await self._openings.open()
