@@ -6,7 +6,7 @@ The network stays when the agent ends: containers can still reach each other.
 import asyncio
 import contextlib
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from ipaddress import IPv4Address
 from pathlib import Path
@@ -109,12 +109,13 @@ class Mesh:
         self._key = self._key or await wireguard.own_key(self._folder, self._commands)
         return self._key
 
-    async def left_way(self) -> str:
-        """The way of the network that an earlier agent has left in force; empty: there is none."""
+    async def left_way(self, is_used: Callable[[], Awaitable[bool]], /) -> str:
+        """The way of the network that an earlier agent has left; empty: there is none. Another
+        program may have deleted its table meanwhile: then it counts only if it *is_used*."""
         traces = recall(self._folder)
-        if traces and traces.way in set(Way) and has_table(table_name(traces.cluster)):
-            return traces.way
-        return ""
+        if traces is None or traces.way not in set(Way):
+            return ""
+        return traces.way if has_table(table_name(traces.cluster)) or await is_used() else ""
 
     def has_rules(self) -> bool:
         """Whether the firewall has rules of this cluster, of whichever agent."""

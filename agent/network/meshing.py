@@ -214,9 +214,10 @@ class NodeMeshing:
     async def run(self) -> None:
         """Maintain the network until cancelled; it then stays as it is."""
         self.recall()
+        mesh, zones = self._parts.mesh, self._parts.blocks.zones
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep(), name="mesh-kept")
-            zones, left = self._parts.blocks.zones, await self._parts.mesh.left_way()
+            left = await mesh.left_way(zones.is_used)
             while True:
                 await run_until_set(self._changed, self._parts.clock.sleep(LOOK_SECONDS))
                 self._changed.clear()
@@ -226,8 +227,7 @@ class NodeMeshing:
                 self._way = self._table.way or self._way or (left if is_known else "")
                 if self._parts.blocks.wanted and self._way:
                     await self._put(Way(self._way))
-                    is_unused = bool(self._stuck) and not self._parts.mesh.has_rules()
-                    self._parts.kernel.is_unused = is_unused
+                    self._parts.kernel.is_unused = bool(self._stuck) and not mesh.has_rules()
                     if self._reached or self._trouble:
                         self._tried.set()
                 if not (self._table.way and (self._reached or self._is_starting)):

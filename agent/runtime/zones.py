@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from agent.runtime.base import Running
+from agent.runtime.base import Running, RuntimeFailure
 from orb.container import Ipam, NetworkSpec
 from orb.ids import ReplicaKey, TaskId
 from orb.work import BoundPort, LanAddress, ShutIn
@@ -130,6 +130,14 @@ class Zones:
                 (*known.open_subnets, *(one.subnets if is_open else ())),
             )
         return tuple(found[name] for name in sorted(found))
+
+    async def is_used(self) -> bool:
+        """Whether containers run on a network that is part of it. They need its firewall: the
+        engine neither protects them nor leads them outside."""
+        with contextlib.suppress(RuntimeFailure):
+            await self.look()
+            await self.list_tasks()
+        return any(one.containers and not one.name.startswith(ALONE) for one in self.here)
 
     def knows(self, identity: str) -> bool:
         """Whether the engine's network is known."""

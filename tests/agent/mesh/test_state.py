@@ -12,7 +12,9 @@ from agent.mesh.plan import Way
 from agent.mesh.requirements import have_trust, obstacle
 from agent.mesh.state import MeshState, PeerState
 from agent.runtime.firewall import Firewall
+from agent.runtime.zones import LABEL_ZONE, Zones
 from orb.clock import SystemClock
+from orb.ids import ReplicaKey, TaskId
 from tests.agent.mesh.builders import a_plan
 
 ALL = frozenset({"nft", "ip", "bridge", "wg", "wireguard-go"})
@@ -131,4 +133,25 @@ async def test_the_rules_of_an_earlier_agent_are_found_without_nft(
     plan = a_plan(1)
     remember(tmp_path, plan)
     mesh = Mesh(tmp_path, plan.cluster, SystemClock(), Firewall(), Programs(ALL - {"nft"}))
-    assert await mesh.left_way() == plan.way
+    assert await mesh.left_way(Zones().is_used) == plan.way
+
+
+@pytest.mark.parametrize(
+    ("labels", "network", "is_left"),
+    [({LABEL_ZONE: "shop"}, "a0", True), ({LABEL_ZONE: "shop"}, "b0", False), ({}, "a0", False)],
+)
+async def test_a_deleted_table_is_restored_only_for_containers_that_need_it(
+    tmp_path: Path, labels: dict[str, str], network: str, *, is_left: bool
+) -> None:
+    plan, zones = a_plan(1), Zones()
+    remember(tmp_path, plan)
+    mesh = Mesh(tmp_path, plan.cluster, SystemClock(), Firewall(), Programs(ALL))
+    networks = {"Networks": {"shop": {"NetworkID": network, "IPAddress": "198.18.0.2"}}}
+    replica = ReplicaKey("default", "shop", "web", 1)
+
+    async def look() -> None:
+        zones.take_network("a0", labels, ["198.18.0.0/27"])
+        zones.take_containers([(replica, TaskId(1), {"NetworkSettings": networks})])
+
+    zones.look = look
+    assert await mesh.left_way(zones.is_used) == (plan.way if is_left else "")

@@ -58,7 +58,7 @@ class OnPaper(Mesh):
     async def key(self) -> str:
         return KEY
 
-    async def left_way(self) -> str:
+    async def left_way(self, _is_used: Callable[[], Awaitable[bool]], /) -> str:
         return self.left
 
     def has_rules(self) -> bool:
