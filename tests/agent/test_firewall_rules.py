@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from agent.runtime.containers.body import LABEL_REPLICA
 from agent.runtime.containers.firewall_rules import (
     APART,
     CHECK_SECONDS,
@@ -15,10 +16,14 @@ from agent.runtime.containers.firewall_rules import (
     REMEDY,
     Rules,
 )
+from agent.runtime.containers.host_binding import EVERYWHERE, OPTION, wider_ports
 from agent.runtime.containers.network_names import LABEL_WALL, wall
 from agent.runtime.containers.networks import Networks
 from agent.runtime.firewall import Firewall
 from agent.runtime.surroundings import Surroundings
+from orb.ids import ServiceKey
+from orb.routes import Listen
+from tests.agent.network.builders import a_route
 from tests.agent.test_docker_tasks import OWNER, Listing
 from tests.virtual_time import run
 
@@ -147,7 +152,7 @@ def test_a_port_that_restored_rules_lead_elsewhere_is_told(
 @pytest.mark.parametrize(
     ("saved", "container"),
     [
-        (leading("10.234.0.2:80", address=""), a_container(address="0.0.0.0")),  # noqa: S104
+        (leading("10.234.0.2:80", address=""), a_container(address=EVERYWHERE)),
         (leading("172.18.0.3:80"), a_container(network="an overlay")),
         (ENGINE, a_container(address="::")),
         (ENGINE, {**a_container(), "State": "exited"}),
@@ -158,6 +163,30 @@ def test_ports_that_need_no_other_rule_are_no_problem(
     tmp_path: Path, saved: str, container: Mapping[str, Any]
 ) -> None:
     assert troubles(tmp_path, saved, saved, containers=[container]) == ["", ""]
+
+
+@pytest.mark.parametrize(
+    ("binding", "host_ip", "is_told"),
+    [
+        ("127.0.0.1", "", True),
+        ("127.0.0.1", "127.0.0.1", False),
+        ("127.0.0.1", EVERYWHERE, False),
+        (EVERYWHERE, "", False),
+    ],
+)
+def test_a_port_that_the_engine_would_keep_on_one_address_is_told(
+    binding: str, host_ip: str, *, is_told: bool
+) -> None:
+    container = {**a_container(), "Labels": {LABEL_REPLICA: "default/shop/db/1"}}
+    network = {**SHOP, "Options": {OPTION: binding}}
+    listens = (Listen(target=5432, published=5433, host_ip=host_ip), Listen(target=9187))
+    routes = {ServiceKey("default", "shop", "db"): a_route("db", listens=listens)}
+    warning = (
+        "port 5433 of shop.db ignores `host_binding_ipv4`, and is open to other machines: write "
+        "`127.0.0.1:5433:5432` in the manifest, or 0.0.0.0 to keep it open"
+    )
+
+    assert list(wider_ports([container], [network], routes.get)) == [warning] * is_told
 
 
 def test_a_kernel_that_forwards_no_packets_is_told(tmp_path: Path) -> None:

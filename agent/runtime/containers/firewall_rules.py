@@ -13,7 +13,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Protocol
 
-from agent.runtime.base import RuntimeFailure
+from agent.runtime.base import Running, RuntimeFailure
+from agent.runtime.containers.host_binding import EVERYWHERE, wider_ports
+from agent.runtime.containers.ingress_ports import Routes
+from agent.runtime.containers.other_firewalls import OtherFirewalls
 from agent.runtime.firewall import FORWARDING, redirections
 from agent.runtime.zones import BRIDGE_NAME
 from orb.logs import Logger
@@ -38,7 +41,6 @@ OUTDATED: Final = (
 )
 IP_FORWARD: Final = Path("/proc/sys/net/ipv4/ip_forward")
 CARDS: Final = Path("/sys/class/net")
-_EVERYWHERE: Final = "0.0.0.0"  # noqa: S104 - nothing is bound
 _NO_MASQUERADE: Final = ("com.docker.network.bridge.enable_ip_masquerade", "false")
 
 Listed = Mapping[str, Any]
@@ -95,12 +97,14 @@ class Rules:
         firewall: FirewallReader,
         networks: InternalNetworks,
         openings: OpenPorts | None,
+        others: OtherFirewalls | None = None,
         cards: Path = CARDS,
         ip_forward: Path = IP_FORWARD,
     ) -> None:
         self._firewall = firewall
         self._networks = networks
         self._openings = openings
+        self._others = others
         self._cards = cards
         self._ip_forward = ip_forward
         self._checked_at = -CHECK_SECONDS
@@ -108,10 +112,22 @@ class Rules:
         self._has_seen_engine = False
         self._misled = frozenset[str]()
         """The containers whose ports led elsewhere at the last check."""
-        self.trouble = ""
-        """The problem with the engine's rules, and the remedy; empty if there is none."""
+        self._trouble = ""
+        """The problem with the engine's rules."""
+        self._wider = ""
+        """A port that is open to more machines than its network says."""
 
-    async def check(self, containers: Collection[Listed] = ()) -> None:
+    @property
+    def trouble(self) -> str:
+        """The worst problem, and the remedy; empty if there is none."""
+        return self._trouble or (self._others.trouble if self._others else "") or self._wider
+
+    async def check(
+        self,
+        containers: Collection[Listed] = (),
+        tasks: Iterable[Running] = (),
+        routes: Routes = lambda _: None,
+    ) -> None:
         """Check the rules, unless that was done recently, and restore the agent's."""
         now = asyncio.get_running_loop().time()
         if now - self._checked_at < CHECK_SECONDS:
@@ -132,8 +148,14 @@ class Rules:
             return
         bridges = [one for one in bridges_in(networks) if (self._cards / one.interface).exists()]
         lack = next(self._missing_rules(saved, bridges), "") or self._bridge_down(bridges)
-        plain = on_bridges(containers, networks, self._cards) if self._has_seen_engine else ()
-        before, self._misled = self._misled, frozenset(misled(saved, plain))
+        plain = {one["Id"]: one for one in on_bridges(containers, networks, self._cards)}
+        self._wider = min(wider_ports(containers, networks, routes), default="")
+        if self._others:
+            asked = [task for task in tasks if task.container_id in plain]
+            needs_way_out = bool(bridges) and not self._has_seen_engine
+            await self._others.check(saved, asked, needs_way_out=needs_way_out)
+        found = misled(saved, plain.values()) if self._has_seen_engine else ()
+        before, self._misled = self._misled, frozenset(found)
         if not lack and bridges and _is_off(self._ip_forward):
             self._set_trouble(NOT_FORWARDED)
         elif not lack and before & self._misled:  # at one check, it may just have ended
@@ -161,11 +183,11 @@ class Rules:
         self._set_trouble(f"{lack}; {REMEDY}" if self._misses > MISSES_MAX else "")
 
     def _set_trouble(self, trouble: str) -> None:
-        if trouble and trouble != self.trouble:
+        if trouble and trouble != self._trouble:
             log.warning(trouble)
-        elif self.trouble and not trouble:
+        elif self._trouble and not trouble:
             log.info("the firewall and the kernel pass the packets of containers again")
-        self.trouble = trouble
+        self._trouble = trouble
 
 
 def _is_off(setting: Path) -> bool:
@@ -209,7 +231,7 @@ def misled(saved: str, containers: Iterable[Listed]) -> Iterator[str]:
         addresses = [one["IPAddress"] for one in container["NetworkSettings"]["Networks"].values()]
         for port in container.get("Ports") or ():
             if port.get("PublicPort") and "." in (at := port.get("IP", "")):
-                place = ("" if at == _EVERYWHERE else at, port["Type"], port["PublicPort"])
+                place = ("" if at == EVERYWHERE else at, port["Type"], port["PublicPort"])
                 if led.get(place) not in {f"{one}:{port['PrivatePort']}" for one in addresses}:
                     yield container["Id"]
 

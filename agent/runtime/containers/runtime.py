@@ -47,6 +47,7 @@ from agent.runtime.containers.observed import (
     seen_of,
 )
 from agent.runtime.containers.open_ports import Openings
+from agent.runtime.containers.other_firewalls import OtherFirewalls
 from agent.runtime.containers.other_writers import OtherWriters
 from agent.runtime.containers.outside_volumes import outside_volumes
 from agent.runtime.containers.past_the_node import DefaultRoutes
@@ -94,7 +95,9 @@ class DockerRuntime:
         self._networks = Networks(self._engine, owner, opened, has.ranges, has.blocks, resolving)
         self._free_at, self._networks.needed = has.free_at, has.needed
         self._openings = Openings(owner, address, opened, routes=has.routes) if opened else None
-        self._rules = Rules(firewall, self._networks, self._openings) if firewall else None
+        checked = (self._networks, self._openings, OtherFirewalls(resolving))
+        self._rules = Rules(firewall, *checked) if firewall else None
+        self._route_of = has.routes
         self._images = Images(self._engine)
         self.images: ImageStore = self._images
         self._volumes = Volumes(self._engine, owner, places.volumes if places else None)
@@ -229,7 +232,7 @@ class DockerRuntime:
         await self._networks.sweep()  # first: ports depend on the networks that it finds
         seen = await asyncio.gather(*(self._look(*each) for each in found.items()))
         if self._rules:
-            await self._rules.check(found.values())
+            await self._rules.check(found.values(), filter(None, seen), self._route_of)
         if self._openings:
             self._openings.keep(known)
             await self._openings.open()

@@ -1,0 +1,31 @@
+"""Finds published ports that the engine would keep on one address. The proxy opens them at all."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final
+
+from agent.runtime.containers.anonymous_volumes import replica_of
+from agent.runtime.containers.ingress_ports import Routes
+
+OPTION: Final = "com.docker.network.bridge.host_binding_ipv4"
+"""Of a network; from the manifest, or from the engine's `default-network-opts`."""
+EVERYWHERE: Final = "0.0.0.0"  # noqa: S104 - nothing is bound
+
+
+def wider_ports(
+    containers: Iterable[Mapping[str, Any]], networks: Iterable[Mapping[str, Any]], routes: Routes
+) -> Iterator[str]:
+    """A warning for each port of the listed containers that names no address of its own."""
+    options = ((one.get("Id"), (one.get("Options") or {}).get(OPTION)) for one in networks)
+    narrow = {identity: at for identity, at in options if at and at != EVERYWHERE}
+    for container in containers if narrow else ():
+        own = (one["NetworkID"] for one in container["NetworkSettings"]["Networks"].values())
+        at = next((narrow[one] for one in own if one in narrow), "")
+        replica = replica_of(container) if at else None
+        if replica and (route := routes(replica.owner)):
+            for port in (one for one in route.listens if one.published and not one.host_ip):
+                yield (
+                    f"port {port.published} of {replica.app}.{replica.service} ignores "
+                    f"`host_binding_ipv4`, and is open to other machines: write "
+                    f"`{at}:{port.published}:{port.target}` in the manifest, or {EVERYWHERE} to "
+                    "keep it open"
+                )
