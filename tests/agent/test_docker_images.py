@@ -14,7 +14,8 @@ import pytest
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
-from agent.runtime.containers.images import WITHOUT_LAYERS, Images, OfImage, error_in
+from agent.runtime.containers.images import WITHOUT_LAYERS, Images, OfImage
+from agent.runtime.containers.pulls import error_in
 from agent.runtime.containers.registry_errors import is_about_image, is_passing
 from controlplane.dispatcher.image_questions import REGISTRY_WITHIN_S
 from orb.spec import ContainerSpec

@@ -29,7 +29,7 @@ CALL_SECONDS_MAX: Final = 60
 """A call that takes longer has failed: the engine hangs."""
 CLOSE_SECONDS_MAX: Final = 1
 """A socket stays open until all its data is taken, and a command may never read its input."""
-PULL_SECONDS_MAX: Final = 1_800
+PULL_SECONDS_MAX: Final = 300
 """A pull has failed if it reports no progress for this long."""
 CHANGES_AT_ONCE_MAX: Final = 8
 """More concurrent creates and starts do not make an engine faster; further ones wait."""
@@ -110,9 +110,11 @@ class _DirectClient(docker.APIClient):
     """Ignores `http_proxy`: a proxy for the web does not reach the engine, and must not see the
     environment of tasks. Looking for one also takes a fifth of the time of each call."""
 
-    def request(self, *args: Any, **kwargs: Any) -> Any:
+    def request(self, method: Any, url: Any, *args: Any, **kwargs: Any) -> Any:
         self.trust_env = False  # here, because the constructor already asks for the version
-        return super().request(*args, **kwargs)
+        if url.endswith("/images/create"):  # the SDK would wait for ever
+            kwargs["timeout"] = self.timeout
+        return super().request(method, url, *args, **kwargs)
 
 
 class Engine:

@@ -13,14 +13,14 @@ from typing import Any, Final, cast
 
 import docker.errors
 
-from agent.runtime.base import RuntimeFailure, without_room
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import ARCHIVE_SECONDS_MAX, Engine, closing, refusal
 from agent.runtime.containers.host_config import exposed_ports
 from agent.runtime.containers.image_config import ImageConfigs, lacks_content
 from agent.runtime.containers.image_folder import image_folder
 from agent.runtime.containers.image_health import healthcheck_of
 from agent.runtime.containers.image_tags import NEXT, ImageTags, base_name, protects
-from agent.runtime.containers.registry_errors import is_about_image, is_passing
+from agent.runtime.containers.pulls import Pulls, auth_for, error_in
 from orb.images import (
     RECEIVED,
     Login,
@@ -84,6 +84,7 @@ class Images:
         """The settings of images, which never change; dropped when no container uses the image."""
         self._tags = ImageTags(engine, self)
         self._configs = ImageConfigs(engine)
+        self._pulls = Pulls(engine)
 
     async def have(
         self, spec: TaskSpec, environment: str = DEFAULT_ENVIRONMENT, service: str = ""
@@ -155,7 +156,7 @@ class Images:
         api = await self._engine.pulls()
         ask: Callable[..., Mapping[str, Any]] = api.inspect_distribution
         try:
-            found = await self._engine.pull(lambda: ask(with_tag(image), _auth(api, login)))
+            found = await self._engine.pull(lambda: ask(with_tag(image), auth_for(api, login)))
         except docker.errors.NotFound as missing:
             raise RuntimeFailure(str(missing.explanation), image_missing=True) from missing
         return f"{repository_of(image)}@{found['Descriptor']['digest']}"
@@ -324,48 +325,12 @@ class Images:
         return not platform or platform_of(found["Os"], found["Architecture"]) in {"", platform}
 
     async def pull(self, image: str, platform: str, login: Login | None = None) -> None:
-        """Pull the image. The engine answers with a stream of progress messages that may contain
-        errors.
+        """Pull the image. Raises RuntimeFailure."""
+        await self._pulls.pull(image, platform, login)
 
-        Raises RuntimeFailure.
-        """
-        api = await self._engine.pulls()
-
-        def pull() -> str:
-            auth = _auth(api, login)
-            for step in api.pull(
-                image, stream=True, decode=True, platform=platform or None, auth_config=auth
-            ):
-                if error := error_in(step):
-                    return error
-            return ""
-
-        try:
-            error = await self._engine.pull(pull)
-        except docker.errors.NotFound as missing:
-            error = str(missing.explanation)
-        except RuntimeFailure as failure:
-            if failure.temporary:
-                raise
-            error = str(failure)
-        if error:
-            for_it = f" for {platform}" if platform else ""
-            message = f"the image {image} is not on this node{for_it} and cannot be pulled: {error}"
-            failed = RuntimeFailure(
-                message,
-                image_missing=True,
-                image_unknown=is_about_image(error),
-                temporary=is_passing(error),
-            )
-            raise without_room(failed) if refusal(error).no_room else failed
-
-
-def error_in(step: Mapping[str, Any]) -> str:
-    """The error in a message of a progress stream; empty: none. Engines before API 1.48 use
-    `error`."""
-    detail = step.get("errorDetail")
-    said = detail.get("message") if isinstance(detail, Mapping) else None
-    return str(said or step.get("error") or ("" if detail is None else "unknown error"))
+    async def close(self) -> None:
+        """Give up the pulls that are under way."""
+        await self._pulls.close()
 
 
 def _is_ours(tag: str, pin: str) -> bool:
@@ -383,16 +348,6 @@ def _common(first: Sequence[str], second: Sequence[str]) -> int:
     return sum(
         1 for _ in takewhile(lambda pair: pair[0] == pair[1], zip(first, second, strict=False))
     )
-
-
-def _auth(api: docker.APIClient, login: Login | None) -> dict[str, str] | None:
-    """The login for a request; None: the SDK takes that of `docker login`, which is read again
-    because it may have expired and been renewed."""
-    if login is not None:
-        return {"username": login.username, "password": login.password}
-    with suppress(docker.errors.DockerException, ValueError):  # a damaged file: keep the former
-        api.reload_config()
-    return None
 
 
 def _missing(image: str, why: str) -> RuntimeFailure:

@@ -306,6 +306,7 @@ class DockerRuntime:
     async def close(self) -> None:
         """Disconnect from the engine; the containers keep running."""
         await self._containers.close()
+        await self._images.close()
         await self._engine.close()
 
     async def _with_ports(self, assignment: Assignment) -> Assignment:

@@ -1,0 +1,120 @@
+"""Pulls images from registries, and gives up on a registry that stops sending."""
+
+import asyncio
+import time
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+import docker.errors
+import requests
+import urllib3.exceptions
+
+from agent.runtime.base import RuntimeFailure, without_room
+from agent.runtime.containers.engine import PULL_SECONDS_MAX, Engine, refusal
+from agent.runtime.containers.registry_errors import is_about_image, is_passing
+from orb.images import Login
+
+STALLED: Final = f"the pull has made no progress for {PULL_SECONDS_MAX // 60} minutes"
+
+_Key = tuple[str, str, Login | None]
+
+
+class Pulls:
+    """The pulls of one engine."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._running: dict[_Key, asyncio.Task[None]] = {}
+
+    async def pull(self, image: str, platform: str, login: Login | None) -> None:
+        """Pull the image; that goes on if the caller is cancelled. Raises RuntimeFailure.
+
+        Replicas share one pull. Registries count each request, and an engine keeps a stalled
+        download for as long as any pull waits for it.
+        """
+        key = image, platform, login
+        if key not in self._running:
+            pulling = self._pull(*key)
+            self._running[key] = asyncio.create_task(pulling)  # noqa: TID251 - `close` waits for it
+            self._running[key].add_done_callback(lambda _: self._forget(key))
+        pull = self._running[key]
+        await asyncio.wait({pull})
+        pull.result()
+
+    async def close(self) -> None:
+        """Give up the pulls that are under way."""
+        for pull in self._running.values():
+            pull.cancel()
+        await asyncio.gather(*self._running.values(), return_exceptions=True)
+
+    def _forget(self, key: _Key) -> None:
+        pull = self._running.pop(key)
+        if not pull.cancelled():
+            pull.exception()  # nobody may wait for it any more
+
+    async def _pull(self, image: str, platform: str, login: Login | None) -> None:
+        api = await self._engine.pulls()
+
+        def pull() -> str:
+            auth, wanted = auth_for(api, login), platform or None
+            try:
+                return first_error(
+                    api.pull(image, stream=True, decode=True, platform=wanted, auth_config=auth)
+                )
+            except (requests.ReadTimeout, urllib3.exceptions.ReadTimeoutError):
+                return STALLED
+
+        try:
+            error = await self._engine.pull(pull)
+        except docker.errors.NotFound as missing:
+            error = str(missing.explanation)
+        except RuntimeFailure as failure:
+            if failure.temporary:
+                raise
+            error = str(failure)
+        if error:
+            for_it = f" for {platform}" if platform else ""
+            message = f"the image {image} is not on this node{for_it} and cannot be pulled: {error}"
+            failed = RuntimeFailure(
+                message,
+                image_missing=True,
+                image_unknown=is_about_image(error),
+                temporary=error is STALLED or is_passing(error),
+            )
+            raise without_room(failed) if refusal(error).no_room else failed
+
+
+def first_error(
+    steps: Iterable[Mapping[str, Any]], now_s: Callable[[], float] = time.monotonic
+) -> str:
+    """The error that ends the progress messages of a pull; empty if it succeeds. The containerd
+    image store repeats the last message of a stalled layer."""
+    last: dict[object, Mapping[str, Any]] = {}
+    moved_s = now_s()
+    for step in steps:
+        if error := error_in(step):
+            return error
+        if last.get(step.get("id")) != step:
+            last[step.get("id")], moved_s = step, now_s()
+        elif now_s() - moved_s > PULL_SECONDS_MAX:
+            return STALLED
+    return ""
+
+
+def error_in(step: Mapping[str, Any]) -> str:
+    """The error in a message of a progress stream; empty: none. Engines before API 1.48 use
+    `error`."""
+    detail = step.get("errorDetail")
+    said = detail.get("message") if isinstance(detail, Mapping) else None
+    return str(said or step.get("error") or ("" if detail is None else "unknown error"))
+
+
+def auth_for(api: docker.APIClient, login: Login | None) -> dict[str, str] | None:
+    """The login for a request; None: the SDK takes that of `docker login`, which is read again
+    because it may have expired and been renewed."""
+    if login is not None:
+        return {"username": login.username, "password": login.password}
+    with suppress(docker.errors.DockerException, ValueError):  # a damaged file: keep the former
+        api.reload_config()
+    return None

@@ -1,0 +1,138 @@
+"""Pulls from a registry that stops sending."""
+
+import asyncio
+import json
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import count, cycle
+from threading import Event, Thread
+from typing import Any
+
+import docker
+import pytest
+
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.engine import PULL_SECONDS_MAX, Engine
+from agent.runtime.containers.images import Images
+from agent.runtime.containers.pulls import STALLED, first_error
+from orb.images import Login
+from tests.virtual_time import run
+
+LOGIN = Login("me", "hush")
+
+
+class Stalled(ThreadingHTTPServer):
+    """An engine whose pulls never end."""
+
+    has_begun = False
+    left: Event
+    """Set when the client has closed the connection, which ends the download."""
+
+
+class Answer(BaseHTTPRequestHandler):
+    """Answers one request."""
+
+    protocol_version = "HTTP/1.1"
+
+    server: Stalled
+
+    def do_GET(self) -> None:
+        content = json.dumps({"ApiVersion": "1.41"}).encode()
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(content)))
+        self.end_headers()
+        self.wfile.write(content)
+
+    def do_POST(self) -> None:
+        if self.server.has_begun:
+            self.send_response(200)
+            self.send_header("Transfer-Encoding", "chunked")
+            self.end_headers()
+            self.wfile.write(b'16\r\n{"status":"Pulling"}\r\n\r\n')
+        self.close_connection = True
+        self.rfile.read()
+        self.server.left.set()
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@pytest.fixture
+def server() -> Iterator[Stalled]:
+    with Stalled(("127.0.0.1", 0), Answer) as made:
+        made.left = Event()
+        Thread(target=made.serve_forever, daemon=True).start()
+        yield made
+        made.shutdown()
+
+
+@pytest.mark.parametrize("has_begun", [False, True])
+async def test_a_silent_pull_ends_and_is_blamed_on_the_registry(
+    server: Stalled, *, has_begun: bool
+) -> None:
+    """Else its task waits for ever, although other nodes have the image."""
+    server.has_begun = has_begun
+    engine = Engine(f"tcp://127.0.0.1:{server.server_port}")
+    (await engine.pulls()).timeout = 0.2
+
+    with pytest.raises(RuntimeFailure) as caught:
+        await Images(engine).pull("shop:1", "", LOGIN)
+
+    assert (str(caught.value), caught.value.temporary, caught.value.image_missing) == (
+        f"the image shop:1 is not on this node and cannot be pulled: {STALLED}",
+        True,
+        True,
+    )
+    assert await asyncio.to_thread(server.left.wait, 60)
+    await engine.close()
+
+
+def test_repeated_messages_are_no_progress() -> None:
+    steps = cycle({"id": layer, "progressDetail": {"current": 1}} for layer in "ab")
+
+    assert first_error(steps, count().__next__) == STALLED
+
+
+def test_a_pull_may_take_long_while_one_layer_moves() -> None:
+    steps = [
+        {"id": layer, "progressDetail": {"current": second if layer == "a" else 0}}
+        for second in range(2 * PULL_SECONDS_MAX)
+        for layer in "ab"
+    ]
+
+    assert first_error(steps, count().__next__) == ""
+
+
+class Slow(Engine):
+    """An engine that counts its pulls, each of which fails after a minute."""
+
+    count = 0
+
+    async def pulls(self) -> docker.APIClient:
+        return docker.APIClient(base_url=self.host, version="1.41")
+
+    async def pull(self, *_: Any, **__: Any) -> Any:
+        self.count += 1
+        await asyncio.sleep(60)
+        return STALLED
+
+
+def test_replicas_share_a_pull_even_if_the_first_one_is_stopped() -> None:
+    """Pulls that end in turns would keep the engine's stalled download alive."""
+    engine = Slow("unix:///nowhere")
+    images = Images(engine)
+
+    async def pull(after_s: int, login: Login = LOGIN) -> int:
+        await asyncio.sleep(after_s)
+        with pytest.raises(RuntimeFailure):
+            await images.pull("shop:1", "", login)
+        return round(asyncio.get_running_loop().time())
+
+    async def story() -> list[int]:
+        began_s = round(asyncio.get_running_loop().time())
+        async with asyncio.TaskGroup() as group:
+            asyncio.get_running_loop().call_later(15, group.create_task(pull(0)).cancel)
+            ends = await asyncio.gather(pull(10), pull(20), pull(30, Login("me", "new")), pull(70))
+        return [end_s - began_s for end_s in ends]
+
+    assert (run(story()), engine.count) == ([60, 60, 90, 130], 3)
