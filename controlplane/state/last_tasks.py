@@ -71,7 +71,8 @@ def not_run_on(replica: Replica, tasks: Sequence[Task]) -> set[NodeName]:
 def is_final(spec: ServiceSpec, last: Task, failures: int, asked: Container[NodeName] = ()) -> bool:
     """Whether the *last* task has completed the work, or the restart policy allows no further
     attempt after so many *failures*. A service without restarts has not had its run on a node that
-    was only *asked*; a job that is reported as failed must not run later."""
+    was only *asked*; a job that is reported as failed must not run later. A missing image ends
+    no other service with restarts: its registry may accept the next attempt."""
     policy = spec.restart
     if not ended_by_itself(last):
         return False
@@ -80,7 +81,7 @@ def is_final(spec: ServiceSpec, last: Task, failures: int, asked: Container[Node
     allowed = min(policy.attempts_max, ATTEMPTS_COUNTED_MAX - 1)
     if policy.condition is RestartCondition.NONE:
         return spec.is_job or last.abandoned or last.node not in asked
-    return 0 < allowed < failures
+    return 0 < allowed < failures and (spec.is_job or not last.image_missing)
 
 
 def by_end(service: Service, ended: Sequence[Task], now: Millis | None = None) -> Sequence[Task]:

@@ -91,7 +91,10 @@ PREFERENCE: Final[Table] = table(
 RESTART_POLICY: Final[Table] = table(
     honoured("condition", "`none`, `on-failure` or `any`"),
     honoured("delay", "the wait before a replacement; doubles up to one minute; default 1s"),
-    honoured("max_attempts", "the maximum number of attempts within `window`"),
+    honoured(
+        "max_attempts",
+        "the maximum number of attempts within `window`; only a job gives up for a missing image",
+    ),
     honoured("window", "the time in which attempts count; default: no limit"),
 )
 UPDATE_CONFIG: Final[Table] = table(

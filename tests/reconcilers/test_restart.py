@@ -281,6 +281,23 @@ def test_attempts_are_bounded(failures: int, *, expected: bool) -> None:
     assert over(failed(), restart=policy, failures=failures) is expected
 
 
+@pytest.mark.parametrize(
+    ("mode", "policy", "expected"),
+    [
+        (Mode.REPLICATED, RestartPolicy(attempts_max=2), False),
+        (Mode.REPLICATED, replace(ON_FAILURE, attempts_max=2), False),
+        (Mode.REPLICATED, NONE, True),
+        (Mode.REPLICATED_JOB, replace(ON_FAILURE, attempts_max=2), True),
+    ],
+)
+def test_a_service_does_not_give_up_while_its_image_is_missing(
+    mode: Mode, policy: RestartPolicy, *, expected: bool
+) -> None:
+    """After a failover with an expired login, it would stay down although the login is renewed."""
+    last = replace(failed(), exit_code=None, image_missing=True)
+    assert over(last, restart=policy, mode=mode, failures=9) is expected
+
+
 def test_attempts_are_counted_within_the_window() -> None:
     policy = RestartPolicy(attempts_max=2, window_ms=Millis(2_500))
     assert not over(failed(), restart=policy, failures=9)
