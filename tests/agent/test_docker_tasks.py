@@ -66,6 +66,8 @@ class Listing(Engine):
                 return {"Id": given[0], "Config": {"Labels": labels, "StopSignal": "SIGINT"}}
             case "inspect_container":
                 return self.inspect(given[0])
+            case "kill":
+                return await self.change(call, *given)
         raise AssertionError(call.__name__)
 
     def inspect(self, identity: str) -> Any:

@@ -21,6 +21,7 @@ import requests
 import urllib3.exceptions
 
 from agent.runtime.base import RuntimeFailure, WrongEngine, without_room
+from agent.runtime.containers.short_calls import ShortCalls
 
 ARCHIVE_SECONDS_MAX: Final = 1_800
 """An engine writes the whole archive to disk before it sends the first byte, and unpacks the whole
@@ -34,7 +35,7 @@ PULL_SECONDS_MAX: Final = 300
 CHANGES_AT_ONCE_MAX: Final = 8
 """More concurrent creates and starts do not make an engine faster; further ones wait."""
 READS_AT_ONCE_MAX: Final = 16
-"""Concurrent inspections; further ones wait."""
+"""Concurrent inspections; further ones wait, unless these hang."""
 KILLS_AT_ONCE_MAX: Final = 8
 """Concurrent kills, which have their own threads: the engine answers once the container has ended,
 and one that waits for a file server or a disk does not end. Further ones wait."""
@@ -123,7 +124,7 @@ class Engine:
     def __init__(self, host: str) -> None:
         self.host = host
         self._changes = ThreadPoolExecutor(CHANGES_AT_ONCE_MAX, "docker-change")
-        self._reads = ThreadPoolExecutor(READS_AT_ONCE_MAX, "docker-read")
+        self._reads = ShortCalls(READS_AT_ONCE_MAX, "docker-read")
         self._kills = ThreadPoolExecutor(KILLS_AT_ONCE_MAX, "docker-kill")
         self._registry = ThreadPoolExecutor(PULLS_AT_ONCE_MAX, "docker-pull")
         self._api: docker.APIClient | None = None
@@ -160,7 +161,7 @@ class Engine:
         return await self._in(self._changes, call, *args, **kwargs)
 
     async def read(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
-        """Run an SDK call that only reads. Raises RuntimeFailure; passes on NotFound."""
+        """Run a cheap SDK call, such as a read. Raises RuntimeFailure; passes on NotFound."""
         return await self._in(self._reads, call, *args, **kwargs)
 
     async def end(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
@@ -220,7 +221,7 @@ class Engine:
 
     async def close(self) -> None:
         """End the threads without waiting for running calls."""
-        for pool in (self._changes, self._reads, self._kills, self._registry):
+        for pool in (self._changes, self._reads.threads, self._kills, self._registry):
             pool.shutdown(wait=False, cancel_futures=True)
         self._forget_clients()
 
@@ -245,13 +246,15 @@ class Engine:
 
     async def _in(
         self,
-        pool: ThreadPoolExecutor,
+        pool: ThreadPoolExecutor | ShortCalls,
         call: Callable[_P, _T],
         *args: _P.args,
         **kwargs: _P.kwargs,
     ) -> _T:
         loop = asyncio.get_running_loop()
         try:
+            if isinstance(pool, ShortCalls):
+                return await pool.run(lambda: call(*args, **kwargs))
             return await loop.run_in_executor(pool, lambda: call(*args, **kwargs))
         except docker.errors.NotFound:
             raise

@@ -188,7 +188,7 @@ async def send(engine: Engine, identity: str, signal: str) -> None:
     api = await engine.connect()
     with contextlib.suppress(docker.errors.NotFound):
         try:
-            call = engine.end if signal == KILL else engine.change
+            call = engine.end if signal == KILL else engine.read
             await call(api.kill, identity, signal)
         except RuntimeFailure as failure:
             if failure.status == UNKNOWN and signal != DEFAULT_SIGNAL:

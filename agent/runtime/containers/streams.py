@@ -65,7 +65,7 @@ class Command:
         """Run *command* in *container*, with the settings of *hook*. Raises RuntimeFailure."""
         api = await engine.connect()
         try:
-            made = await engine.change(
+            made = await engine.read(
                 api.exec_create,
                 container,
                 list(command),
