@@ -8,9 +8,9 @@ import asyncio
 import contextlib
 import json
 import re
-import traceback
 from collections.abc import AsyncIterator, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any, Final, ParamSpec, TypeVar
 from urllib.parse import urlencode, urlsplit
 
@@ -21,6 +21,7 @@ import requests
 import urllib3.exceptions
 
 from agent.runtime.base import RuntimeFailure, WrongEngine, without_room
+from agent.runtime.containers.registry_errors import helper_failure, is_from_helper
 from agent.runtime.containers.short_calls import ShortCalls
 
 ARCHIVE_SECONDS_MAX: Final = 1_800
@@ -124,6 +125,7 @@ class Engine:
     def __init__(self, host: str) -> None:
         self.host = host
         self._changes = ThreadPoolExecutor(CHANGES_AT_ONCE_MAX, "docker-change")
+        self._mounts = ThreadPoolExecutor(CHANGES_AT_ONCE_MAX, "docker-mount")
         self._reads = ShortCalls(READS_AT_ONCE_MAX, "docker-read")
         self._kills = ThreadPoolExecutor(KILLS_AT_ONCE_MAX, "docker-kill")
         self._registry = ThreadPoolExecutor(PULLS_AT_ONCE_MAX, "docker-pull")
@@ -159,6 +161,11 @@ class Engine:
     async def change(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
         """Run an SDK call that changes something. Raises RuntimeFailure; passes on NotFound."""
         return await self._in(self._changes, call, *args, **kwargs)
+
+    async def mount(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        """Run an SDK call that may wait for a file server, to mount or unmount a volume, without
+        delaying other calls. Raises RuntimeFailure; passes on NotFound."""
+        return await self._in(self._mounts, call, *args, **kwargs)
 
     async def read(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
         """Run a cheap SDK call, such as a read. Raises RuntimeFailure; passes on NotFound."""
@@ -221,7 +228,7 @@ class Engine:
 
     async def close(self) -> None:
         """End the threads without waiting for running calls."""
-        for pool in (self._changes, self._reads.threads, self._kills, self._registry):
+        for pool in (self._changes, self._mounts, self._reads.threads, self._kills, self._registry):
             pool.shutdown(wait=False, cancel_futures=True)
         self._forget_clients()
 
@@ -251,11 +258,11 @@ class Engine:
         *args: _P.args,
         **kwargs: _P.kwargs,
     ) -> _T:
-        loop = asyncio.get_running_loop()
+        loop, work = asyncio.get_running_loop(), partial(call, *args, **kwargs)
         try:
-            if isinstance(pool, ShortCalls):
-                return await pool.run(lambda: call(*args, **kwargs))
-            return await loop.run_in_executor(pool, lambda: call(*args, **kwargs))
+            return await (
+                pool.run(work) if isinstance(pool, ShortCalls) else loop.run_in_executor(pool, work)
+            )
         except docker.errors.NotFound:
             raise
         except docker.errors.APIError as error:
@@ -266,11 +273,11 @@ class Engine:
             raise refusal(message, status, temporary=was_replaced) from error
         except (*_BROKEN, OSError) as error:
             if isinstance(error.__cause__, docker.credentials.StoreError):
-                raise _helper_failure(str(error.__cause__)) from error
+                raise helper_failure(str(error.__cause__)) from error
             raise RuntimeFailure(self._silent(error), temporary=True) from error
         except (ValueError, KeyError, TypeError) as error:
-            if _is_from_helper(error):  # its output is not quoted: it may be a password
-                raise _helper_failure("it does not print a login as JSON") from error
+            if is_from_helper(error):  # its output is not quoted: it may be a password
+                raise helper_failure("it does not print a login as JSON") from error
             raise
 
     def _silent(self, error: Exception) -> str:
@@ -279,19 +286,6 @@ class Engine:
             cause = cause.__context__
         why = (cause.strerror if isinstance(cause, OSError) else None) or error
         return f"the Docker Engine at {self.host} does not answer: {why}"
-
-
-def _helper_failure(why: str) -> RuntimeFailure:
-    return RuntimeFailure(
-        f"the credential helper in the agent's ~/.docker/config.json fails: {why}; repair it or "
-        "remove it there"
-    )
-
-
-def _is_from_helper(error: Exception) -> bool:
-    """Whether the SDK has failed to read a credential helper's output; it has no error for that."""
-    frames = traceback.walk_tb(error.__traceback__)
-    return any(frame.f_code.co_name == "_resolve_authconfig_credstore" for frame, _ in frames)
 
 
 def _first(kept: docker.APIClient | None, made: docker.APIClient) -> docker.APIClient:

@@ -23,6 +23,7 @@ from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
 from agent.runtime.task_files import Places, is_needless
 from orb.host_paths import is_a_file
 from orb.spec import Mount, MountKind, VolumeSpec
+from orb.volumes import is_on_one_node
 from orb.work import Assignment
 
 _NO_SOURCE: Final = "bind source path does not exist:"
@@ -65,6 +66,12 @@ def only_found(assignment: Assignment) -> Assignment:
     )
     spec = replace(assignment.spec, container=replace(container, mounts=mounts))
     return replace(assignment, spec=spec)
+
+
+def may_need_server(assignment: Assignment) -> bool:
+    """Whether the engine may have to reach a file server to mount a volume of the task."""
+    volumes = (mount.volume for mount in assignment.spec.container.mounts if mount.volume)
+    return any(one.external or not is_on_one_node(one.driver, one.driver_opts) for one in volumes)
 
 
 def explain_missing_path(failure: RuntimeFailure) -> RuntimeFailure:

@@ -37,6 +37,7 @@ from agent.runtime.containers.lost_networks import with_losses
 from agent.runtime.containers.mounts import (
     check_paths,
     explain_missing_path,
+    may_need_server,
     only_found,
     with_files,
 )
@@ -159,7 +160,8 @@ class DockerRuntime:
                 await define_slice(self._engine)  # the machine may have rebooted, too
             async with self._or_removed(identity, assignment, was_left=found is not None):
                 await self._networks.connect(identity, networks)
-                await self._engine.change(api.start, identity)
+                run = self._engine.mount if may_need_server(assignment) else self._engine.change
+                await run(api.start, identity)
             await self._run_hooks(identity, assignment)
         return await self._inspect(identity, assignment.task)
 
@@ -340,8 +342,9 @@ class DockerRuntime:
         body = {**body, "Image": await self._images.name_of(container)}
         name = self._owner.container(assignment.replica, assignment.task)
         create, platform = api.create_container_from_config, assignment.spec.placement.platform
+        run = self._engine.mount if may_need_server(assignment) else self._engine.change
         try:
-            made = await self._engine.change(create, adjust(body), name, platform or None)
+            made = await run(create, adjust(body), name, platform or None)
         except docker.errors.ImageNotFound as error:
             raise RuntimeFailure(str(error.explanation), image_missing=True) from error
         except docker.errors.NotFound as error:
@@ -357,7 +360,7 @@ class DockerRuntime:
         api = await self._engine.connect()
         with contextlib.suppress(docker.errors.NotFound):
             try:
-                await self._engine.change(api.remove_container, identity, v=True, force=True)
+                await self._engine.mount(api.remove_container, identity, v=True, force=True)
             except RuntimeFailure as failure:
                 if failure.status != CONFLICT:  # on a conflict its removal is already in progress
                     raise
