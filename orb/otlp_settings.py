@@ -34,4 +34,7 @@ def tls_files(signal: Signal) -> list[bytes | None]:
     paths = [setting(signal, name) for name in ("CERTIFICATE", "CLIENT_KEY", "CLIENT_CERTIFICATE")]
     if not all(paths[1:]):  # gRPC needs both
         paths[1:] = "", ""
-    return [Path(path).read_bytes() if path else None for path in paths]
+    ca, key, certificate = (Path(path).read_bytes() if path else None for path in paths)
+    if bool(key) != bool(certificate):  # gRPC would abort the process
+        raise OSError(f"{paths[2] if key else paths[1]} is empty")
+    return [ca, key, certificate]

@@ -13,6 +13,7 @@ from orb import telemetry
 from orb.errors import InvalidInput, Unavailable
 from orb.ids import Millis
 from orb.otlp import Written, connect
+from orb.otlp_settings import tls_files
 from orb.tls import Authority, Identity
 from tests.receiver import Receiver, receiving
 
@@ -60,6 +61,17 @@ def test_a_collector_may_have_a_private_authority_and_ask_for_a_certificate(
     files.key.unlink()
     with pytest.raises(Unavailable, match="a file for TLS with the collector is unreadable"):
         send_both(tls)
+
+
+@pytest.mark.parametrize("empty", ["CLIENT_KEY", "CLIENT_CERTIFICATE"])
+def test_a_file_that_is_being_written_does_not_reach_grpc(
+    empty: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("CLIENT_KEY", "CLIENT_CERTIFICATE"):
+        (tmp_path / name).write_text("" if name == empty else "content")
+        monkeypatch.setenv(PREFIX + name, str(tmp_path / name))
+    with pytest.raises(OSError, match=f"/{empty} is empty"):
+        tls_files("LOGS")
 
 
 def test_a_program_starts_with_the_compression_none() -> None:
