@@ -35,6 +35,8 @@ FINAL: Final = frozenset(
     {"INVALID_ARGUMENT", "UNIMPLEMENTED", "FAILED_PRECONDITION", "OUT_OF_RANGE"}
 )
 """Status codes after which a retry of the same message is useless."""
+_OPTIONS: Final = (("grpc.use_local_subchannel_pool", 1),)
+"""Otherwise a new channel takes over the connection of a closed one whose calls are not freed."""
 
 Attributes = Mapping[str, str]
 
@@ -144,12 +146,12 @@ class _Connected:
         import grpc
 
         if self._place.scheme != "https":
-            return grpc.aio.insecure_channel(self._place.netloc)
+            return grpc.aio.insecure_channel(self._place.netloc, options=_OPTIONS)
         try:
             tls = grpc.ssl_channel_credentials(*tls_files(signal))
         except OSError as error:
             raise Unavailable(f"a file for TLS with the collector is unreadable: {error}") from None
-        return grpc.aio.secure_channel(self._place.netloc, tls)
+        return grpc.aio.secure_channel(self._place.netloc, tls, options=_OPTIONS)
 
     async def _send(self, signal: Signal, stub: Callable[..., Any], request: object) -> Any:
         """Send a message; returns what the answer says about rejected parts."""

@@ -160,15 +160,18 @@ def test_only_a_connection_without_an_answer_is_replaced(
 ) -> None:
     async def story() -> Receiver:
         async with receiving() as receiver:
-            collector, receiver.fails = connect(receiver.address), code
+            collector, other = connect(receiver.address), connect(receiver.address)
+            await other.logs([])  # keeps a shared connection open, as a call that is not freed does
+            receiver.fails = code
             with pytest.raises(Unavailable):
                 await collector.logs([])
             receiver.fails = None
             await collector.logs([])
             await collector.close()
+            await other.close()
             return receiver
 
-    assert len(set(asyncio.run(story()).peers)) == connections
+    assert len(set(asyncio.run(story()).peers[1:])) == connections
 
 
 def test_a_partial_success_is_an_error_but_holds_back_no_other_message() -> None:
