@@ -2,11 +2,13 @@
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import LABEL_REPLICA
 from agent.runtime.containers.firewall_rules import (
     APART,
@@ -24,7 +26,8 @@ from agent.runtime.surroundings import Surroundings
 from orb.ids import ServiceKey
 from orb.routes import Listen
 from tests.agent.network.builders import a_route
-from tests.agent.test_docker_tasks import OWNER, Listing
+from tests.agent.test_docker_tasks import OWNER, Listed, Listing, listed
+from tests.agent.test_openings import a_running
 from tests.virtual_time import run
 
 ENGINE = """*filter
@@ -110,7 +113,7 @@ def troubles(
         firewall, told = Saved(""), []
         rules = Rules(firewall, Known(engine), None, cards=folder, ip_forward=folder / "forward")
         for firewall.text in texts:
-            await rules.check(containers)
+            await rules.check(containers, [replace(a_running(), container_id="c0ffee")])
             told.append(rules.trouble)
             await asyncio.sleep(CHECK_SECONDS)
         return told
@@ -163,6 +166,29 @@ def test_ports_that_need_no_other_rule_are_no_problem(
     tmp_path: Path, saved: str, container: Mapping[str, Any]
 ) -> None:
     assert troubles(tmp_path, saved, saved, containers=[container]) == ["", ""]
+
+
+@pytest.mark.parametrize("is_shown", [True, False])
+def test_a_container_whose_rules_the_engine_is_removing_is_no_problem(
+    tmp_path: Path, *, is_shown: bool
+) -> None:
+    class Removing(Listing):
+        def inspect(self, identity: str) -> Any:
+            if not is_shown:
+                raise RuntimeFailure("it takes too long", temporary=True)
+            return super().inspect(identity)
+
+    async def main() -> str:
+        runtime = Listed(Removing({**listed("c0ffee", 10), **a_container()}))
+        runtime._rules = Rules(Saved(ENGINE), Known(), None, None, tmp_path, tmp_path / "forward")
+        for _ in range(2):
+            await runtime.list()
+            await asyncio.sleep(CHECK_SECONDS)
+        return runtime.trouble
+
+    (tmp_path / "orb-1").mkdir()
+
+    assert run(main()) == f"{OUTDATED}; {REMEDY}" * is_shown
 
 
 @pytest.mark.parametrize(

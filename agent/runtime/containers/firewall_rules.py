@@ -128,7 +128,9 @@ class Rules:
         tasks: Iterable[Running] = (),
         routes: Routes = lambda _: None,
     ) -> None:
-        """Check the rules, unless that was done recently, and restore the agent's."""
+        """Check the rules, unless that was done recently, and restore the agent's. *tasks*: those
+        that the engine has just shown. While it removes the rules of an ended container, which
+        takes minutes for many ports, it lists it as running but does not show it."""
         now = asyncio.get_running_loop().time()
         if now - self._checked_at < CHECK_SECONDS:
             return
@@ -149,12 +151,13 @@ class Rules:
         bridges = [one for one in bridges_in(networks) if (self._cards / one.interface).exists()]
         lack = next(self._missing_rules(saved, bridges), "") or self._bridge_down(bridges)
         plain = {one["Id"]: one for one in on_bridges(containers, networks, self._cards)}
+        asked = [task for task in tasks if task.running and task.container_id in plain]
         self._wider = min(wider_ports(containers, networks, routes), default="")
         if self._others:
-            asked = [task for task in tasks if task.container_id in plain]
             needs_way_out = bool(bridges) and not self._has_seen_engine
             await self._others.check(saved, asked, needs_way_out=needs_way_out)
-        found = misled(saved, plain.values()) if self._has_seen_engine else ()
+        running = (plain[task.container_id] for task in asked)
+        found = misled(saved, running) if self._has_seen_engine else ()
         before, self._misled = self._misled, frozenset(found)
         if not lack and bridges and _is_off(self._ip_forward):
             self._set_trouble(NOT_FORWARDED)

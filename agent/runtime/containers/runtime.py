@@ -234,7 +234,8 @@ class DockerRuntime:
         await self._networks.sweep()  # first: ports depend on the networks that it finds
         seen = await asyncio.gather(*(self._look(*each) for each in found.items()))
         if self._rules:
-            await self._rules.check(found.values(), filter(None, seen), self._route_of)
+            shown = (one for one in seen if one and one == self._shown.get(one.container_id))
+            await self._rules.check(found.values(), shown, self._route_of)
         if self._openings:
             self._openings.keep(known)
             await self._openings.open()
