@@ -200,19 +200,30 @@ def test_a_container_whose_rules_the_engine_is_removing_is_no_problem(
         (EVERYWHERE, "", False),
     ],
 )
+@pytest.mark.parametrize(("protocol", "suffix"), [("tcp", ""), ("udp", "/udp")])
 def test_a_port_that_the_engine_would_keep_on_one_address_is_told(
-    binding: str, host_ip: str, *, is_told: bool
+    binding: str, host_ip: str, protocol: str, suffix: str, *, is_told: bool
 ) -> None:
     container = {**a_container(), "Labels": {LABEL_REPLICA: "default/shop/db/1"}}
     network = {**SHOP, "Options": {OPTION: binding}}
-    listens = (Listen(target=5432, published=5433, host_ip=host_ip), Listen(target=9187))
+    published = Listen(target=5432, protocol=protocol, published=5433, host_ip=host_ip)
+    listens = (published, Listen(target=9187))
     routes = {ServiceKey("default", "shop", "db"): a_route("db", listens=listens)}
     warning = (
-        "port 5433 of shop.db ignores `host_binding_ipv4`, and is open to other machines: write "
-        "`127.0.0.1:5433:5432` in the manifest, or 0.0.0.0 to keep it open"
+        "port 5433 of shop.db ignores `host_binding_ipv4`, and may be open to other machines: "
+        f"write `127.0.0.1:5433:5432{suffix}` in the manifest; to keep it open, give its networks "
+        "`driver_opts: {com.docker.network.bridge.host_binding_ipv4: 0.0.0.0}`"
     )
 
     assert list(wider_ports([container], [network], routes.get)) == [warning] * is_told
+
+
+def test_such_a_port_hides_no_other_problem() -> None:
+    runtime = Listed(Listing())
+    runtime._rules = rules = Rules(Saved(ENGINE), Known(), None)
+    rules.wider, runtime._differing = "a port is open", "a network differs"
+
+    assert runtime.trouble == "a network differs; also, a port is open"
 
 
 def test_a_kernel_that_forwards_no_packets_is_told(tmp_path: Path) -> None:

@@ -114,13 +114,14 @@ class Rules:
         """The containers whose ports led elsewhere at the last check."""
         self._trouble = ""
         """The problem with the engine's rules."""
-        self._wider = ""
-        """A port that is open to more machines than its network says."""
+        self.wider = ""
+        """A port that is open to more machines than its network says. That may be meant, so it
+        must not hide a problem."""
 
     @property
     def trouble(self) -> str:
         """The worst problem, and the remedy; empty if there is none."""
-        return self._trouble or (self._others.trouble if self._others else "") or self._wider
+        return self._trouble or (self._others.trouble if self._others else "")
 
     async def check(
         self,
@@ -152,7 +153,7 @@ class Rules:
         lack = next(self._missing_rules(saved, bridges), "") or self._bridge_down(bridges)
         plain = {one["Id"]: one for one in on_bridges(containers, networks, self._cards)}
         asked = [task for task in tasks if task.running and task.container_id in plain]
-        self._wider = min(wider_ports(containers, networks, routes), default="")
+        self.wider = min(wider_ports(containers, networks, routes), default="")
         if self._others:
             needs_way_out = bool(bridges) and not self._has_seen_engine
             await self._others.check(saved, asked, needs_way_out=needs_way_out)

@@ -23,9 +23,10 @@ def wider_ports(
         replica = replica_of(container) if at else None
         if replica and (route := routes(replica.owner)):
             for port in (one for one in route.listens if one.published and not one.host_ip):
+                protocol = "" if port.protocol == "tcp" else f"/{port.protocol}"
                 yield (
                     f"port {port.published} of {replica.app}.{replica.service} ignores "
-                    f"`host_binding_ipv4`, and is open to other machines: write "
-                    f"`{at}:{port.published}:{port.target}` in the manifest, or {EVERYWHERE} to "
-                    "keep it open"
+                    f"`host_binding_ipv4`, and may be open to other machines: write "
+                    f"`{at}:{port.published}:{port.target}{protocol}` in the manifest; to keep it "
+                    f"open, give its networks `driver_opts: {{{OPTION}: {EVERYWHERE}}}`"
                 )

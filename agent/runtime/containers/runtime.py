@@ -115,9 +115,9 @@ class DockerRuntime:
     @property
     def trouble(self) -> str:
         """A problem of this machine although the engine answers; empty if there is none."""
-        rules = self._rules.trouble if self._rules else ""
+        rules, wider = (self._rules.trouble, self._rules.wider) if self._rules else ("", "")
         worst = self._volumes.trouble or rules or self._former.trouble or self._differing
-        return "; also, ".join(filter(None, (self._pauses, worst)))
+        return "; also, ".join(filter(None, (self._pauses, worst, wider)))
 
     async def facts(self) -> tuple[str, Sequence[str]]:
         """The Engine's version, and the tracked volumes on it."""
