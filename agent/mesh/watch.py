@@ -18,9 +18,9 @@ BYTES_MAX: Final = 65_536
 
 _ROUTE, _NETFILTER = 0, 12
 """Netlink families, from Linux' `netlink.h`."""
-_LINKS, _ADDRESSES, _FIREWALL = 0x1, 0x10, 0x40
+_LINKS, _ADDRESSES, _SETTINGS, _FIREWALL = 0x1, 0x10, 0x800000, 0x40
 """Netlink groups. Routes are left out: a router changes thousands an hour."""
-_FAMILIES: Final = ((_ROUTE, _LINKS | _ADDRESSES), (_NETFILTER, _FIREWALL))
+_FAMILIES: Final = ((_ROUTE, _LINKS | _ADDRESSES | _SETTINGS), (_NETFILTER, _FIREWALL))
 _WRITER: Final = slice(12, 16)
 """The part of a message that holds the process that made the change."""
 _OTHERS: Final = (b"DOCKER-USER", b"DOCKER-ISOLATION", b"firewalld")
@@ -30,6 +30,10 @@ _HEAD: Final = struct.Struct("=IHH8xB3xHH")
 _TABLE, _GET_TABLE, _REQUEST, _NAME = 0xA00, 0xA01, 1, 1
 """From Linux' `nf_tables.h` and `netlink.h`."""
 _KIND: Final = slice(4, 6)
+_NEW_SETTING: Final = (80).to_bytes(2, sys.byteorder)
+"""`RTM_NEWNETCONF` of Linux' `rtnetlink.h`."""
+_CARD, _ALL_CARDS = slice(24, 28), b"\xff" * 4
+"""The part of such a message that holds the interface, and `NETCONFA_IFINDEX_ALL`."""
 
 
 def has_table(table: str) -> bool:
@@ -53,7 +57,9 @@ class Changed(Flag):
 
     NOTHING = 0
     CARDS = auto()
-    """A network interface or its IPv4 address was added, removed or changed."""
+    """A network interface, its IPv4 address or its settings were added, removed or changed."""
+    SETTINGS = auto()
+    """An IPv4 setting of the whole machine, such as `ip_forward`."""
     TABLE = auto()
     """The firewall table of the cluster."""
     ENGINE = auto()
@@ -146,8 +152,9 @@ class Watch:
             self._changed |= changed
             self._woken.set()
 
-    def _cards_changed(self, _message: bytes) -> Changed:
-        return Changed.CARDS
+    def _cards_changed(self, message: bytes) -> Changed:
+        is_for_all = message[_KIND] == _NEW_SETTING and message[_CARD] == _ALL_CARDS
+        return Changed.SETTINGS if is_for_all else Changed.CARDS
 
     def _firewall_changed(self, message: bytes) -> Changed:
         if self._table in message:

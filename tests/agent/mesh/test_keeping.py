@@ -4,6 +4,7 @@ import itertools
 import json
 import os
 import signal
+import time
 from collections import Counter
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
@@ -12,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from agent.mesh.mesh import LOOK_SECONDS
 from agent.mesh.plan import PORT, Way
 from agent.mesh.state import MeshState
 from tests.agent.mesh.builders import (
@@ -82,6 +84,17 @@ def test_what_others_remove_comes_back(tmp_path: Path) -> None:
             back[what] = cluster.ask("shop1", news_task(2))
 
     assert back == {what: [REFUSED] for what in removals}
+
+
+def test_forwarding_that_is_turned_off_comes_back_before_the_regular_check(tmp_path: Path) -> None:
+    """`sysctl --system` does that on hardened machines."""
+    with a_cluster(1, tmp_path) as cluster:
+        machine, setting = cluster.machines[1], "/proc/sys/net/ipv4/ip_forward"
+        began = time.monotonic()
+        for _ in range(3):  # one regular check may come by chance
+            machine.run("sh", "-c", f"echo 0 > {setting}")
+            eventually(lambda: machine.run("cat", setting).strip() == "1")
+        assert time.monotonic() - began < LOOK_SECONDS
 
 
 def test_an_engine_that_restarts_with_its_containers_does_not_separate_them(tmp_path: Path) -> None:
