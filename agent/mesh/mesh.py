@@ -135,7 +135,9 @@ class Mesh:
         async with self._changing:
             before, self._plan = self._plan, plan
             only_rules = self._is_whole(before) and plan.differs_only_in_rules(before)
-            await self._have(plan, self._watch.forget(), only_rules=only_rules)
+            changed = self._watch.forget()
+            only_rules &= Changed.SETTINGS not in changed
+            await self._have(plan, changed, only_rules=only_rules)
             await self._end_old_connections()
             self._watch.forget_own()
         return self.state

@@ -126,10 +126,11 @@ class Watch:
 
     def forget_own(self) -> None:
         """Ignore all changes until now, but not what others did to the table: later checks compare
-        interfaces and chains, and would never find that a rule is missing."""
-        by_others = self._by_others()
+        interfaces and chains, and would never find that a rule is missing. Settings stay too: they
+        may have changed after they were checked."""
+        kept = self._by_others() | (self._changed & Changed.SETTINGS)
         self.forget()
-        self._note(by_others)
+        self._note(kept)
 
     def _by_others(self) -> Changed:
         for heard in self._sockets:
