@@ -16,7 +16,10 @@ from agent.runtime.containers.firewall_rules import (
     NOT_FORWARDED,
     OUTDATED,
     REMEDY,
+    Bridge,
     Rules,
+    bridges_in,
+    lacks_address,
 )
 from agent.runtime.containers.host_binding import EVERYWHERE, OPTION, wider_ports
 from agent.runtime.containers.network_names import LABEL_WALL, wall
@@ -104,14 +107,19 @@ def leading(*targets: str, address: str = "-d 192.0.2.1/32 ") -> str:
 
 
 def troubles(
-    folder: Path, *texts: str, engine: str = "", containers: Sequence[Mapping[str, Any]] = ()
+    folder: Path,
+    *texts: str,
+    engine: str = "",
+    containers: Sequence[Mapping[str, Any]] = (),
+    bare: str = "",
 ) -> list[str]:
-    """What is told after each check, while the firewall has these rules one after the other."""
+    """What is told after each check, while the firewall has these rules one after the other.
+    The interface *bare* has no address."""
     (folder / "orb-1").mkdir(exist_ok=True)
 
     async def main() -> list[str]:
         firewall, told = Saved(""), []
-        rules = Rules(firewall, Known(engine), None, cards=folder, ip_forward=folder / "forward")
+        rules = Rules(firewall, Known(engine), None, None, folder, folder / "forward", bare.__eq__)
         for firewall.text in texts:
             await rules.check(containers, [replace(a_running(), container_id="c0ffee")])
             told.append(rules.trouble)
@@ -241,6 +249,31 @@ def test_a_bridge_that_is_down_is_told(tmp_path: Path) -> None:
     assert troubles(tmp_path, ENGINE, ENGINE) == ["", down]
     flags.write_text("0x1003\n")
     assert troubles(tmp_path, ENGINE, ENGINE) == ["", ""]
+
+
+def test_a_bridge_that_has_lost_its_address_is_told(tmp_path: Path) -> None:
+    lost = (
+        "the bridge orb-1 has lost its address, as after `nmcli networking off`: its containers "
+        f"are cut off; {REMEDY}"
+    )
+    assert troubles(tmp_path, ENGINE, ENGINE, bare="orb-1") == ["", lost]
+
+
+def test_bridges_of_the_container_network_are_checked_but_need_no_rules_of_the_engine() -> None:
+    options = {
+        "com.docker.network.bridge.name": "orb-1",
+        "com.docker.network.bridge.enable_ip_masquerade": "false",
+    }
+    found = bridges_in([{**SHOP, "Options": options}])
+    assert list(found) == [Bridge("orb-1", (), needs_address=True)]
+
+
+def test_a_bridge_may_be_meant_to_have_no_address() -> None:
+    name = "com.docker.network.bridge.name"
+    options = {name: "orb-1", "com.docker.network.bridge.inhibit_ipv4": "true"}
+    networks = (SHOP, {**SHOP, "Options": options}, {**SHOP, "IPAM": {}})
+    assert [one.needs_address for one in bridges_in(networks)] == [True, False, False]
+    assert [lacks_address(name) for name in ("lo", "deleted")] == [False, False]
 
 
 def test_an_engine_that_leaves_the_firewall_alone_is_no_problem(tmp_path: Path) -> None:

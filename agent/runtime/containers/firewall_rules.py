@@ -8,7 +8,11 @@ restores its rules only at its next start. The same holds for the forwarding of 
 
 import asyncio
 import contextlib
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+import errno
+import fcntl
+import socket
+import struct
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Protocol
@@ -42,6 +46,8 @@ OUTDATED: Final = (
 IP_FORWARD: Final = Path("/proc/sys/net/ipv4/ip_forward")
 CARDS: Final = Path("/sys/class/net")
 _NO_MASQUERADE: Final = ("com.docker.network.bridge.enable_ip_masquerade", "false")
+_NO_ADDRESS: Final = "com.docker.network.bridge.inhibit_ipv4"
+_SIOCGIFADDR: Final = 0x8915
 
 Listed = Mapping[str, Any]
 """A container or a network, as the engine lists it."""
@@ -83,10 +89,23 @@ class FirewallReader(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Bridge:
-    """A network whose containers reach other machines through the engine's rules."""
+    """A network whose containers reach other machines."""
 
     interface: str
     subnets: tuple[str, ...]
+    """Those that need the engine's rules for it. The container network has its own rules."""
+    needs_address: bool
+    """Whether the engine gives it an IPv4 address, which is the gateway of its containers."""
+
+
+def lacks_address(interface: str) -> bool:
+    """Whether the interface exists and has no IPv4 address."""
+    try:
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            fcntl.ioctl(probe, _SIOCGIFADDR, struct.pack("40s", interface.encode()))
+    except OSError as error:
+        return error.errno == errno.EADDRNOTAVAIL
+    return False
 
 
 class Rules:
@@ -100,6 +119,7 @@ class Rules:
         others: OtherFirewalls | None = None,
         cards: Path = CARDS,
         ip_forward: Path = IP_FORWARD,
+        lacks_address: Callable[[str], bool] = lacks_address,
     ) -> None:
         self._firewall = firewall
         self._networks = networks
@@ -107,6 +127,7 @@ class Rules:
         self._others = others
         self._cards = cards
         self._ip_forward = ip_forward
+        self._lacks_address = lacks_address
         self._checked_at = -CHECK_SECONDS
         self._misses = 0
         self._has_seen_engine = False
@@ -154,13 +175,14 @@ class Rules:
         plain = {one["Id"]: one for one in on_bridges(containers, networks, self._cards)}
         asked = [task for task in tasks if task.running and task.container_id in plain]
         self.wider = min(wider_ports(containers, networks, routes), default="")
+        needs_engine = any(one.subnets for one in bridges)
         if self._others:
-            needs_way_out = bool(bridges) and not self._has_seen_engine
+            needs_way_out = needs_engine and not self._has_seen_engine
             await self._others.check(saved, asked, needs_way_out=needs_way_out)
         running = (plain[task.container_id] for task in asked)
         found = misled(saved, running) if self._has_seen_engine else ()
         before, self._misled = self._misled, frozenset(found)
-        if not lack and bridges and _is_off(self._ip_forward):
+        if not lack and needs_engine and _is_off(self._ip_forward):
             self._set_trouble(NOT_FORWARDED)
         elif not lack and before & self._misled:  # at one check, it may just have ended
             self._set_trouble(f"{OUTDATED}; {REMEDY}")
@@ -178,9 +200,15 @@ class Rules:
             yield from lacking(saved, bridges)
 
     def _bridge_down(self, bridges: Sequence[Bridge]) -> str:
-        names = (one.interface for one in bridges)
-        down = next((name for name in names if _is_off(self._cards / name / "flags")), "")
-        return down and f"the bridge {down} is down: its containers reach nothing"
+        for one in bridges:
+            if _is_off(self._cards / one.interface / "flags"):
+                return f"the bridge {one.interface} is down: its containers reach nothing"
+            if one.needs_address and self._lacks_address(one.interface):
+                return (
+                    f"the bridge {one.interface} has lost its address, as after `nmcli networking "
+                    "off`: its containers are cut off"
+                )
+        return ""
 
     def _report_after_repetition(self, lack: str) -> None:
         self._misses = self._misses + 1 if lack else 0
@@ -207,11 +235,11 @@ def bridges_in(networks: Iterable[Mapping[str, Any]]) -> Iterator[Bridge]:
     for network in networks:
         options = network.get("Options") or {}
         interface = options.get(BRIDGE_NAME, "")
-        is_led = not network.get("Internal") and options.get(key, "").lower() != no
-        if network.get("Driver") == "bridge" and interface and is_led:
+        if network.get("Driver") == "bridge" and interface and not network.get("Internal"):
             pools = (network.get("IPAM") or {}).get("Config") or ()
             subnets = tuple(str(pool["Subnet"]) for pool in pools if "." in pool.get("Subnet", ""))
-            yield Bridge(interface, subnets)
+            led = subnets if options.get(key, "").lower() != no else ()
+            yield Bridge(interface, led, bool(subnets) and _NO_ADDRESS not in options)
 
 
 def on_bridges(
