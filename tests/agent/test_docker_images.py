@@ -122,7 +122,7 @@ def test_an_error_among_progress_is_seen(step: dict[str, object], error: str) ->
 class NeverAsked(Engine):
     """An engine whose client does not connect before its first request."""
 
-    async def pulls(self) -> docker.APIClient:
+    async def pulls(self, *_: Any) -> docker.APIClient:
         return docker.APIClient(base_url=self.host, version="1.41")
 
 
@@ -252,7 +252,7 @@ def test_an_image_that_the_containerd_store_has_pulled_by_digest_is_removed() ->
 class BehindFirewall(Loading):
     """An engine whose questions to registries are dropped."""
 
-    async def pulls(self) -> docker.APIClient:
+    async def pulls(self, *_: Any) -> docker.APIClient:
         return await self.connect()
 
     async def pull(self, *_: Any, **__: Any) -> Any:
@@ -299,7 +299,7 @@ def test_a_renewed_docker_login_needs_no_restart_of_the_agent(
     api, image = Asked(), "127.0.0.1:5000/web:1"
 
     class Keeping(Engine):
-        async def pulls(self) -> docker.APIClient:
+        async def pulls(self, *_: Any) -> docker.APIClient:
             return api
 
     engine = Keeping("unix:///nowhere")

@@ -7,9 +7,11 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import count, cycle
 from threading import Event, Thread
 from typing import Any
+from unittest.mock import Mock
 
 import docker
 import pytest
+import requests
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import PULL_SECONDS_MAX, Engine
@@ -79,7 +81,7 @@ async def test_a_silent_pull_ends_and_is_blamed_on_the_registry(
         await Images(engine).pull("shop:1", "", LOGIN)
 
     assert (str(caught.value), caught.value.temporary, caught.value.image_missing) == (
-        f"the image shop:1 is not on this node and cannot be pulled: {STALLED}",
+        f"the image shop:1 is not on this node and cannot be pulled: {STALLED} for 5 minutes",
         True,
         True,
     )
@@ -90,7 +92,7 @@ async def test_a_silent_pull_ends_and_is_blamed_on_the_registry(
 def test_repeated_messages_are_no_progress() -> None:
     steps = cycle({"id": layer, "progressDetail": {"current": 1}} for layer in "ab")
 
-    assert first_error(steps, count().__next__) == STALLED
+    assert first_error(steps, PULL_SECONDS_MAX, count().__next__) == STALLED
 
 
 def test_a_pull_may_take_long_while_one_layer_moves() -> None:
@@ -100,7 +102,7 @@ def test_a_pull_may_take_long_while_one_layer_moves() -> None:
         for layer in "ab"
     ]
 
-    assert first_error(steps, count().__next__) == ""
+    assert first_error(steps, PULL_SECONDS_MAX, count().__next__) == ""
 
 
 class Slow(Engine):
@@ -108,7 +110,7 @@ class Slow(Engine):
 
     count = 0
 
-    async def pulls(self) -> docker.APIClient:
+    async def pulls(self, *_: Any) -> docker.APIClient:
         return docker.APIClient(base_url=self.host, version="1.41")
 
     async def pull(self, *_: Any, **__: Any) -> Any:
@@ -136,3 +138,33 @@ def test_replicas_share_a_pull_even_if_the_first_one_is_stopped() -> None:
         return [end_s - began_s for end_s in ends]
 
     assert (run(story()), engine.count) == ([60, 60, 90, 130], 3)
+
+
+class Unpacking(Engine):
+    """An engine that is silent for a quarter of an hour in each pull."""
+
+    def _client(self, timeout: int) -> docker.APIClient:
+        client = Mock(docker.APIClient)
+        client.pull.side_effect = requests.ReadTimeout if timeout < 900 else lambda *_, **__: ()
+        return client
+
+
+async def outcome(images: Images, image: str) -> str:
+    """Why the pull fails; empty if it does not."""
+    try:
+        await images.pull(image, "", LOGIN)
+    except RuntimeFailure as failure:
+        return str(failure).partition("cannot be pulled: ")[2]
+    return ""
+
+
+async def test_an_image_arrives_although_its_engine_is_silent_for_long() -> None:
+    """Each pull starts over, so it would never get further than the one before."""
+    engine = Unpacking("unix:///nowhere")
+    images = Images(engine)
+
+    found = [await outcome(images, name) for name in ("big", "other", "big", "big", "big")]
+
+    first, second = f"{STALLED} for 5 minutes", f"{STALLED} for 10 minutes"
+    assert found == [first, first, second, "", first]
+    await engine.close()

@@ -32,7 +32,7 @@ CALL_SECONDS_MAX: Final = 60
 CLOSE_SECONDS_MAX: Final = 1
 """A socket stays open until all its data is taken, and a command may never read its input."""
 PULL_SECONDS_MAX: Final = 300
-"""A pull has failed if it reports no progress for this long."""
+"""The first pull of an image has failed if it reports no progress for this long."""
 CHANGES_AT_ONCE_MAX: Final = 8
 """More concurrent creates and starts do not make an engine faster; further ones wait."""
 READS_AT_ONCE_MAX: Final = 16
@@ -130,7 +130,7 @@ class Engine:
         self._kills = ThreadPoolExecutor(KILLS_AT_ONCE_MAX, "docker-kill")
         self._registry = ThreadPoolExecutor(PULLS_AT_ONCE_MAX, "docker-pull")
         self._api: docker.APIClient | None = None
-        self._pulls: docker.APIClient | None = None
+        self._pulls: dict[int, docker.APIClient] = {}
 
     async def connect(self) -> docker.APIClient:
         """The SDK's client, created at first use. Raises RuntimeFailure(temporary=True)."""
@@ -151,12 +151,12 @@ class Engine:
             raise WrongEngine(f"{why}: install Docker, or set `docker-host`", temporary=True)
         return str(said["Version"])
 
-    async def pulls(self) -> docker.APIClient:
-        """A separate client for pulls, whose answers may take long."""
-        if self._pulls is None:
-            made = await self._in(self._reads, self._client, PULL_SECONDS_MAX)
-            self._pulls = _first(self._pulls, made)
-        return self._pulls
+    async def pulls(self, seconds: int = PULL_SECONDS_MAX) -> docker.APIClient:
+        """A separate client for pulls, whose answers may take so many *seconds*."""
+        if seconds not in self._pulls:
+            made = await self._in(self._reads, self._client, seconds)
+            self._pulls[seconds] = _first(self._pulls.get(seconds), made)
+        return self._pulls[seconds]
 
     async def change(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
         """Run an SDK call that changes something. Raises RuntimeFailure; passes on NotFound."""
@@ -234,10 +234,10 @@ class Engine:
 
     def _forget_clients(self) -> None:
         """Drop the clients; new ones are created when needed."""
-        for client in (self._api, self._pulls):
+        for client in (self._api, *self._pulls.values()):
             if client is not None:
                 client.close()
-        self._api = self._pulls = None
+        self._api, self._pulls = None, {}
 
     async def _dial(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         url = urlsplit(self.host)

@@ -15,7 +15,7 @@ from agent.runtime.containers.engine import PULL_SECONDS_MAX, Engine, refusal
 from agent.runtime.containers.registry_errors import is_about_image, is_passing
 from orb.images import Login
 
-STALLED: Final = f"the pull has made no progress for {PULL_SECONDS_MAX // 60} minutes"
+STALLED: Final = "the pull has made no progress"
 
 _Key = tuple[str, str, Login | None]
 
@@ -26,6 +26,10 @@ class Pulls:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._running: dict[_Key, asyncio.Task[None]] = {}
+        self._limits_s: dict[str, int] = {}
+        """The time without progress for images whose pulls have stalled; it doubles each time. An
+        engine may be silent while it unpacks a layer or serves other pulls, and the next pull
+        starts over: with a fixed limit, a large image on a slow disk would never arrive."""
 
     async def pull(self, image: str, platform: str, login: Login | None) -> None:
         """Pull the image; that goes on if the caller is cancelled. Raises RuntimeFailure.
@@ -54,14 +58,14 @@ class Pulls:
             pull.exception()  # nobody may wait for it any more
 
     async def _pull(self, image: str, platform: str, login: Login | None) -> None:
-        api = await self._engine.pulls()
+        limit_s = self._limits_s.get(image, PULL_SECONDS_MAX)
+        api = await self._engine.pulls(limit_s)
 
         def pull() -> str:
             auth, wanted = auth_for(api, login), platform or None
             try:
-                return first_error(
-                    api.pull(image, stream=True, decode=True, platform=wanted, auth_config=auth)
-                )
+                steps = api.pull(image, stream=True, decode=True, platform=wanted, auth_config=auth)
+                return first_error(steps, limit_s)
             except (requests.ReadTimeout, urllib3.exceptions.ReadTimeoutError):
                 return STALLED
 
@@ -73,6 +77,9 @@ class Pulls:
             if failure.temporary:
                 raise
             error = str(failure)
+        if has_stalled := error is STALLED:
+            self._limits_s[image] = 2 * limit_s
+            error += f" for {limit_s // 60} minutes"
         if error:
             for_it = f" for {platform}" if platform else ""
             message = f"the image {image} is not on this node{for_it} and cannot be pulled: {error}"
@@ -80,13 +87,14 @@ class Pulls:
                 message,
                 image_missing=True,
                 image_unknown=is_about_image(error),
-                temporary=error is STALLED or is_passing(error),
+                temporary=has_stalled or is_passing(error),
             )
             raise without_room(failed) if refusal(error).no_room else failed
+        self._limits_s.pop(image, None)
 
 
 def first_error(
-    steps: Iterable[Mapping[str, Any]], now_s: Callable[[], float] = time.monotonic
+    steps: Iterable[Mapping[str, Any]], limit_s: int, now_s: Callable[[], float] = time.monotonic
 ) -> str:
     """The error that ends the progress messages of a pull; empty if it succeeds. The containerd
     image store repeats the last message of a stalled layer."""
@@ -97,7 +105,7 @@ def first_error(
             return error
         if last.get(step.get("id")) != step:
             last[step.get("id")], moved_s = step, now_s()
-        elif now_s() - moved_s > PULL_SECONDS_MAX:
+        elif now_s() - moved_s > limit_s:
             return STALLED
     return ""
 
