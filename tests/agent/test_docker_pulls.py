@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import count, cycle
 from threading import Event, Thread
-from typing import Any
+from typing import Any, cast
 from unittest.mock import Mock
 
 import docker
@@ -167,4 +167,22 @@ async def test_an_image_arrives_although_its_engine_is_silent_for_long() -> None
 
     first, second = f"{STALLED} for 5 minutes", f"{STALLED} for 10 minutes"
     assert found == [first, first, second, "", first]
+    await engine.close()
+
+
+@pytest.mark.parametrize(
+    "said",
+    [
+        'Get "https://cdn:5009/blobs/sha256:07{}": dial tcp: connection refused',
+        'error: "Get \\"https://cdn/blobs/sha256:07{}\\": EOF"',
+        "unexpected status from GET request to https://cdn/blobs/sha256:07{}: 403 Forbidden",
+        "is it running? See http://cdn/a{0} and http://cdn/b{0}",
+    ],
+)
+async def test_the_signature_of_a_download_is_not_shown(said: str) -> None:
+    engine = Unpacking("unix:///nowhere")
+    error = said.format("?X-Amz-Date=1:2&X-Amz-Signature=hush%3D")
+    cast("Mock", await engine.pulls()).pull.side_effect = [[{"error": error}]]
+
+    assert await outcome(Images(engine), "shop:1") == said.format("")
     await engine.close()

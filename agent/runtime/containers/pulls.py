@@ -12,7 +12,7 @@ import urllib3.exceptions
 
 from agent.runtime.base import RuntimeFailure, without_room
 from agent.runtime.containers.engine import PULL_SECONDS_MAX, Engine, refusal
-from agent.runtime.containers.registry_errors import is_about_image, is_passing
+from agent.runtime.containers.registry_errors import is_about_image, is_passing, without_queries
 from orb.images import Login
 
 STALLED: Final = "the pull has made no progress"
@@ -80,7 +80,7 @@ class Pulls:
         if has_stalled := error is STALLED:
             self._limits_s[image] = 2 * limit_s
             error += f" for {limit_s // 60} minutes"
-        if error:
+        if error := without_queries(error):
             for_it = f" for {platform}" if platform else ""
             message = f"the image {image} is not on this node{for_it} and cannot be pulled: {error}"
             failed = RuntimeFailure(

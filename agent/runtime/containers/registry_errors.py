@@ -20,6 +20,14 @@ _UNKNOWN: Final = re.compile(
     re.IGNORECASE | re.DOTALL,
 )
 """Messages about registries that answer and do not have the image."""
+_QUERY: Final = re.compile(r'(https?://[^\s"?]+)\?[^\s"]*[^\s"\\:]')
+"""A URL and its query, without the punctuation that follows it in a message."""
+
+
+def without_queries(error: str) -> str:
+    """The message without the queries of its URLs. A registry may redirect to a signed one, with
+    which anybody can download the layer."""
+    return _QUERY.sub(r"\1", error)
 
 
 def is_passing(error: str) -> bool:
