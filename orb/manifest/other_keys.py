@@ -93,7 +93,9 @@ RESTART_POLICY: Final[Table] = table(
     honoured("delay", "the wait before a replacement; doubles up to one minute; default 1s"),
     honoured(
         "max_attempts",
-        "the maximum number of attempts within `window`; only a job gives up for a missing image",
+        "the maximum number of attempts within `window`. Attempts without the image count, but "
+        "only a job gives up after one: a migration that is no job starts when its image arrives, "
+        "also in a paused release",
     ),
     honoured("window", "the time in which attempts count; default: no limit"),
 )
