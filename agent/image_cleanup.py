@@ -44,7 +44,7 @@ class Brought:
     pin: str
     """The digest by which releases refer to it."""
     name: str
-    """Its name in the engine."""
+    """Its name in the engine; empty if it came before its release, and no task has needed it."""
     needed_at: Millis
 
 

@@ -8,7 +8,8 @@ from typing import Final
 
 from agent.image_cleanup import LOOK_EVERY_SECONDS, ImageCleanup, ImageLedger
 from agent.partials import Partials
-from agent.receiving import Receiving
+from agent.receiving import Receiving, name_for
+from agent.registry_answers import RegistryAnswers
 from agent.restarts import restart_on_failure
 from agent.runtime.base import ImageStore, RuntimeFailure, without_room
 from orb.clock import Clock
@@ -27,8 +28,6 @@ the task yet. The wait doubles with each transfer that this node could not use."
 ASK_AGAIN_SECONDS_MAX: Final = 600.0
 NO_NODE_AFTER_SECONDS: Final = 30.0
 """If the registry fails and no node offers the image for this long, the request fails."""
-REFUSALS_MAX: Final = 100
-"""Registry errors that are remembered; the oldest is dropped first."""
 DAYS_UNUSED: Final = 7
 """An image that no release needs is removed this many days after the last task that needed it."""
 RECEIVING_MAX: Final = 4
@@ -61,17 +60,6 @@ class _Wait:
     """Why the last transfer failed on this node."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Answer:
-    """What a registry answered to a pull."""
-
-    why: str
-    """Why it refused; empty if it did not."""
-    login: str
-    """The digest of the login that was used; empty for none."""
-    at_s: float
-
-
 class Images:
     """Tracks waiting tasks, images in transfer, and requests to the servers."""
 
@@ -92,8 +80,7 @@ class Images:
         self._receiving: dict[str, Receiving] = {}
         self._waits: list[_Wait] = []
         self._logins: dict[tuple[TaskId, str], asyncio.Future[bytes]] = {}
-        self._refusals: dict[tuple[str, str], _Answer] = {}
-        """Why a registry refuses images to this node, by environment and host."""
+        self._registries = RegistryAnswers(self._put, clock)
         self._outbox: list[pb.AgentMessage] = []
         self._ledger = ImageLedger(partials.folder)
         self._cleanup = store and ImageCleanup(store, self._ledger, clock, self._put, days)
@@ -131,12 +118,15 @@ class Images:
         exact = pinned_name(with_tag(container.image), container.image_digest)
         if await store.is_there(exact, assignment.spec.placement.platform):
             self._ledger.needed(container.image_digest, self._clock.now())
-            return
-        may_pull = container.pull_policy != "never" and not is_identity(container.image_digest)
-        if may_pull:
+        elif container.pull_policy != "never" and not is_identity(container.image_digest):
             await self._pull(store, assignment, say)
         elif container.image_digest:
             await self._receive(assignment, say)
+        brought = self._ledger.images.get(container.image_digest)
+        if brought is not None and not brought.name:
+            name = name_for(brought.pin, container.image)
+            await store.tag(brought.pin, name)
+            self._ledger.brought(brought.pin, name, self._clock.now())
 
     async def _pull(self, store: ImageStore, assignment: Assignment, say: Say) -> None:
         """Pull the image from its registry, or a pinned one from another node. Raises
@@ -151,15 +141,36 @@ class Images:
         except RuntimeFailure as failure:
             if failure.temporary and not failure.image_missing:  # an error of the engine
                 raise
-            why = "" if failure.image_unknown else str(failure)
-            self._registry_answers(environment, host, why, used)
+            self._registries.heard(environment, host, used, failure)
             if not pin:
                 raise
             await self._receive_instead(assignment, say, failure)
         else:
-            self._registry_answers(environment, host, "", used)
+            self._registries.heard(environment, host, used)
             if pin:
                 self._ledger.brought(pin, pinned_name(image, pin), self._clock.now())
+
+    async def _fetch(self, store: ImageStore, question: pb.AskImage, found: pb.ImageFound) -> None:
+        """Pull an image that a release is about to need. Raises RuntimeFailure, InvalidInput."""
+        pin, image, environment = question.pin, question.fetch.image, question.fetch.environment
+        if await store.identity(pin):
+            return
+        if not image:
+            is_busy = any(one.is_open for one in self._receiving.values())
+            found.lack = pb.LACK_RECEIVING if is_busy else pb.LACK_MISSING
+            return
+        login = read_login(question.login) if question.login else None
+        exact, used = pinned_name(with_tag(image), pin), digest_of(question.login) if login else ""
+        self._ledger.brought(pin, exact, self._clock.now())  # the pull outlives this session
+        try:
+            await store.pull(exact, question.platform, login)
+        except RuntimeFailure as failure:
+            if failure.image_missing or not failure.temporary:  # no error of the engine
+                self._ledger.gone(pin)
+                self._registries.heard(environment, host_of(image), used, failure)
+                found.lack = pb.LACK_REGISTRY_AWAY if failure.temporary else pb.LACK_PULL_FAILED
+            raise
+        self._registries.heard(environment, host_of(image), used)
 
     # --- from other nodes ---------------------------------------------------------------------
     async def _receive_instead(
@@ -263,8 +274,7 @@ class Images:
     def restart(self) -> None:
         """Request everything again: a new session knows nothing of earlier requests."""
         self._outbox.clear()
-        for (environment, host), refusal in self._refusals.items():
-            self._tell_answer(environment, host, refusal)
+        self._registries.repeat()
         for wait in self._waits:
             self._ask(wait)
         for task, host in self._logins:
@@ -304,6 +314,8 @@ class Images:
         self._put(pb.AgentMessage(image_found=found))
 
     async def _look(self, store: ImageStore, question: pb.AskImage, found: pb.ImageFound) -> None:
+        if question.HasField("fetch"):
+            await self._fetch(store, question, found)
         if question.pin:
             if identity := await store.identity(question.pin):
                 found.pin, found.identity = question.pin, identity
@@ -347,27 +359,6 @@ class Images:
             return (read_login(content), digest_of(content)) if content else (None, "")
         except InvalidInput as error:
             raise RuntimeFailure(f"{host}: {error.message}", image_missing=True) from None
-
-    def _registry_answers(self, environment: str, host: str, why: str, login: str) -> None:
-        """Report to the servers that a registry refuses this node, or no longer does."""
-        key, answer = (environment, host), _Answer(why, login, self._clock.monotonic())
-        if self._refusals.pop(key, None) is None and not why:
-            return
-        if why:
-            self._refusals[key] = answer
-            while len(self._refusals) > REFUSALS_MAX:
-                del self._refusals[next(iter(self._refusals))]
-        self._tell_answer(environment, host, answer)
-
-    def _tell_answer(self, environment: str, host: str, answer: _Answer) -> None:
-        told = pb.RegistryAnswer(
-            environment=environment,
-            host=host,
-            why=answer.why,
-            login=answer.login,
-            age_seconds=int(self._clock.monotonic() - answer.at_s),
-        )
-        self._put(pb.AgentMessage(registry_answer=told))
 
     def _ask(self, wait: _Wait) -> None:
         wait.asked_s = self._clock.monotonic()

@@ -29,6 +29,12 @@ OUTDATED: Final = "the received part belongs to another archive: the transfer re
 log = Logger("images")
 
 
+def name_for(pin: str, image: str) -> str:
+    """The name of a received image. An ID in the manifest cannot become a tag."""
+    has_tag = is_identity(pin) and repository_of(image) != "sha256"
+    return with_tag(image) if has_tag else received_name(pin)
+
+
 class Receiving:
     """One image transfer. It may outlive a stream or a server, as long as more data can be
     expected."""
@@ -56,6 +62,7 @@ class Receiving:
         self.over = asyncio.Event()
         """Set once the image is loaded or has failed."""
         self._image = wanted.image
+        self._is_early = wanted.is_early
         self._source = ""
         self._store = store
         self._partials = partials
@@ -109,7 +116,7 @@ class Receiving:
             await self._name_other(partial, loaded)
         if self.registry_pin:
             await self._store.tag(self.pin, received_name(self.registry_pin))
-        if is_identity(self.wanted_as):
+        if is_identity(self.wanted_as) and self.name:
             await self._store.tag(self.pin, self.name)
             await self._store.reserve(self.pin, self.name)
         self.is_loaded = True
@@ -209,10 +216,9 @@ class Receiving:
 
     @property
     def name(self) -> str:
-        """The name of the image in this engine. An ID in the manifest cannot become a tag."""
+        """The name of the image in this engine; empty if it must not take its name yet."""
         wanted = self.wanted_as
-        has_tag = is_identity(wanted) and repository_of(self._image) != "sha256"
-        return with_tag(self._image) if has_tag else received_name(wanted)
+        return "" if self._is_early and is_identity(wanted) else name_for(wanted, self._image)
 
     @property
     def received(self) -> int:

@@ -1,6 +1,7 @@
 """`orbctl apply`: creates or updates an app from its manifest, and waits for the release."""
 
 import contextlib
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -16,6 +17,7 @@ from cli.apply_release import (
     warn_of_ignored_settings,
     with_other_services,
 )
+from cli.fetching import fetch_images, no_fetch_option
 from cli.formatting import plain
 from cli.naming import COUNT_MAX
 from cli.queries import AppliedRelease, StillGoing
@@ -40,6 +42,7 @@ if TYPE_CHECKING:
 
 
 ALL_PROFILES: Final = ("*",)
+_BESIDE_PLAN: Final = ("detach", "wait", "no_fetch", "output", "timeout", *SCOPE)
 _ENV_FILES: Final = "COMPOSE_ENV_FILES"
 _EMPTY: Final = "it is empty: check whether a shell variable is unset"
 
@@ -146,6 +149,7 @@ release_option = click.option(
 @click.option("--build", is_flag=True, help="First build the images of services with `build`.")
 @from_here_option
 @click.option("--push", is_flag=True, help="With --build: push the images to their registries.")
+@no_fetch_option
 @click.option("--keep", is_flag=True, help="Keep services that are missing in the manifest.")
 @share_data_option
 @no_deps_option
@@ -175,6 +179,7 @@ def apply(
     build: bool,
     from_here: bool,
     push: bool,
+    no_fetch: bool,
     reason: str,
     keep: bool,
     share_data: bool,
@@ -197,8 +202,8 @@ def apply(
     """
     seconds = None if detach and not wait else timeout  # `up -d --wait` of Compose waits
     arguments = read_arguments(words, files)
-    if plan := plan_file_in(arguments, beside=("detach", "wait", "output", "timeout", *SCOPE)):
-        return scope.run(lambda client: _as_planned(client, scope, plan, seconds, output))
+    if plan := plan_file_in(arguments, _BESIDE_PLAN):
+        return scope.run(partial(_as_planned, scope, plan, seconds, output, fetch=not no_fetch))
     environment, names = scope.environment, arguments.services
     loaded = load_manifest(
         arguments.files, project, profiles, environment, here=scope.is_here, services=names
@@ -206,23 +211,22 @@ def apply(
     loaded = selected(loaded, names, with_needs=not no_deps)
 
     async def work(client: "Client") -> None:
-        from cli.images import ImageOptions, resolve_images
-        from cli.origin import project_of
-        from cli.requests import apply_request
+        from cli import images, origin, requests
 
         seen = await current_app(client, environment, loaded.app.name)
         refuse_removal_of_orphans(seen, loaded, decided=keep or remove_orphans)
         with messages_to_stderr(output):
-            options = ImageOptions(build=build, push=push, from_here=from_here)
-            app = await resolve_images(client, environment, loaded, options)
+            options = images.ImageOptions(build=build, push=push, from_here=from_here)
+            app = await images.resolve_images(client, environment, loaded, options)
         spec = with_other_services(seen, app, loaded, keep=keep, only=bool(names), share=share_data)
-        project = project_of(loaded, takes_over=take_over)
+        project = origin.project_of(loaded, takes_over=take_over)
         base = seen.release if expected is None else min(expected, COUNT_MAX)
-        request = apply_request(environment, spec, reason, base, loaded.contents, project)
+        request = requests.apply_request(environment, spec, reason, base, loaded.contents, project)
         request.reserving.extend(loaded.reserving)
         declared = Declared.of(request, [one.name for one in app.services])
         known = seen if expected is None else None
-        await _as_declared(client, request, declared, known, seconds, output, is_late=build)
+        is_late = (not no_fetch and await fetch_images(client, request)) or build
+        await _as_declared(client, request, declared, known, seconds, output, is_late=is_late)
 
     return scope.run(work)
 
@@ -249,7 +253,7 @@ async def _as_declared(
 
 
 async def _as_planned(
-    client: "Client", scope: Scope, file: Path, seconds: float | None, output: str
+    scope: Scope, file: Path, seconds: float | None, output: str, client: "Client", *, fetch: bool
 ) -> None:
     """Apply a saved plan unless the affected parts changed since, and wait for the release. Raises
     Conflict, InvalidInput."""
@@ -257,6 +261,8 @@ async def _as_planned(
 
     request, base, services = read(file, scope)
     declared = Declared.of(request, services)
+    if fetch:
+        await fetch_images(client, request)
     applied = await apply_planned(client, request, base, seconds, check=declared.check_before)
     await report_and_wait(client, request.environment, [applied], seconds, output)
     if seconds is not None:

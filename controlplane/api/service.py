@@ -1,27 +1,26 @@
 """The gRPC service for orbctl: each method identifies the caller and delegates the work."""
 
-import hashlib
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 from functools import partial
-from typing import Final
 
 from controlplane.api.access import Verb, permitted_user, while_permitted
 from controlplane.api.certificates import authority
 from controlplane.api.changes import Changes
 from controlplane.api.execution import execute
+from controlplane.api.fetching import fetch_images
 from controlplane.api.get import description, get
 from controlplane.api.history import history
 from controlplane.api.images import find_copies, find_images, push_image
 from controlplane.api.logs import LogReader
+from controlplane.api.metadata import add_digest, trace_of
 from controlplane.api.plan import Plans
 from controlplane.api.reading import Parts, Reading
 from controlplane.api.search import search
 from controlplane.api.servers import Servers
 from controlplane.api.top import top
 from controlplane.edge import Context, Edge
-from controlplane.state import snapshots
-from controlplane.state.tables import EVENTS_MAX, State
+from controlplane.state.tables import EVENTS_MAX
 from orb.cluster import LogLine
 from orb.concurrency import Work
 from orb.ids import NodeName
@@ -29,10 +28,6 @@ from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.v1.control_pb2_grpc import ControlServicer
 from orb.wire import to_message
-
-DEBUG: Final = "orb-debug"
-"""With the value `digest` in a request's metadata, the answer to Get contains `orb-digest`: the
-index and a fingerprint of the whole state, which are equal on all servers at the same index."""
 
 
 class Control(ControlServicer):
@@ -69,7 +64,7 @@ class Control(ControlServicer):
 
         async def work() -> pb.ApplyReply:
             author = str(self._who(context, Verb.CHANGE))
-            return await self._changes.undo(request, author, _trace(context))
+            return await self._changes.undo(request, author, trace_of(context))
 
         return await self._edge.answer(context, work())
 
@@ -80,7 +75,7 @@ class Control(ControlServicer):
 
         async def work() -> pb.ApplyReply:
             author = str(self._who(context, Verb.CHANGE))
-            return await self._changes.restart(request, author, _trace(context))
+            return await self._changes.restart(request, author, trace_of(context))
 
         return await self._edge.answer(context, work())
 
@@ -205,7 +200,7 @@ class Control(ControlServicer):
 
         async def work() -> pb.SetSecretReply:
             author = str(self._who(context, Verb.CHANGE))
-            return await self._changes.set_secret(request, author, _trace(context))
+            return await self._changes.set_secret(request, author, trace_of(context))
 
         return await self._edge.answer(context, work())
 
@@ -250,6 +245,18 @@ class Control(ControlServicer):
         async def work() -> None:
             self._who(context, Verb.CHANGE)
             await push_image(self._parts, self._reading, requests, context)
+
+        await self._stream(context, work())
+
+    async def FetchImages(  # noqa: N802 - gRPC's name
+        self, request: pb.FetchImagesRequest, context: Context
+    ) -> None:
+        """Have nodes get the new images of replicas that stop first."""
+
+        async def work() -> None:
+            self._who(context, Verb.CHANGE)
+            state = (await self._reading.look(stale=False)).state
+            await fetch_images(self._parts.dispatcher.images, state, request, context.write)
 
         await self._stream(context, work())
 
@@ -333,22 +340,21 @@ class Control(ControlServicer):
 
     async def _apply(self, request: pb.ApplyRequest, context: Context) -> pb.ApplyReply:
         author = str(self._who(context, Verb.CHANGE))
-        return await self._changes.apply(request, author, _trace(context))
+        return await self._changes.apply(request, author, trace_of(context))
 
     async def _scale(self, request: pb.ScaleRequest, context: Context) -> pb.ApplyReply:
         author = str(self._who(context, Verb.CHANGE))
-        return await self._changes.scale(request, author, _trace(context))
+        return await self._changes.scale(request, author, trace_of(context))
 
     async def _delete(self, request: pb.DeleteRequest, context: Context) -> pb.DeleteReply:
         author = str(self._who(context, Verb.CHANGE))
-        return await self._changes.delete(request, author, _trace(context))
+        return await self._changes.delete(request, author, trace_of(context))
 
     async def _get(self, request: pb.GetRequest, context: Context) -> pb.GetReply:
         self._who(context, Verb.READ)
         self._parts.ends.note_caller(context)
         look = await self._reading.look(stale=request.stale)
-        if _metadata(context, DEBUG) == "digest":
-            context.set_trailing_metadata((("orb-digest", _digest(look.state)),))
+        add_digest(context, look.state)
         return await get(look, request)
 
     async def _watch(self, request: pb.GetRequest, context: Context) -> None:
@@ -377,21 +383,3 @@ class Control(ControlServicer):
             await context.write(to_message(line, types_pb2.LogLine))
 
         await LogReader(self._parts, self._reading, request).write_to(write)
-
-
-def _trace(context: Context) -> str:
-    """The caller's W3C traceparent; empty if there is none."""
-    return _metadata(context, "traceparent")
-
-
-def _metadata(context: Context, key: str) -> str:
-    value = dict(context.invocation_metadata() or ()).get(key, "")
-    return value if isinstance(value, str) else ""
-
-
-def _digest(state: State) -> str:
-    fingerprint = hashlib.sha256()
-    index = state.index
-    for chunk in snapshots.chunks(state):
-        fingerprint.update(chunk)
-    return f"{index} {fingerprint.hexdigest()}"

@@ -64,6 +64,11 @@ class Questions:
                         remedy=f"look at the node with `orbctl describe {node}`",
                     ) from None
 
+    async def wait_for(self, node: NodeName, question: pb.AskImage) -> pb.ImageFound:
+        """The agent's answer, however long it takes. Raises Unavailable if the agent leaves."""
+        with self._asked(node, question) as answer:
+            return await answer
+
     async def ask_all(
         self, nodes: Iterable[NodeName], question: pb.AskImage, *, is_patient: bool = False
     ) -> list[Answer]:

@@ -238,11 +238,22 @@ class Images:
         self, pin: str, image: str, ends: tuple[NodeName, NodeName], told: Told
     ) -> None:
         """Copy the image from the first node to the second. Raises SourceFailed or Unavailable."""
+        await self._copy(pin, pb.StartReceiveImage(image=image), ends, told)
+
+    async def bring_early(self, pin: str, image: str, ends: tuple[NodeName, NodeName]) -> None:
+        """Like `bring`, but the image takes its name only when a task needs it."""
+        await self._copy(
+            pin, pb.StartReceiveImage(image=image, is_early=True), ends, lambda _: None
+        )
+
+    async def _copy(
+        self, pin: str, start: pb.StartReceiveImage, ends: tuple[NodeName, NodeName], told: Told
+    ) -> None:
         source, sink = ends
         identity = self.holders(pin).get(source, "")
         if not is_identity(identity):
             raise SourceFailed(f"{source} no longer has it")
-        start = pb.StartReceiveImage(pin=identity, image=image)
+        start.pin = identity
         start.registry_pin = "" if identity == pin else pin
         await transfer(self._relays, ends, start, told)
         self.hold(pin, sink, identity)

@@ -1,11 +1,25 @@
 from orb.v1 import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from collections.abc import Iterable as _Iterable, Mapping as _Mapping
 from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class Lack(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    LACK_UNSPECIFIED: _ClassVar[Lack]
+    LACK_MISSING: _ClassVar[Lack]
+    LACK_RECEIVING: _ClassVar[Lack]
+    LACK_PULL_FAILED: _ClassVar[Lack]
+    LACK_REGISTRY_AWAY: _ClassVar[Lack]
+LACK_UNSPECIFIED: Lack
+LACK_MISSING: Lack
+LACK_RECEIVING: Lack
+LACK_PULL_FAILED: Lack
+LACK_REGISTRY_AWAY: Lack
 
 class AgentMessage(_message.Message):
     __slots__ = ("hello", "heartbeat", "reports", "facts", "needs", "seen", "traffic", "need_image", "need_login", "image_found", "registry_answer", "held_images", "metrics", "mesh")
@@ -310,36 +324,48 @@ class StartSendImage(_message.Message):
     def __init__(self, stream: _Optional[int] = ..., pin: _Optional[str] = ...) -> None: ...
 
 class StartReceiveImage(_message.Message):
-    __slots__ = ("stream", "pin", "image", "registry_pin")
+    __slots__ = ("stream", "pin", "image", "registry_pin", "is_early")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     PIN_FIELD_NUMBER: _ClassVar[int]
     IMAGE_FIELD_NUMBER: _ClassVar[int]
     FROM_FIELD_NUMBER: _ClassVar[int]
     REGISTRY_PIN_FIELD_NUMBER: _ClassVar[int]
+    IS_EARLY_FIELD_NUMBER: _ClassVar[int]
     stream: int
     pin: str
     image: str
     registry_pin: str
-    def __init__(self, stream: _Optional[int] = ..., pin: _Optional[str] = ..., image: _Optional[str] = ..., registry_pin: _Optional[str] = ..., **kwargs) -> None: ...
+    is_early: bool
+    def __init__(self, stream: _Optional[int] = ..., pin: _Optional[str] = ..., image: _Optional[str] = ..., registry_pin: _Optional[str] = ..., is_early: _Optional[bool] = ..., **kwargs) -> None: ...
 
 class AskImage(_message.Message):
-    __slots__ = ("question", "image", "pin", "platform", "registry", "login")
+    __slots__ = ("question", "image", "pin", "platform", "registry", "login", "fetch")
     QUESTION_FIELD_NUMBER: _ClassVar[int]
     IMAGE_FIELD_NUMBER: _ClassVar[int]
     PIN_FIELD_NUMBER: _ClassVar[int]
     PLATFORM_FIELD_NUMBER: _ClassVar[int]
     REGISTRY_FIELD_NUMBER: _ClassVar[int]
     LOGIN_FIELD_NUMBER: _ClassVar[int]
+    FETCH_FIELD_NUMBER: _ClassVar[int]
     question: int
     image: str
     pin: str
     platform: str
     registry: bool
     login: bytes
-    def __init__(self, question: _Optional[int] = ..., image: _Optional[str] = ..., pin: _Optional[str] = ..., platform: _Optional[str] = ..., registry: _Optional[bool] = ..., login: _Optional[bytes] = ...) -> None: ...
+    fetch: FetchImage
+    def __init__(self, question: _Optional[int] = ..., image: _Optional[str] = ..., pin: _Optional[str] = ..., platform: _Optional[str] = ..., registry: _Optional[bool] = ..., login: _Optional[bytes] = ..., fetch: _Optional[_Union[FetchImage, _Mapping]] = ...) -> None: ...
+
+class FetchImage(_message.Message):
+    __slots__ = ("image", "environment")
+    IMAGE_FIELD_NUMBER: _ClassVar[int]
+    ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
+    image: str
+    environment: str
+    def __init__(self, image: _Optional[str] = ..., environment: _Optional[str] = ...) -> None: ...
 
 class ImageFound(_message.Message):
-    __slots__ = ("question", "pin", "platform", "why", "identity", "partial_bytes", "free_bytes", "received")
+    __slots__ = ("question", "pin", "platform", "why", "identity", "partial_bytes", "free_bytes", "received", "lack")
     QUESTION_FIELD_NUMBER: _ClassVar[int]
     PIN_FIELD_NUMBER: _ClassVar[int]
     PLATFORM_FIELD_NUMBER: _ClassVar[int]
@@ -348,6 +374,7 @@ class ImageFound(_message.Message):
     PARTIAL_BYTES_FIELD_NUMBER: _ClassVar[int]
     FREE_BYTES_FIELD_NUMBER: _ClassVar[int]
     RECEIVED_FIELD_NUMBER: _ClassVar[int]
+    LACK_FIELD_NUMBER: _ClassVar[int]
     question: int
     pin: str
     platform: str
@@ -356,7 +383,8 @@ class ImageFound(_message.Message):
     partial_bytes: int
     free_bytes: int
     received: bool
-    def __init__(self, question: _Optional[int] = ..., pin: _Optional[str] = ..., platform: _Optional[str] = ..., why: _Optional[str] = ..., identity: _Optional[str] = ..., partial_bytes: _Optional[int] = ..., free_bytes: _Optional[int] = ..., received: _Optional[bool] = ...) -> None: ...
+    lack: Lack
+    def __init__(self, question: _Optional[int] = ..., pin: _Optional[str] = ..., platform: _Optional[str] = ..., why: _Optional[str] = ..., identity: _Optional[str] = ..., partial_bytes: _Optional[int] = ..., free_bytes: _Optional[int] = ..., received: _Optional[bool] = ..., lack: _Optional[_Union[Lack, str]] = ...) -> None: ...
 
 class NeedLogin(_message.Message):
     __slots__ = ("task", "host")

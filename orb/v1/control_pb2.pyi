@@ -435,6 +435,36 @@ class ImageAnswer(_message.Message):
     received: bool
     def __init__(self, pin: _Optional[str] = ..., platform: _Optional[str] = ..., why: _Optional[str] = ..., received: _Optional[bool] = ...) -> None: ...
 
+class FetchImagesRequest(_message.Message):
+    __slots__ = ("environment", "spec")
+    ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    environment: str
+    spec: _types_pb2.AppSpec
+    def __init__(self, environment: _Optional[str] = ..., spec: _Optional[_Union[_types_pb2.AppSpec, _Mapping]] = ...) -> None: ...
+
+class FetchImagesReply(_message.Message):
+    __slots__ = ("missing", "count", "done")
+    MISSING_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    DONE_FIELD_NUMBER: _ClassVar[int]
+    missing: _containers.RepeatedCompositeFieldContainer[MissingImage]
+    count: int
+    done: bool
+    def __init__(self, missing: _Optional[_Iterable[_Union[MissingImage, _Mapping]]] = ..., count: _Optional[int] = ..., done: _Optional[bool] = ...) -> None: ...
+
+class MissingImage(_message.Message):
+    __slots__ = ("node", "image", "why", "fails_release")
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    IMAGE_FIELD_NUMBER: _ClassVar[int]
+    WHY_FIELD_NUMBER: _ClassVar[int]
+    FAILS_RELEASE_FIELD_NUMBER: _ClassVar[int]
+    node: str
+    image: str
+    why: str
+    fails_release: bool
+    def __init__(self, node: _Optional[str] = ..., image: _Optional[str] = ..., why: _Optional[str] = ..., fails_release: _Optional[bool] = ...) -> None: ...
+
 class PushImageInput(_message.Message):
     __slots__ = ("start", "part")
     START_FIELD_NUMBER: _ClassVar[int]

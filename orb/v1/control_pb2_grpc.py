@@ -138,6 +138,11 @@ class ControlStub:
                 request_serializer=orb_dot_v1_dot_control__pb2.PushImageInput.SerializeToString,
                 response_deserializer=orb_dot_v1_dot_control__pb2.PushImageOutput.FromString,
                 _registered_method=True)
+        self.FetchImages = channel.unary_stream(
+                '/orb.v1.Control/FetchImages',
+                request_serializer=orb_dot_v1_dot_control__pb2.FetchImagesRequest.SerializeToString,
+                response_deserializer=orb_dot_v1_dot_control__pb2.FetchImagesReply.FromString,
+                _registered_method=True)
         self.Get = channel.unary_unary(
                 '/orb.v1.Control/Get',
                 request_serializer=orb_dot_v1_dot_control__pb2.GetRequest.SerializeToString,
@@ -328,6 +333,14 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FetchImages(self, request, context):
+        """Before an Apply: has nodes get the new images of their replicas that stop first. Changes nothing
+        in the state. Gives up after ten minutes. Ends without a message if no node lacks an image.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Get(self, request, context):
         """One look at things of one kind.
         """
@@ -487,6 +500,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.PushImage,
                     request_deserializer=orb_dot_v1_dot_control__pb2.PushImageInput.FromString,
                     response_serializer=orb_dot_v1_dot_control__pb2.PushImageOutput.SerializeToString,
+            ),
+            'FetchImages': grpc.unary_stream_rpc_method_handler(
+                    servicer.FetchImages,
+                    request_deserializer=orb_dot_v1_dot_control__pb2.FetchImagesRequest.FromString,
+                    response_serializer=orb_dot_v1_dot_control__pb2.FetchImagesReply.SerializeToString,
             ),
             'Get': grpc.unary_unary_rpc_method_handler(
                     servicer.Get,
@@ -1072,6 +1090,33 @@ class Control:
             '/orb.v1.Control/PushImage',
             orb_dot_v1_dot_control__pb2.PushImageInput.SerializeToString,
             orb_dot_v1_dot_control__pb2.PushImageOutput.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FetchImages(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/orb.v1.Control/FetchImages',
+            orb_dot_v1_dot_control__pb2.FetchImagesRequest.SerializeToString,
+            orb_dot_v1_dot_control__pb2.FetchImagesReply.FromString,
             options,
             channel_credentials,
             insecure,

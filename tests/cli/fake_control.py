@@ -108,6 +108,8 @@ class FakeCluster:
     """What the nodes and registries know, by name."""
     registries: dict[str, pb.ImageAnswer] = field(default_factory=dict)
     """The answers of registries alone, where they differ."""
+    fetches: list[pb.FetchImagesReply] = field(default_factory=list)
+    """Without any, the server is too old to fetch images."""
     received: bytes = b""
     """What was pushed of an image."""
     breaks: int = 0
@@ -187,6 +189,14 @@ class FakeControl(ControlServicer):
             for question in request.questions
         ]
         return pb.FindImagesReply(answers=answers)
+
+    def FetchImages(  # noqa: N802 - named by the contract
+        self, request: pb.FetchImagesRequest, context: grpc.ServicerContext
+    ) -> Iterator[pb.FetchImagesReply]:
+        if not self.cluster.fetches:
+            context.abort(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
+        self._note("FetchImages", request, context)
+        yield from self.cluster.fetches
 
     def PushImage(  # noqa: N802 - named by the contract
         self, request_iterator: Iterator[pb.PushImageInput], context: grpc.ServicerContext

@@ -1,0 +1,59 @@
+"""Waits until nodes have the new images of their replicas that stop first."""
+
+import time
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from cli.formatting import plain
+from cli.queries import Failed
+from cli.screen import note
+from orb.errors import OrbError, Unavailable
+
+if TYPE_CHECKING:
+    from cli.client import Client
+    from orb.v1.control_pb2 import ApplyRequest, FetchImagesReply
+
+TELL_EVERY_S: Final = 10.0
+DOWN: Final = "replicas that stop first are down until their nodes have the new image"
+
+no_fetch_option = click.option(
+    "--no-fetch",
+    is_flag=True,
+    help="Do not wait until nodes have the new images of replicas that stop first.",
+)
+
+
+async def fetch_images(client: "Client", request: "ApplyRequest") -> bool:
+    """Have the nodes get the images; return whether that took time. Raises Failed if the release
+    would stop a replica and then fail."""
+    from orb.v1 import control_pb2 as pb
+
+    asked = pb.FetchImagesRequest(environment=request.environment, spec=request.spec)
+    last, told_s = pb.FetchImagesReply(), None
+    try:
+        async for last in client.channels.stream("FetchImages", asked, pb.FetchImagesReply):
+            if not last.done and (told_s is None or time.monotonic() - told_s >= TELL_EVERY_S):
+                told_s = time.monotonic()
+                note(f"fetching images before replicas stop:{_lines(last)}")
+    except OrbError as error:  # older servers; or the release is refused too, and says why
+        if told_s is not None or isinstance(error, Unavailable):
+            note(f"warning: {DOWN}: {plain(error.message)}")
+    if any(one.fails_release for one in last.missing):
+        raise Failed(
+            f"nothing was applied, because replicas would stop without their new image:"
+            f"{_lines(last)}",
+            remedy="correct that and apply again; --no-fetch makes the release anyway",
+        )
+    if last.done and last.missing:
+        note(f"warning: {DOWN}:{_lines(last)}")
+    return told_s is not None
+
+
+def _lines(reply: "FetchImagesReply") -> str:
+    lines = [
+        f"{one.image} on {one.node}{': ' if one.why else ''}{one.why}" for one in reply.missing
+    ]
+    if reply.count > len(lines):
+        lines.append(f"and {reply.count - len(lines)} more")
+    return "".join(f"\n  {plain(line)}" for line in lines)

@@ -1,0 +1,266 @@
+"""Has nodes get the new images of replicas that stop first, before `apply` makes the release.
+
+Nothing is written to the log. A node that is left out gets its image when its task needs it.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from controlplane.api.early_images import EarlyImage, early_images
+from controlplane.api.requests import apply_command
+from controlplane.dispatcher import logins
+from controlplane.dispatcher.image_transfers import SourceFailed
+from controlplane.dispatcher.images import Images
+from controlplane.state.tables import State
+from orb.concurrency import one_at_a_time, run_all, run_until_first_ends
+from orb.errors import Unavailable
+from orb.ids import NodeName, ServiceKey
+from orb.images import host_of, is_identity
+from orb.spec import AppSpec
+from orb.v1 import agent_pb2
+from orb.v1 import control_pb2 as pb
+from orb.work import MESSAGE_CHARACTERS_MAX
+
+WITHIN_S: Final = 600.0
+"""The limit for all images, in seconds. Agents give up a stalled pull in half of it."""
+PULLS_AT_ONCE: Final = 32
+COPIES_AT_ONCE: Final = 4
+"""Transfers between nodes, beside those for tasks."""
+COPY_TRIES: Final = 3
+REGISTRY_PATIENCE_S: Final = 15.0
+"""For this long after the start, a registry that is away is tried again."""
+PAUSE_S: Final = 3.0
+HELPERS_MAX: Final = 3
+"""Nodes of each kind that pull an image for those that cannot."""
+NAMED_MAX: Final = 5
+"""Missing images in one message."""
+
+
+@dataclass(eq=False, slots=True)
+class _Need:
+    """An image that a node may lack."""
+
+    early: EarlyImage
+    platform: tuple[str, str]
+    """That of the node."""
+    why: str = ""
+    needs_copy: bool = False
+    """Whether it is certain that the node cannot pull it."""
+    refuses_copy: bool = False
+    """Whether every transfer has failed on this node."""
+
+    @property
+    def pin(self) -> str:
+        return self.early.task.container.image_digest
+
+    @property
+    def image(self) -> str:
+        return self.early.task.container.image
+
+    @property
+    def may_pull(self) -> bool:
+        return self.early.task.container.pull_policy != "never" and not is_identity(self.pin)
+
+
+async def fetch_images(
+    images: Images,
+    state: State,
+    request: pb.FetchImagesRequest,
+    write: Callable[[pb.FetchImagesReply], Awaitable[object]],
+) -> None:
+    """Bring the images, and report which are missing. Raises InvalidInput."""
+    command = apply_command(pb.ApplyRequest(environment=request.environment, spec=request.spec))
+    await _Fetch(images, state, command.environment, command.spec).run(one_at_a_time(write))
+
+
+class _Fetch:
+    """The images of one release."""
+
+    def __init__(self, images: Images, state: State, environment: str, spec: AppSpec) -> None:
+        self._images = images
+        self._state = state
+        self._environment = environment
+        self._spec = spec
+        facts = {name: state.nodes[name].facts for name in images.nodes()}
+        self._platforms = {name: (x.os, x.arch) for name, x in facts.items() if not x.trouble}
+        self._missing = dict.fromkeys(
+            _Need(one, self._platforms[one.node])
+            for one in early_images(state, environment, spec, self._platforms)
+        )
+        self._pulls = asyncio.Semaphore(PULLS_AT_ONCE)
+        self._copies = asyncio.Semaphore(COPIES_AT_ONCE)
+        self._patient_until_s = asyncio.get_running_loop().time() + REGISTRY_PATIENCE_S
+
+    async def run(self, write: Callable[[pb.FetchImagesReply], Awaitable[object]]) -> None:
+        """Bring the images within WITHIN_S."""
+
+        async def tell() -> None:
+            while True:
+                await write(self._reply(()))
+                await asyncio.sleep(PAUSE_S)
+
+        groups = await self._lacking()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(WITHIN_S):
+                if groups:
+                    await run_until_first_ends(run_all(*map(self._get, groups)), tell())
+        for need in self._missing:
+            need.why = need.why or f"it has not arrived within {WITHIN_S / 60:.0f} minutes"
+        if self._missing:
+            reply = self._reply([one for group in groups for one in self._fatal(group)])
+            reply.done = True
+            await write(reply)
+
+    async def _lacking(self) -> list[list[_Need]]:
+        """The images that nodes say they lack, grouped by image and platform."""
+        needs, groups = list(self._missing), dict[tuple[str, tuple[str, str]], list[_Need]]()
+        for need, lack in zip(needs, await asyncio.gather(*map(self._look, needs)), strict=True):
+            if lack:
+                groups.setdefault((need.pin, need.platform), []).append(need)
+        return list(groups.values())
+
+    async def _look(self, need: _Need) -> "agent_pb2.Lack":
+        """Why the node lacks the image; nothing if it has it, or cannot tell. Older agents are left
+        alone."""
+        question = agent_pb2.AskImage(pin=need.pin, fetch=agent_pb2.FetchImage())
+        try:
+            found = await self._images.questions.ask(need.early.node, question)
+        except Unavailable as error:
+            found = agent_pb2.ImageFound(why=error.message)
+        need.why = need.why or found.why
+        if found.pin or not (found.lack or found.why):
+            self._missing.pop(need, None)
+        return agent_pb2.LACK_UNSPECIFIED if found.pin else found.lack
+
+    async def _get(self, needs: Sequence[_Need]) -> None:
+        """Bring one image to nodes of one platform."""
+        if needs[0].may_pull:
+            await run_all(*map(self._pull, needs))
+            needs = [need for need in needs if need.needs_copy]
+        if not needs:
+            return
+        sources = await self._find_sources(needs[0], {need.early.node for need in needs})
+        for need in needs:
+            need.needs_copy = True
+            if not sources:
+                need.why = "; ".join(filter(None, (need.why, "no other node has it")))
+        if sources:
+            await run_all(*(self._copy(need, sources) for need in needs))
+
+    async def _pull(self, need: _Need) -> None:
+        async with self._pulls:
+            found = await self._pull_on(need.early.node, need)
+            while found.lack == agent_pb2.LACK_REGISTRY_AWAY and self._is_patient():
+                await asyncio.sleep(PAUSE_S)
+                found = await self._pull_on(need.early.node, need)
+        need.why, need.needs_copy = found.why[:MESSAGE_CHARACTERS_MAX], bool(found.lack)
+        if found.pin:
+            del self._missing[need]
+
+    def _is_patient(self) -> bool:
+        return asyncio.get_running_loop().time() < self._patient_until_s
+
+    async def _pull_on(self, node: NodeName, need: _Need) -> agent_pb2.ImageFound:
+        # `status` must not name a helper for a registry that its own tasks may never need.
+        environment = self._environment if node == need.early.node else ""
+        question = agent_pb2.AskImage(
+            pin=need.pin,
+            platform=need.early.task.placement.platform,
+            login=logins.stored(self._state, self._environment, host_of(need.image)),
+            fetch=agent_pb2.FetchImage(image=need.image, environment=environment),
+        )
+        try:
+            found = await self._images.questions.wait_for(node, question)
+        except Unavailable as error:
+            return agent_pb2.ImageFound(why=error.message)
+        if found.pin:
+            self._images.hold(need.pin, node, found.identity)
+        return found
+
+    def _sources(self, need: _Need) -> list[NodeName]:
+        """The nodes that are known to have the image for the platform."""
+        holders = self._images.holders(need.pin)
+        suiting = (one for one in holders if self._platforms.get(one) == need.platform)
+        return list(holders if is_identity(need.pin) else suiting)
+
+    async def _find_sources(self, need: _Need, lacking: set[NodeName]) -> list[NodeName]:
+        """Nodes that can send the image. If none has it, some try to pull it: the release would
+        work if only the nodes that are *lacking* it have no access to the registry."""
+
+        def others() -> list[NodeName]:
+            return [one for one in self._sources(need) if one not in lacking]
+
+        if not others():
+            await self._images.find_holders(need.pin)
+        for node in self._helpers(need, lacking) if need.may_pull else ():
+            if not others():
+                await self._pull_on(node, need)
+        return others()
+
+    def _helpers(self, need: _Need, lacking: set[NodeName]) -> list[NodeName]:
+        """Nodes of the services with this image, then those that ask registries for `apply`."""
+        state, app = self._state, self._spec
+        users = {
+            task.node
+            for one in app.services
+            if one.task.container.image_digest == need.pin
+            for replica in state.replicas_in(ServiceKey(self._environment, app.name, one.name))
+            for task in state.tasks_in(replica.key)
+            if task.wanted
+        }
+        nodes = [
+            name
+            for name, platform in self._platforms.items()
+            if platform == need.platform and name not in lacking
+        ]
+        first = [name for name in nodes if name in users][:HELPERS_MAX]
+        return list(dict.fromkeys(first + nodes[:HELPERS_MAX]))
+
+    async def _copy(self, need: _Need, sources: list[NodeName]) -> None:
+        """Copy the image from the *sources*, which take turns, and add the node to them."""
+        failures: list[Exception] = []
+        async with self._copies:
+            while lack := await self._look(need):
+                if lack == agent_pb2.LACK_MISSING:
+                    if len(failures) == COPY_TRIES:
+                        need.refuses_copy = all(isinstance(x, Unavailable) for x in failures)
+                        need.why = "; ".join(filter(None, (need.why, str(failures[-1]))))
+                        return
+                    sources.append(sources.pop(0))
+                    ends = sources[-1], need.early.node
+                    try:
+                        await self._images.bring_early(need.pin, need.image, ends)
+                    except (SourceFailed, Unavailable) as error:
+                        failures.append(error)
+                    else:
+                        sources.append(need.early.node)
+                        del self._missing[need]
+                        return
+                await asyncio.sleep(PAUSE_S)
+
+    def _fatal(self, needs: Sequence[_Need]) -> list[_Need]:
+        """Those of one image and platform by which the release would fail. A replica that can move
+        may run on a node that has the image, or on one of another platform."""
+        has_source = bool(
+            {*self._sources(needs[0])}
+            - {need.early.node for need in needs if need in self._missing}
+        )
+        is_mixed = len({*self._platforms.values()}) > 1
+        return [
+            need
+            for need in needs
+            if need in self._missing and need.needs_copy and not need.early.may_fail
+            if (need.early.is_bound and need.refuses_copy)
+            or (not has_source and (need.early.is_bound or not is_mixed))
+        ]
+
+    def _reply(self, fatal: Sequence[_Need]) -> pb.FetchImagesReply:
+        named = list(dict.fromkeys([*fatal, *self._missing]))[:NAMED_MAX]
+        missing = [
+            pb.MissingImage(node=x.early.node, image=x.image, why=x.why, fails_release=x in fatal)
+            for x in named
+        ]
+        return pb.FetchImagesReply(missing=missing, count=len(self._missing))
