@@ -111,15 +111,13 @@ def troubles(
     *texts: str,
     engine: str = "",
     containers: Sequence[Mapping[str, Any]] = (),
-    bare: str = "",
 ) -> list[str]:
-    """What is told after each check, while the firewall has these rules one after the other.
-    The interface *bare* has no address."""
+    """What is told after each check, while the firewall has these rules one after the other."""
     (folder / "orb-1").mkdir(exist_ok=True)
 
     async def main() -> list[str]:
         firewall, told = Saved(""), []
-        rules = Rules(firewall, Known(engine), None, None, folder, folder / "forward", bare.__eq__)
+        rules = Rules(firewall, Known(engine), None, None, folder, folder / "forward")
         for firewall.text in texts:
             await rules.check(containers, [replace(a_running(), container_id="c0ffee")])
             told.append(rules.trouble)
@@ -251,12 +249,15 @@ def test_a_bridge_that_is_down_is_told(tmp_path: Path) -> None:
     assert troubles(tmp_path, ENGINE, ENGINE) == ["", ""]
 
 
-def test_a_bridge_that_has_lost_its_address_is_told(tmp_path: Path) -> None:
+def test_a_bridge_that_has_lost_its_address_is_told(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("agent.runtime.containers.firewall_rules.lacks_address", "orb-1".__eq__)
     lost = (
         "the bridge orb-1 has lost its address, as after `nmcli networking off`: its containers "
         f"are cut off; {REMEDY}"
     )
-    assert troubles(tmp_path, ENGINE, ENGINE, bare="orb-1") == ["", lost]
+    assert troubles(tmp_path, ENGINE, ENGINE) == ["", lost]
 
 
 def test_bridges_of_the_container_network_are_checked_but_need_no_rules_of_the_engine() -> None:

@@ -12,7 +12,7 @@ import errno
 import fcntl
 import socket
 import struct
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Protocol
@@ -119,7 +119,6 @@ class Rules:
         others: OtherFirewalls | None = None,
         cards: Path = CARDS,
         ip_forward: Path = IP_FORWARD,
-        lacks_address: Callable[[str], bool] = lacks_address,
     ) -> None:
         self._firewall = firewall
         self._networks = networks
@@ -127,7 +126,6 @@ class Rules:
         self._others = others
         self._cards = cards
         self._ip_forward = ip_forward
-        self._lacks_address = lacks_address
         self._checked_at = -CHECK_SECONDS
         self._misses = 0
         self._has_seen_engine = False
@@ -203,7 +201,7 @@ class Rules:
         for one in bridges:
             if _is_off(self._cards / one.interface / "flags"):
                 return f"the bridge {one.interface} is down: its containers reach nothing"
-            if one.needs_address and self._lacks_address(one.interface):
+            if one.needs_address and lacks_address(one.interface):
                 return (
                     f"the bridge {one.interface} has lost its address, as after `nmcli networking "
                     "off`: its containers are cut off"
