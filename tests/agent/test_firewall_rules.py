@@ -255,7 +255,8 @@ def test_a_bridge_that_has_lost_its_address_is_told(
     monkeypatch.setattr("agent.runtime.containers.firewall_rules.lacks_address", "orb-1".__eq__)
     lost = (
         "the bridge orb-1 has lost its address, as after `nmcli networking off`: its containers "
-        f"are cut off; {REMEDY}"
+        "are cut off; reboot the machine: with `live-restore`, a restart of the engine does not "
+        "connect them again"
     )
     assert troubles(tmp_path, ENGINE, ENGINE) == ["", lost]
 

@@ -195,22 +195,23 @@ class Rules:
         )
         self._has_seen_engine |= has_chains
         if self._has_seen_engine:
-            yield from lacking(saved, bridges)
+            yield from (f"{lack}; {REMEDY}" for lack in lacking(saved, bridges))
 
     def _bridge_down(self, bridges: Sequence[Bridge]) -> str:
         for one in bridges:
             if _is_off(self._cards / one.interface / "flags"):
-                return f"the bridge {one.interface} is down: its containers reach nothing"
+                return f"the bridge {one.interface} is down: its containers reach nothing; {REMEDY}"
             if one.needs_address and lacks_address(one.interface):
                 return (
                     f"the bridge {one.interface} has lost its address, as after `nmcli networking "
-                    "off`: its containers are cut off"
+                    "off`: its containers are cut off; reboot the machine: with `live-restore`, a "
+                    "restart of the engine does not connect them again"
                 )
         return ""
 
     def _report_after_repetition(self, lack: str) -> None:
         self._misses = self._misses + 1 if lack else 0
-        self._set_trouble(f"{lack}; {REMEDY}" if self._misses > MISSES_MAX else "")
+        self._set_trouble(lack if self._misses > MISSES_MAX else "")
 
     def _set_trouble(self, trouble: str) -> None:
         if trouble and trouble != self._trouble:
