@@ -17,6 +17,7 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import PULL_SECONDS_MAX, Engine
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.pulls import STALLED, first_error
+from agent.runtime.containers.registry_errors import without_queries
 from orb.images import Login
 from tests.virtual_time import run
 
@@ -186,3 +187,10 @@ async def test_the_signature_of_a_download_is_not_shown(said: str) -> None:
 
     assert await outcome(Images(engine), "shop:1") == said.format("")
     await engine.close()
+
+
+@pytest.mark.timeout(60)
+def test_a_long_error_full_of_urls_does_not_block_the_agent() -> None:
+    """Engines quote whole pages of registries and proxies."""
+    page = "http://cdn/a," * 100_000
+    assert without_queries(page) == page

@@ -20,8 +20,9 @@ _UNKNOWN: Final = re.compile(
     re.IGNORECASE | re.DOTALL,
 )
 """Messages about registries that answer and do not have the image."""
-_QUERY: Final = re.compile(r'(https?://[^\s"?]+)\?[^\s"]*[^\s"\\:]')
-"""A URL and its query, without the punctuation that follows it in a message."""
+_QUERY: Final = re.compile(r'(https?://[^\s"?]+)(?:\?[^\s"]*[^\s"\\:])?')
+"""A URL and its query, without the punctuation that follows it in a message. One without a query
+matches too, so that no text is searched twice."""
 
 
 def without_queries(error: str) -> str:
