@@ -42,11 +42,7 @@ from agent.runtime.containers.mounts import (
     with_files,
 )
 from agent.runtime.containers.networks import Networks
-from agent.runtime.containers.observed import (
-    end_orphans,
-    running_as_listed,
-    seen_of,
-)
+from agent.runtime.containers.observed import end_orphans, running_as_listed, seen_of
 from agent.runtime.containers.open_ports import Openings
 from agent.runtime.containers.other_firewalls import OtherFirewalls
 from agent.runtime.containers.other_writers import OtherWriters
