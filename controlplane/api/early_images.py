@@ -8,7 +8,7 @@ from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State
 from orb.colocation import joined_by
 from orb.ids import NodeName, ReplicaKey, ServiceKey
-from orb.lifecycle import Availability, NodeStatus, TaskState
+from orb.lifecycle import Availability, NodeStatus
 from orb.spec import AppSpec, FailureAction, ServiceSpec, TaskSpec, UpdateOrder
 
 
@@ -72,13 +72,13 @@ def _stops_first(service: Service | None, new: ServiceSpec) -> bool:
 def _staying(
     state: State, service: Service, new: ServiceSpec
 ) -> Iterator[tuple[ReplicaKey, NodeName]]:
-    """The replicas that run, and that neither the release nor a drain takes from their nodes."""
+    """The ready replicas that neither the release nor a drain takes from their nodes."""
     for replica in state.replicas_in(service.key):
         if not (new.is_global or new.autoscale) and replica.key.number > new.replicas:
             continue
         for task in state.tasks_in(replica.key):
             node = None if task.node is None else state.nodes.get(task.node)
-            if node is None or not task.wanted or task.state is not TaskState.RUNNING:
+            if node is None or not task.wanted or not task.ready:
                 continue
             if node.status is NodeStatus.READY and node.availability is not Availability.DRAINING:
                 yield replica.key, node.name

@@ -188,6 +188,13 @@ def test_a_replica_that_is_down_or_leaves_its_node_delays_no_release() -> None:
     assert [Fleet(one, n1="full").fetch(new(DB)) for one in (down, leaving)] == [[], []]
 
 
+def test_a_repair_does_not_wait_until_the_failing_release_is_rolled_back() -> None:
+    state = running(DB)
+    state.tasks.update({key: replace(x, ready=False) for key, x in state.tasks.items()})
+    fleet = Fleet(state)
+    assert (fleet.fetch(new(DB)), fleet.took_s) == ([], 0)
+
+
 def test_a_sidecar_stops_with_its_service() -> None:
     side = joining("side", "db", replicas=1)
     fleet = Fleet(running(DB, side))
