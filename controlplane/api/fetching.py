@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import islice
 from typing import Final
 
 from controlplane.api.early_images import EarlyImage, early_images
@@ -14,6 +15,7 @@ from controlplane.api.requests import apply_command
 from controlplane.dispatcher import logins
 from controlplane.dispatcher.image_transfers import SourceFailed
 from controlplane.dispatcher.images import Images
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State
 from orb.concurrency import one_at_a_time, run_all, run_until_first_ends
 from orb.errors import Unavailable
@@ -201,23 +203,31 @@ class _Fetch:
         return others()
 
     def _helpers(self, need: _Need, lacking: set[NodeName]) -> list[NodeName]:
-        """Nodes of the services with this image, then those that ask registries for `apply`."""
-        state, app = self._state, self._spec
+        """Nodes on which a service with this image has run or could run. It may fill the disks of
+        the others."""
+        state, app, suitability = self._state, self._spec, Suitability(self._state.nodes)
+        services = [one for one in app.services if one.task.container.image_digest == need.pin]
         users = {
             task.node
-            for one in app.services
-            if one.task.container.image_digest == need.pin
+            for one in services
             for replica in state.replicas_in(ServiceKey(self._environment, app.name, one.name))
             for task in state.tasks_in(replica.key)
-            if task.wanted
         }
         nodes = [
-            name
+            state.nodes[name]
             for name, platform in self._platforms.items()
-            if platform == need.platform and name not in lacking
+            if platform == need.platform and name not in lacking and name in state.nodes
         ]
-        first = [name for name in nodes if name in users][:HELPERS_MAX]
-        return list(dict.fromkeys(first + nodes[:HELPERS_MAX]))
+        found = [node.name for node in nodes if node.name in users][:HELPERS_MAX]
+        for one in services:
+            suiting = (
+                node.name
+                for node in nodes
+                if node.schedulable and one.task.reservations.fits(node.facts.capacity)
+                if suitability.suits(one.task.placement, node.name)
+            )
+            found += islice(suiting, HELPERS_MAX)
+        return list(dict.fromkeys(found))
 
     async def _copy(self, need: _Need, sources: list[NodeName]) -> None:
         """Copy the image from the *sources*, which take turns, and add the node to them."""

@@ -27,6 +27,7 @@ from tests.factories import (
     a_volume,
     an_app_spec,
     joining,
+    some_resources,
 )
 from tests.virtual_time import LoopClock, run
 
@@ -199,6 +200,33 @@ def test_a_sidecar_stops_with_its_service() -> None:
     side = joining("side", "db", replicas=1)
     fleet = Fleet(running(DB, side))
     assert (fleet.fetch(DB, new(side)), fleet.having) == ([], {"n1"})
+
+
+@pytest.mark.parametrize("why", ["constraint", "size", "cordon"])
+def test_a_node_on_which_no_service_could_run_gets_no_image(why: str) -> None:
+    placement = Placement(constraints=("node.name==n1",) if why == "constraint" else ())
+    needs = some_resources(devices={"gpu": 1} if why == "size" else {})
+    spec = replace(DB, task=replace(DB.task, placement=placement, reservations=needs))
+    state, name = running(spec), NodeName("n2")
+    if why == "cordon":
+        state.nodes[name] = replace(state.nodes[name], availability=Availability.CORDONED)
+    fleet = Fleet(state, n1="full")
+    missing = [("n1", "full; no other node has it", True)]
+    assert (fleet.fetch(new(spec)), fleet.having) == (missing, set())
+
+
+@pytest.mark.parametrize("has_run", [False, True])
+def test_the_only_node_with_access_to_the_registry_pulls_if_a_job_would(*, has_run: bool) -> None:
+    there = Placement(constraints=("node.name==n6",))
+    job = a_service_spec("migrate", replicas=1, mode=Mode.REPLICATED_JOB, placement=there)
+    state = running(DB, nodes=6)
+    if has_run:
+        job = replace(job, task=replace(job.task, placement=Placement()))
+        done = a_task(2, "migrate/1", node="n6", state=TaskState.STOPPED)
+        services = (a_service(one.name, spec=one) for one in (DB, job))
+        state = a_state_with(*state.nodes.values(), *services, *state.tasks.values(), done)
+    fleet = Fleet(state, 20, **{f"n{number}": "cut off" for number in range(1, 6)})
+    assert (fleet.fetch(new(DB), new(job)), fleet.having) == ([], {"n1", "n6"})
 
 
 def test_thousands_of_nodes_take_turns_for_a_limited_time() -> None:
