@@ -6,16 +6,18 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from cli.formatting import plain
-from cli.queries import Failed
+from cli.queries import Failed, Unreachable, Unsupported
 from cli.screen import note
-from orb.errors import OrbError, Unavailable
+from orb.errors import Denied, InvalidInput, OrbError, Unavailable
 
 if TYPE_CHECKING:
     from cli.client import Client
     from orb.v1.control_pb2 import ApplyRequest, FetchImagesReply
 
 TELL_EVERY_S: Final = 10.0
-DOWN: Final = "replicas that stop first are down until their nodes have the new image"
+FETCHING: Final = "fetching images before replicas stop (--no-fetch does not wait)"
+DOWN: Final = "replicas that stop first will be down until their nodes have the new image"
+MAY_BE_DOWN: Final = "replicas that stop first may be down while their nodes get new images"
 
 no_fetch_option = click.option(
     "--no-fetch",
@@ -26,7 +28,7 @@ no_fetch_option = click.option(
 
 async def fetch_images(client: "Client", request: "ApplyRequest") -> bool:
     """Have the nodes get the images; return whether that took time. Raises Failed if the release
-    would stop a replica and then fail."""
+    would stop a replica and then fail, and what the servers would answer to the release too."""
     from orb.v1 import control_pb2 as pb
 
     asked = pb.FetchImagesRequest(environment=request.environment, spec=request.spec)
@@ -35,15 +37,18 @@ async def fetch_images(client: "Client", request: "ApplyRequest") -> bool:
         async for last in client.channels.stream("FetchImages", asked, pb.FetchImagesReply):
             if not last.done and (told_s is None or time.monotonic() - told_s >= TELL_EVERY_S):
                 told_s = time.monotonic()
-                note(f"fetching images before replicas stop:{_lines(last)}")
-    except OrbError as error:  # older servers; or the release is refused too, and says why
-        if told_s is not None or isinstance(error, Unavailable):
-            note(f"warning: {DOWN}: {plain(error.message)}")
+                note(f"{FETCHING}:{_lines(last)}")
+    except Unsupported:
+        return False
+    except OrbError as error:
+        if told_s is None and isinstance(error, Denied | InvalidInput | Unavailable | Unreachable):
+            raise  # the release would fail in the same way
+        note(f"warning: {MAY_BE_DOWN}: {plain(error.message)}")
     if any(one.fails_release for one in last.missing):
         raise Failed(
             f"nothing was applied, because replicas would stop without their new image:"
             f"{_lines(last)}",
-            remedy="correct that and apply again; --no-fetch makes the release anyway",
+            remedy="correct that and apply again; with --no-fetch they stop anyway",
         )
     if last.done and last.missing:
         note(f"warning: {DOWN}:{_lines(last)}")

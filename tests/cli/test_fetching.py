@@ -7,9 +7,15 @@ import pytest
 
 from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
-from tests.cli.fake_control import FakeCluster, a_release_view, a_replica_view, a_service_view
+from tests.cli.fake_control import (
+    FakeCluster,
+    Refusal,
+    a_release_view,
+    a_replica_view,
+    a_service_view,
+)
 
-WAITING = "fetching images before replicas stop:\n  db:2 on n1\n"
+WAITING = "fetching images before replicas stop (--no-fetch does not wait):\n  db:2 on n1\n"
 
 
 @pytest.fixture(autouse=True)
@@ -34,7 +40,7 @@ def test_a_release_that_would_fail_is_made_only_on_request(
     assert result.stderr == WAITING + (
         "error: nothing was applied, because replicas would stop without their new image:\n"
         "  db:2 on n1: no room\n  and 2 more\n"
-        "  → correct that and apply again; --no-fetch makes the release anyway\n"
+        "  → correct that and apply again; with --no-fetch they stop anyway\n"
     )
     assert (orbctl("apply", "--no-fetch").exit_code, len(cluster.asked("Apply"))) == (0, 1)
 
@@ -44,7 +50,7 @@ def test_in_doubt_it_warns_and_goes_on(orbctl: Orbctl, cluster: FakeCluster) -> 
     result = orbctl("apply", "-d")
     assert (result.exit_code, result.stderr) == (
         0,
-        WAITING + "warning: replicas that stop first are down until their nodes have the new "
+        WAITING + "warning: replicas that stop first will be down until their nodes have the new "
         "image:\n  db:2 on n1: no room\n  and 2 more\n",
     )
 
@@ -57,3 +63,22 @@ def test_the_json_is_as_without_a_wait(orbctl: Orbctl) -> None:
 def test_ctrl_c_makes_no_release(orbctl: Orbctl, cluster: FakeCluster) -> None:
     cluster.interrupted_at = "FetchImages"
     assert (orbctl("apply").exit_code, cluster.asked("Apply")) == (130, [])
+
+
+def test_an_error_of_the_server_is_shown_and_holds_up_no_release(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    refusal = Refusal(error="OrbError", details="internal error", method="FetchImages")
+    cluster.refusals.append(refusal)
+    result = orbctl("apply", "-d")
+    warning = "warning: replicas that stop first may be down while their nodes get new images"
+    assert (result.exit_code, result.stderr) == (0, f"{warning}: internal error\n")
+
+
+def test_a_plan_fails_once_if_the_servers_take_no_request(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    assert orbctl("plan", "-o", "my.plan").exit_code == 0
+    cluster.refusals.append(Refusal(error="StorageFull", details="the disk is full"))
+    result = orbctl("apply", "-d", "my.plan")
+    assert (result.exit_code, result.stderr) == (1, "error: the disk is full\n")
