@@ -225,7 +225,7 @@ def apply(
         request.reserving.extend(loaded.reserving)
         declared = Declared.of(request, [one.name for one in app.services])
         known = seen if expected is None else None
-        is_late = (not no_fetch and await fetch_images(client, request)) or build
+        is_late = (not no_fetch and await fetch_images(client, request, seen.spec)) or build
         await _as_declared(client, request, declared, known, seconds, output, is_late=is_late)
 
     return scope.run(work)
@@ -262,7 +262,7 @@ async def _as_planned(
     request, base, services = read(file, scope)
     declared = Declared.of(request, services)
     if fetch:
-        await fetch_images(client, request)
+        await fetch_images(client, request, base)
     applied = await apply_planned(client, request, base, seconds, check=declared.check_before)
     await report_and_wait(client, request.environment, [applied], seconds, output)
     if seconds is not None:

@@ -12,7 +12,8 @@ from orb.errors import Denied, InvalidInput, OrbError, Unavailable
 
 if TYPE_CHECKING:
     from cli.client import Client
-    from orb.v1.control_pb2 import ApplyRequest, FetchImagesReply
+    from orb.spec import AppSpec
+    from orb.v1.control_pb2 import ApplyRequest, FetchImagesReply, FetchImagesRequest
 
 TELL_EVERY_S: Final = 10.0
 FETCHING: Final = "fetching images before replicas stop (--no-fetch does not wait)"
@@ -26,12 +27,12 @@ no_fetch_option = click.option(
 )
 
 
-async def fetch_images(client: "Client", request: "ApplyRequest") -> bool:
+async def fetch_images(client: "Client", request: "ApplyRequest", base: "AppSpec | None") -> bool:
     """Have the nodes get the images; return whether that took time. Raises Failed if the release
     would stop a replica and then fail, and what the servers would answer to the release too."""
     from orb.v1 import control_pb2 as pb
 
-    asked = pb.FetchImagesRequest(environment=request.environment, spec=request.spec)
+    asked = question(request, base)
     last, told_s = pb.FetchImagesReply(), None
     try:
         async for last in client.channels.stream("FetchImages", asked, pb.FetchImagesReply):
@@ -53,6 +54,19 @@ async def fetch_images(client: "Client", request: "ApplyRequest") -> bool:
     if last.done and last.missing:
         note(f"warning: {DOWN}:{_lines(last)}")
     return told_s is not None
+
+
+def question(request: "ApplyRequest", base: "AppSpec | None") -> "FetchImagesRequest":
+    """Names only the images that the request changes in *base*: the others keep what later releases
+    have given them."""
+    from orb.v1 import control_pb2 as pb
+
+    asked = pb.FetchImagesRequest(environment=request.environment, spec=request.spec)
+    had = {one.name: one.task.container.image_digest for one in base.services} if base else {}
+    for one in asked.spec.services:
+        if one.task.container.image_digest == had.get(one.name):
+            one.task.container.image_digest = ""
+    return asked
 
 
 def _lines(reply: "FetchImagesReply") -> str:

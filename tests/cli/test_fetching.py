@@ -5,7 +5,11 @@ from pathlib import Path
 
 import pytest
 
+from cli.fetching import question
 from orb.v1 import control_pb2 as pb
+from orb.v1 import types_pb2
+from orb.wire import to_message
+from tests.api.test_fetching import BUILT, PIN, new
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import (
     FakeCluster,
@@ -14,6 +18,7 @@ from tests.cli.fake_control import (
     a_replica_view,
     a_service_view,
 )
+from tests.factories import a_service_spec, an_app_spec
 
 WAITING = "fetching images before replicas stop (--no-fetch does not wait):\n  db:2 on n1\n"
 
@@ -82,3 +87,10 @@ def test_a_plan_fails_once_if_the_servers_take_no_request(
     cluster.refusals.append(Refusal(error="StorageFull", details="the disk is full"))
     result = orbctl("apply", "-d", "my.plan")
     assert (result.exit_code, result.stderr) == (1, "error: the disk is full\n")
+
+
+def test_a_plan_fetches_no_former_image_of_a_service_that_it_leaves_alone() -> None:
+    base = an_app_spec(new(a_service_spec("db"), PIN), new(a_service_spec("web"), PIN))
+    spec = an_app_spec(base.services[0], new(a_service_spec("web"), BUILT))
+    asked = question(pb.ApplyRequest(spec=to_message(spec, types_pb2.AppSpec)), base)
+    assert [one.task.container.image_digest for one in asked.spec.services] == ["", BUILT]
