@@ -18,10 +18,9 @@ from agent.runtime.advertisements import ALWAYS, Advertisements, line_for
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.connections import is_here
 from agent.runtime.lookups import Lookups
-from agent.runtime.zones import BRIDGE_NAME
+from orb.bridge_options import BRIDGE_NAME, NO_ADDRESS, is_on
 from orb.container import IpamPool, NetworkSpec
 
-_NO_ADDRESS: Final = "com.docker.network.bridge.inhibit_ipv4"
 _ADVERTISED: Final = 0x40000
 """`RTF_ADDRCONF`. Routes of programs such as NetworkManager do not have it."""
 
@@ -140,7 +139,7 @@ def _taken_by_bridge(
             return ""
         return (
             f"would replace the address of {bridge}: the node would be cut off; use another "
-            f"bridge, or add `{_NO_ADDRESS}: 'true'` to `driver_opts`"
+            f"bridge, or add `{NO_ADDRESS}: 'true'` to `driver_opts`"
         )
     ipv6 = [pool for pool in pools if ":" in pool.subnet and spec.enable_ipv6]
     for pool in (*ipv4, *ipv6) if has_ipv4 else ipv6:
@@ -155,7 +154,7 @@ def _taken_by_bridge(
 
 def _has_ipv4(spec: NetworkSpec) -> bool:
     """Whether the bridge gets an IPv4 address."""
-    return spec.driver_opts.get(_NO_ADDRESS, "").lower() not in {"1", "t", "true"}
+    return not is_on(spec.driver_opts, NO_ADDRESS)
 
 
 def _taken_with_parent(

@@ -7,7 +7,8 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from agent.runtime.base import Running, RuntimeFailure
-from orb.container import Ipam, NetworkSpec
+from orb.bridge_options import GATEWAY_MODE, MASQUERADE, is_usual
+from orb.container import NetworkSpec
 from orb.ids import ReplicaKey, TaskId
 from orb.work import BoundPort, LanAddress, ShutIn
 
@@ -21,11 +22,9 @@ LABEL_INTERNAL: Final = "orb.internal"
 LABEL_NODE: Final = "orb.node"
 """The node of such a network. Nodes that share an engine have networks of their own, so that each
 container gets an address from a block of its node."""
-BRIDGE_NAME: Final = "com.docker.network.bridge.name"
 MTU: Final = "com.docker.network.driver.mtu"
 IPV6_MTU_MIN: Final = 1280
 """RFC 8200: an interface with a smaller MTU has no IPv6, so its container does not start."""
-GATEWAY_MODE: Final = "com.docker.network.bridge.gateway_mode_ipv4"
 IN_NFTABLES: Final = (
     "the Docker Engine keeps its rules in nftables, where it drops packets between networks: set "
     "`firewall-backend` to `iptables` in daemon.json"
@@ -211,8 +210,7 @@ def in_zone(zones: Zones, environment: str, app: str, spec: NetworkSpec) -> Netw
     """The settings of a new network. The zone label is added if it becomes part of the container
     network; a manifest cannot set that label."""
     labels = {key: text for key, text in spec.labels.items() if key not in _LABELS}
-    is_usual = not spec.external and spec.driver in {"", "bridge"} and spec.ipam == Ipam()
-    if zones.is_on and is_usual and BRIDGE_NAME not in spec.driver_opts:
+    if zones.is_on and is_usual(spec):
         labels[LABEL_ZONE] = zone_name(environment, app, spec)
         labels[LABEL_NODE] = zones.node
         if spec.internal:
@@ -225,10 +223,7 @@ def options_in_zone(spec: NetworkSpec, mtu: int) -> dict[str, str]:
     firewall has already filtered them."""
     if LABEL_ZONE not in spec.labels:
         return {}
-    options = {
-        GATEWAY_MODE: "nat-unprotected",
-        "com.docker.network.bridge.enable_ip_masquerade": "false",
-    }
+    options = {GATEWAY_MODE: "nat-unprotected", MASQUERADE: "false"}
     return {**options, **({MTU: str(_mtu_for(spec, mtu))} if mtu else {})}
 
 

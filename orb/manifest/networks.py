@@ -14,6 +14,7 @@ from orb.container import (
     Networking,
     NetworkSpec,
 )
+from orb.manifest.bridges import bridge_warnings
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place, did_you_mean, excerpt
 from orb.manifest.nodes import Entry, ListNode, Node, Scalar, is_null
@@ -72,7 +73,7 @@ def _network(name: str, node: Node, context: Context) -> NetworkSpec:
             "`internal` applies only to IPv4: containers may reach other machines over IPv6",
             "Remove `enable_ipv6` to prevent that.",
         )
-    return NetworkSpec(
+    spec = NetworkSpec(
         name=name,
         outside_name=outside,
         external=external,
@@ -84,6 +85,9 @@ def _network(name: str, node: Node, context: Context) -> NetworkSpec:
         labels=read_labels(entries.get("labels"), None, context),
         ipam=_ipam(entries, context),
     )
+    for message, remedy in bridge_warnings(spec):
+        context.problems.warn(entries["driver_opts"].key_place, message, remedy)
+    return spec
 
 
 def read_external(entries: Entries, context: Context) -> tuple[bool, str]:

@@ -17,7 +17,8 @@ from agent.runtime.containers.network_names import part_name
 from agent.runtime.containers.networks import Networks
 from agent.runtime.containers.segments import is_full, ways_between
 from agent.runtime.names import Resolver
-from agent.runtime.zones import BRIDGE_NAME, IN_NFTABLES, LABEL_ZONE
+from agent.runtime.zones import IN_NFTABLES, LABEL_ZONE
+from orb.bridge_options import BRIDGE_NAME
 from orb.container import Networking, NetworkSpec
 from orb.errors import InvalidInput
 from tests.agent.builders import an_assignment

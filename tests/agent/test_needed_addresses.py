@@ -15,7 +15,7 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import Owner
 from agent.runtime.containers.networks import Networks
 from agent.runtime.needed_addresses import NeededAddresses
-from agent.runtime.zones import BRIDGE_NAME
+from orb.bridge_options import BRIDGE_NAME
 from orb.container import Ipam, IpamPool, NetworkSpec
 from tests.agent.test_docker_networks import Refusing, with_subnets
 

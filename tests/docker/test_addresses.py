@@ -11,7 +11,7 @@ import docker
 import pytest
 
 from agent.runtime.flows import Flow, forget_flows
-from agent.runtime.zones import BRIDGE_NAME
+from orb.bridge_options import BRIDGE_NAME
 from orb.ids import TaskId
 from orb.spec import Port, Protocol, PublishMode
 from tests.cluster.harness import free_port

@@ -11,7 +11,7 @@ from agent.runtime.containers.body import LABEL_CLUSTER
 from agent.runtime.containers.network_names import bridge, part_name
 from agent.runtime.containers.segments import drop_ways, open_ways, ways_between
 from agent.runtime.firewall import Firewall, as_saved
-from agent.runtime.zones import BRIDGE_NAME
+from orb.bridge_options import BRIDGE_NAME
 from tests.docker.conftest import IMAGE
 
 pytestmark = [

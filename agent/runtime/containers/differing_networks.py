@@ -16,6 +16,7 @@ from agent.runtime.containers.cluster_networks import Network
 from agent.runtime.containers.tasks import read_replica
 from agent.runtime.names import some_of
 from agent.runtime.zones import LABEL_ZONE, options_in_zone
+from orb.bridge_options import isolating
 from orb.container import IpamPool, NetworkSpec
 from orb.ids import ServiceKey
 
@@ -74,6 +75,7 @@ def _of_options(network: Network, spec: NetworkSpec, *, is_own: bool) -> Iterato
     names = {name for name, value in spec.driver_opts.items() if there.get(name) != value}
     names.update(name for name in map(unquote, former) if name not in spec.driver_opts)
     names.difference_update(options_in_zone(spec, mtu=1))  # the agent sets these itself
+    names.difference_update(isolating(spec.driver_opts))  # and may leave these out
     return (f"its option {name} differs" for name in sorted(names))
 
 

@@ -22,7 +22,15 @@ from agent.runtime.containers.host_binding import EVERYWHERE, wider_ports
 from agent.runtime.containers.ingress_ports import Routes
 from agent.runtime.containers.other_firewalls import OtherFirewalls
 from agent.runtime.firewall import FORWARDING, redirections
-from agent.runtime.zones import BRIDGE_NAME
+from orb.bridge_options import (
+    BRIDGE_NAME,
+    GATEWAY_MODE,
+    MASQUERADE,
+    NO_ADDRESS,
+    ROUTED,
+    is_off,
+    is_on,
+)
 from orb.logs import Logger
 
 CHECK_SECONDS: Final = 10.0
@@ -45,8 +53,6 @@ OUTDATED: Final = (
 )
 IP_FORWARD: Final = Path("/proc/sys/net/ipv4/ip_forward")
 CARDS: Final = Path("/sys/class/net")
-_NO_MASQUERADE: Final = ("com.docker.network.bridge.enable_ip_masquerade", "false")
-_NO_ADDRESS: Final = "com.docker.network.bridge.inhibit_ipv4"
 _SIOCGIFADDR: Final = 0x8915
 
 Listed = Mapping[str, Any]
@@ -180,7 +186,7 @@ class Rules:
         running = (plain[task.container_id] for task in asked)
         found = misled(saved, running) if self._has_seen_engine else ()
         before, self._misled = self._misled, frozenset(found)
-        if not lack and needs_engine and _is_off(self._ip_forward):
+        if not lack and needs_engine and _is_zero(self._ip_forward):
             self._set_trouble(NOT_FORWARDED)
         elif not lack and before & self._misled:  # at one check, it may just have ended
             self._set_trouble(f"{OUTDATED}; {REMEDY}")
@@ -199,7 +205,7 @@ class Rules:
 
     def _bridge_down(self, bridges: Sequence[Bridge]) -> str:
         for one in bridges:
-            if _is_off(self._cards / one.interface / "flags"):
+            if _is_zero(self._cards / one.interface / "flags"):
                 return f"the bridge {one.interface} is down: its containers reach nothing; {REMEDY}"
             if one.needs_address and lacks_address(one.interface):
                 return (
@@ -221,7 +227,7 @@ class Rules:
         self._trouble = trouble
 
 
-def _is_off(setting: Path) -> bool:
+def _is_zero(setting: Path) -> bool:
     """Whether the lowest bit of a number of the kernel is 0; of an interface's flags, it is UP."""
     with contextlib.suppress(OSError, ValueError):
         return not int(setting.read_text(), 0) & 1
@@ -229,16 +235,17 @@ def _is_off(setting: Path) -> bool:
 
 
 def bridges_in(networks: Iterable[Mapping[str, Any]]) -> Iterator[Bridge]:
-    """Those of the engine's networks that lead outside."""
-    key, no = _NO_MASQUERADE
+    """Those of the engine's networks that lead outside over IPv4."""
     for network in networks:
         options = network.get("Options") or {}
         interface = options.get(BRIDGE_NAME, "")
-        if network.get("Driver") == "bridge" and interface and not network.get("Internal"):
+        is_open = not network.get("Internal") and network.get("EnableIPv4", True)
+        has_nat = options.get(GATEWAY_MODE) != ROUTED and not is_off(options, MASQUERADE)
+        if network.get("Driver") == "bridge" and interface and is_open:
             pools = (network.get("IPAM") or {}).get("Config") or ()
             subnets = tuple(str(pool["Subnet"]) for pool in pools if "." in pool.get("Subnet", ""))
-            led = subnets if options.get(key, "").lower() != no else ()
-            yield Bridge(interface, led, bool(subnets) and _NO_ADDRESS not in options)
+            needs_address = bool(subnets) and not is_on(options, NO_ADDRESS)
+            yield Bridge(interface, subnets if has_nat else (), needs_address)
 
 
 def on_bridges(

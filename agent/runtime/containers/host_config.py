@@ -316,6 +316,7 @@ def bound_ports(inspected: Mapping[str, Any], address: str) -> tuple[BoundPort, 
         (*_port(key), int(place["HostPort"]), _reached(place.get("HostIp", ""), address))
         for key, found in bound.items()
         for place in found or ()
+        if place["HostPort"]  # on a `routed` network, the port is only at the container's address
     }
     if inspected["HostConfig"]["NetworkMode"] == "host":
         # A container in the node's network opens its ports on the node itself.
@@ -348,6 +349,25 @@ def remark_on_ipv6(inspected: Mapping[str, Any]) -> str:
                 "`true` in daemon.json, or remove `mode: host`"
             )
     return ""
+
+
+def remark_on_routed(inspected: Mapping[str, Any]) -> str:
+    """A remark if the node does not have a port because the network is `routed`, and the agent's
+    firewall cannot make up for that."""
+    asked = inspected["HostConfig"].get("PortBindings") or {}
+    for key, places in (inspected["NetworkSettings"].get("Ports") or {}).items():
+        for version in sorted({_version(one) for one in places or () if not one["HostPort"]}):
+            alike = [one for one in asked.get(key) or () if _version(one) == version]
+            if alike and not _is_plain(key, alike):
+                return (
+                    f"on IPv{version}, its port {key} answers only at the address of the "
+                    f"container: its network has `gateway_mode_ipv{version}: routed`"
+                )
+    return ""
+
+
+def _version(place: Mapping[str, str]) -> int:
+    return 6 if ":" in place.get("HostIp", "") else 4
 
 
 def _requested(inspected: Mapping[str, Any]) -> dict[tuple[int, str, str], int]:

@@ -43,7 +43,8 @@ from agent.runtime.containers.way_out import way_out, with_ipv6
 from agent.runtime.firewall import FORWARDING, Firewall, precedes_engine
 from agent.runtime.names import Resolving, no_resolver
 from agent.runtime.needed_addresses import NeededAddresses
-from agent.runtime.zones import BRIDGE_NAME, LABEL_ZONE, Zones, in_zone
+from agent.runtime.zones import LABEL_ZONE, Zones, in_zone
+from orb.bridge_options import BRIDGE_NAME
 from orb.container import Endpoint, Ipam, NetworkSpec
 from orb.ids import TaskId
 from orb.logs import Logger
@@ -237,9 +238,8 @@ class Networks:
         """The ID of a network, created if necessary. *prefix* applies if its subnet comes from a
         block of this node."""
         if self._firewall and self._is_closed_by_firewall(spec):
-            await self._firewall.have_forwarding(
-                *wall(spec.driver_opts.get(BRIDGE_NAME, bridge(name)))
-            )
+            interface = spec.driver_opts.get(BRIDGE_NAME, bridge(name))
+            await self._firewall.have_forwarding(*wall(interface))
         found = await self._known.id_of(name, ours=not spec.outside)
         if found:
             return found

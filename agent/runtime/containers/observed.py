@@ -26,7 +26,7 @@ from agent.runtime.base import STOP_GRACE_MS, Running, RuntimeFailure
 from agent.runtime.cgroups import ROOT
 from agent.runtime.containers.anonymous_volumes import kept_in, replica_of
 from agent.runtime.containers.engine import Engine, closing
-from agent.runtime.containers.host_config import bound_ports
+from agent.runtime.containers.host_config import bound_ports, remark_on_routed
 from agent.runtime.containers.plugin_volumes import folders_only_here
 from orb.clock import SystemClock
 from orb.ids import Millis, TaskId
@@ -100,6 +100,7 @@ def running_of(
     state = inspected["State"]
     ended = state["Status"] in {"exited", "dead"}
     code = int(state["ExitCode"])
+    remark = (remark_on_kills(inspected) or remark_on_routed(inspected)) if state["Running"] else ""
     return Running(
         task=task,
         container_id=inspected["Id"],
@@ -109,7 +110,7 @@ def running_of(
         # A killed child process also sets the flag; the task then ends with another exit code.
         oom_killed=bool(state["OOMKilled"]) and code == 137,
         error=str(state["Error"]),
-        remark=remark_on_kills(inspected) if state["Running"] else "",
+        remark=remark,
         started_at=millis_of(state["StartedAt"]),
         finished_at=millis_of(state["FinishedAt"]) if ended else None,
         image_id=inspected["Image"],

@@ -12,7 +12,8 @@ from agent.runtime.containers.attachments import wanted
 from agent.runtime.containers.network_names import part_name
 from agent.runtime.containers.subnets import Listed, subnets_of
 from agent.runtime.firewall import RAW, Firewall, as_saved
-from agent.runtime.zones import BRIDGE_NAME, LABEL_ZONE
+from agent.runtime.zones import LABEL_ZONE
+from orb.bridge_options import BRIDGE_NAME
 from orb.container import Ipam, NetworkSpec
 from orb.spec import ContainerSpec
 
