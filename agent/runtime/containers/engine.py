@@ -126,6 +126,7 @@ class Engine:
         self.host = host
         self._changes = ThreadPoolExecutor(CHANGES_AT_ONCE_MAX, "docker-change")
         self._mounts = ThreadPoolExecutor(CHANGES_AT_ONCE_MAX, "docker-mount")
+        self._removals = ThreadPoolExecutor(CHANGES_AT_ONCE_MAX, "docker-remove")
         self._reads = ShortCalls(READS_AT_ONCE_MAX, "docker-read")
         self._kills = ThreadPoolExecutor(KILLS_AT_ONCE_MAX, "docker-kill")
         self._registry = ThreadPoolExecutor(PULLS_AT_ONCE_MAX, "docker-pull")
@@ -163,9 +164,13 @@ class Engine:
         return await self._in(self._changes, call, *args, **kwargs)
 
     async def mount(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
-        """Run an SDK call that may wait for a file server, to mount or unmount a volume, without
-        delaying other calls. Raises RuntimeFailure; passes on NotFound."""
+        """Run an SDK call that may wait for a file server, to mount a volume, without delaying
+        other calls. Raises RuntimeFailure; passes on NotFound."""
         return await self._in(self._mounts, call, *args, **kwargs)
+
+    async def remove(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        """Like `mount`, to remove a container; it does not wait behind the mounts of others."""
+        return await self._in(self._removals, call, *args, **kwargs)
 
     async def read(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
         """Run a cheap SDK call, such as a read. Raises RuntimeFailure; passes on NotFound."""
@@ -228,7 +233,8 @@ class Engine:
 
     async def close(self) -> None:
         """End the threads without waiting for running calls."""
-        for pool in (self._changes, self._mounts, self._reads.threads, self._kills, self._registry):
+        changes = (self._changes, self._mounts, self._removals, self._kills)
+        for pool in (*changes, self._reads.threads, self._registry):
             pool.shutdown(wait=False, cancel_futures=True)
         self._forget_clients()
 

@@ -357,7 +357,7 @@ class DockerRuntime:
         api = await self._engine.connect()
         with contextlib.suppress(docker.errors.NotFound):
             try:
-                await self._engine.mount(api.remove_container, identity, v=True, force=True)
+                await self._engine.remove(api.remove_container, identity, v=True, force=True)
             except RuntimeFailure as failure:
                 if failure.status != CONFLICT:  # on a conflict its removal is already in progress
                     raise
