@@ -31,7 +31,7 @@ NO_NODE_AFTER_SECONDS: Final = 30.0
 DAYS_UNUSED: Final = 7
 """An image that no release needs is removed this many days after the last task that needed it."""
 RECEIVING_MAX: Final = 4
-"""Images received at the same time; a further one is refused and retried later."""
+"""Images received at the same time; a further one replaces an abandoned one, or is refused."""
 SAY_EVERY_SECONDS: Final = 3.0
 """The interval in which a task reports the progress of its image: each report is a Raft entry."""
 NOT_PULLED: Final = "`pull_policy` is never: remove it, or send the image with `apply --from-here`"
@@ -240,7 +240,8 @@ class Images:
             raise RuntimeFailure(f"{wanted.pin[:80]!r} is not an image digest")
         coming = self._receiving.get(wanted.pin)
         if coming is None:
-            if len(self._receiving) >= RECEIVING_MAX:
+            others = self._receiving.values()
+            if len(others) >= RECEIVING_MAX and not any(one.give_way() for one in others):
                 raise RuntimeFailure(f"this node already receives {RECEIVING_MAX} images")
             coming = Receiving(wanted, self._store, self._partials, self._clock)
             self._receiving[wanted.pin] = coming

@@ -24,6 +24,7 @@ IDLE_SECONDS_MAX: Final = 600.0
 """Without new data for this long, the transfer into the engine ends; the received data stay on
 disk."""
 IDLE_LOOK_SECONDS: Final = 5.0
+ABANDONED: Final = "the rest of it is not being sent"
 OUTDATED: Final = "the received part belongs to another archive: the transfer restarts"
 
 log = Logger("images")
@@ -144,7 +145,7 @@ class Receiving:
     async def _until_idle(self) -> None:
         while self.is_open or self._clock.monotonic() - self._heard_s < IDLE_SECONDS_MAX:
             await self._clock.sleep(IDLE_LOOK_SECONDS)
-        self._fail("the rest of it is not being sent")
+        self._fail(ABANDONED)
 
     async def _until_unusable(self, partial: Partial) -> None:
         why = await self._unusable
@@ -168,6 +169,15 @@ class Receiving:
         """Detach the stream, which has ended normally or with an error."""
         self.is_open = False
         self._heard_s = self._clock.monotonic()
+
+    def give_way(self) -> bool:
+        """End the transfer if it only waits for a stream; return whether it did. The received data
+        stay on disk."""
+        is_complete = self._partial is not None and self._partial.complete
+        if self.is_open or is_complete or self._unusable.done():
+            return False
+        self._unusable.set_result(ABANDONED)
+        return True
 
     async def wish(self, layers: Sequence[str]) -> types_pb2.ImageWish:
         """The offset to resume at, and the layers that are not needed. Raises RuntimeFailure,

@@ -4,6 +4,7 @@ Nothing is written to the log. A node that is left out gets its image when its t
 """
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -94,6 +95,8 @@ class _Fetch:
         )
         self._pulls = asyncio.Semaphore(PULLS_AT_ONCE)
         self._copies = asyncio.Semaphore(COPIES_AT_ONCE)
+        self._turns = defaultdict[NodeName, asyncio.Lock](asyncio.Lock)
+        """A node receives one image at a time: it checks its free space for each one alone."""
         self._patient_until_s = asyncio.get_running_loop().time() + REGISTRY_PATIENCE_S
 
     async def run(self, write: Callable[[pb.FetchImagesReply], Awaitable[object]]) -> None:
@@ -232,7 +235,7 @@ class _Fetch:
     async def _copy(self, need: _Need, sources: list[NodeName]) -> None:
         """Copy the image from the *sources*, which take turns, and add the node to them."""
         failures: list[Exception] = []
-        async with self._copies:
+        async with self._turns[need.early.node], self._copies:
             while lack := await self._look(need):
                 if lack == agent_pb2.LACK_MISSING:
                     if len(failures) == COPY_TRIES:

@@ -2,8 +2,12 @@
 
 from pathlib import Path
 
+import pytest
+
 from agent.image_cleanup import ImageLedger
 from agent.image_streams import receive_image
+from agent.images import RECEIVING_MAX
+from agent.runtime.base import RuntimeFailure
 from orb.clock import SystemClock
 from orb.images import Login
 from orb.v1 import agent_pb2 as pb
@@ -42,5 +46,26 @@ def test_only_an_image_that_was_pulled_stays_recorded(tmp_path: Path) -> None:
         await bench.images.answer(question)
         assert bench.store.pulled == [(f"app:v1@{PIN}", bench.store.login)]
         assert recorded(bench) == {f"app@{PIN}": f"app:v1@{PIN}"}
+
+    with_bench(tmp_path, story)
+
+
+def test_an_abandoned_transfer_gives_way_to_another_image(tmp_path: Path) -> None:
+    async def story(bench: Bench) -> None:
+        pins = [f"sha256:{number:064}" for number in range(RECEIVING_MAX)]
+        coming = [bench.images.receive(pb.StartReceiveImage(pin=pin)) for pin in pins]
+        for one in coming:
+            await one.write(b"a part")
+        await coming[0].end(6)
+        coming[0].leave()  # the engine has yet to unpack it
+        with pytest.raises(RuntimeFailure, match="already receives 4 images"):
+            bench.images.receive(pb.StartReceiveImage(pin=PIN))
+
+        coming[1].leave()
+        coming[2].leave()
+        bench.images.receive(pb.StartReceiveImage(pin=PIN))
+        await coming[1].over.wait()
+        assert [one.failure for one in coming] == ["", "the rest of it is not being sent", "", ""]
+        assert bench.partials.size(pins[1]) == 6
 
     with_bench(tmp_path, story)

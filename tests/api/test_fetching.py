@@ -229,6 +229,18 @@ def test_the_only_node_with_access_to_the_registry_pulls_if_a_job_would(*, has_r
     assert (fleet.fetch(new(DB), new(job)), fleet.having) == ([], {"n1", "n6"})
 
 
+def test_a_node_receives_one_image_at_a_time() -> None:
+    class Slow(Fleet):
+        async def bring_early(self, pin: str, image: str, ends: tuple[NodeName, NodeName]) -> None:
+            del pin, image, ends
+            await asyncio.sleep(10)
+
+    specs = [replace(MOVABLE, name=f"db{number}") for number in range(4)]
+    fleet = Slow(running(*specs), n2="has")
+    built = (new(one, f"sha256:{number:064}") for number, one in enumerate(specs))
+    assert (fleet.fetch(*built), round(fleet.took_s)) == ([], 40)
+
+
 def test_thousands_of_nodes_take_turns_for_a_limited_time() -> None:
     spec = a_service_spec("db", mode=Mode.GLOBAL, replicas=0, update=STOP_FIRST)
     fleet = Fleet(running(spec, nodes=5_000, replicas=5_000), seconds=70)
