@@ -36,7 +36,7 @@ class RegistryAnswers:
         self, environment: str, host: str, login: str, failure: RuntimeFailure | None = None
     ) -> None:
         """Report that a registry refuses this node, or no longer does."""
-        why = "" if failure is None or failure.image_unknown else str(failure)
+        why = "" if failure is None or failure.image_unknown or failure.no_room else str(failure)
         key, answer = (environment, host), _Answer(why, login, self._clock.monotonic())
         if self._refusals.pop(key, None) is None and not why:
             return

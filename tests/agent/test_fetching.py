@@ -7,7 +7,8 @@ import pytest
 from agent.image_cleanup import ImageLedger
 from agent.image_streams import receive_image
 from agent.images import RECEIVING_MAX
-from agent.runtime.base import RuntimeFailure
+from agent.registry_answers import RegistryAnswers
+from agent.runtime.base import RuntimeFailure, without_room
 from orb.clock import SystemClock
 from orb.images import Login
 from orb.v1 import agent_pb2 as pb
@@ -69,3 +70,10 @@ def test_an_abandoned_transfer_gives_way_to_another_image(tmp_path: Path) -> Non
         assert bench.partials.size(pins[1]) == 6
 
     with_bench(tmp_path, story)
+
+
+def test_a_full_disk_is_no_refusal_of_the_registry() -> None:
+    told: list[pb.AgentMessage] = []
+    full = without_room(RuntimeFailure("no space left on device", image_missing=True))
+    RegistryAnswers(told.append, SystemClock()).heard("default", "registry.test", "", full)
+    assert told == []
