@@ -198,7 +198,7 @@ class _Fetch:
         def others() -> list[NodeName]:
             return [one for one in self._sources(need) if one not in lacking]
 
-        if not others():
+        if need.may_pull or not others():  # a node that pulled it for others may have lost it
             await self._images.find_holders(need.pin)
         for node in self._helpers(need, lacking) if need.may_pull else ():
             if not others():

@@ -226,8 +226,12 @@ class Images:
                 yield task.node, task.image_id
 
     async def find_holders(self, pin: str) -> list[NodeName]:
-        """Ask the nodes for the image, and remember those that have it."""
+        """Ask the nodes for the image, and remember which of them have it."""
+        before = set(self._known.get(pin, ()))
         answers = await self.questions.ask_all(self.nodes(), pb.AskImage(pin=pin))
+        for node, said in answers:
+            if node in before and not (said.pin or said.why):  # as after a prune
+                self._known.get(pin, {}).pop(node, None)
         found = [answer for answer in answers if answer.found.pin == pin]
         for answer in found:
             if answer.found.identity or is_identity(pin):

@@ -155,6 +155,12 @@ def test_only_an_image_without_which_the_release_fails_stops_it(
     assert (fleet.fetch(spec), fleet.having) == (missing, having)
 
 
+def test_a_node_that_has_lost_the_image_is_no_source() -> None:
+    fleet = Fleet(running(DB), n1="cut off")
+    fleet.hold(PIN, NodeName("n2"), BUILT)
+    assert (fleet.fetch(new(DB)), fleet.having) == ([], {"n1", "n2"})
+
+
 def test_a_node_that_has_the_image_causes_no_wait() -> None:
     fleet = Fleet(running(DB), n1="has")
     assert (fleet.fetch(new(DB)), fleet.pulls, fleet.took_s) == ([], [], 0)
