@@ -269,7 +269,7 @@ def test_labels_of_a_manifest_or_an_image_never_reach_what_the_agent_believes() 
 
     labels = body["Labels"]
     assert isinstance(labels, dict)
-    assert (labels["team"], labels[LABEL_PRE_STOP], labels[LABEL_DNS]) == ("web", "", "")
+    assert (labels["team"], labels[LABEL_PRE_STOP], labels[LABEL_DNS]) == ("web", "[]", "")
 
 
 def test_only_a_signal_that_the_manifest_names_replaces_that_of_the_image() -> None:

@@ -64,7 +64,7 @@ OWN_LABELS: Final = frozenset(
     }
 )
 """The agent trusts these labels, so manifests must not set them."""
-_SILENCED: Final = (LABEL_DNS, LABEL_SERVICES, LABEL_PRE_STOP, LABEL_ONLY_HERE)
+_SILENCED: Final = (LABEL_DNS, LABEL_SERVICES, LABEL_ONLY_HERE)
 """Labels that not every task has: the agent sets them empty, or the image's values would apply."""
 
 
@@ -185,16 +185,15 @@ def _set_values(container: ContainerSpec) -> dict[str, object]:
 
 def _labels(owner: Owner, assignment: Assignment) -> dict[str, str]:
     replica = assignment.replica
-    labels = {
+    return {
         LABEL_OWNER: owner.label,
         LABEL_CLUSTER: owner.cluster,
         LABEL_TASK: str(assignment.task),
         LABEL_REPLICA: f"{replica.environment}/{replica.app}/{replica.name}",
         LABEL_RELEASE: str(assignment.release),
+        # Also without commands: an agent of 0.1 cannot stop a container with an empty value.
+        LABEL_PRE_STOP: json.encode(assignment.spec.container.pre_stop).decode(),
     }
-    if assignment.spec.container.pre_stop:
-        labels[LABEL_PRE_STOP] = json.encode(assignment.spec.container.pre_stop).decode()
-    return labels
 
 
 def aliases(assignment: Assignment) -> tuple[str, ...]:
