@@ -75,7 +75,8 @@ def _of_options(network: Network, spec: NetworkSpec, *, is_own: bool) -> Iterato
     names = {name for name, value in spec.driver_opts.items() if there.get(name) != value}
     names.update(name for name in map(unquote, former) if name not in spec.driver_opts)
     names.difference_update(options_in_zone(spec, mtu=1))  # the agent sets these itself
-    names.difference_update(isolating(spec.driver_opts))  # and may leave these out
+    if LABEL_ZONE in spec.labels:
+        names.difference_update(isolating(spec.driver_opts))  # and leaves these out
     return (f"its option {name} differs" for name in sorted(names))
 
 
