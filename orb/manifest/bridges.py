@@ -37,7 +37,7 @@ def bridge_warnings(spec: NetworkSpec) -> Iterator[tuple[str, str]]:
     if spec.internal and isolating(options):
         yield (
             "the gateway mode `isolated` may have no effect: containers still reach their node",
-            "Remove the option; `internal` still keeps them from other machines.",
+            "Do not rely on it to protect programs on the node.",
         )
     if is_off(options, AMONG_CONTAINERS):
         yield (
