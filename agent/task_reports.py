@@ -62,8 +62,9 @@ WRONG_FORMAT: Final = (
     "the program is for another processor, or a script that does not begin with `#!/bin/sh`"
 )
 IGNORES: Final = (
-    "it did not end after {} within {:g} s and was killed: let its script start the program by"
-    " `exec`, or set `init: true` or another `stop_signal`"
+    "it did not end after {} within {:g} s and was killed: raise `stop_grace_period` if it needs"
+    " longer; otherwise let its script start the program by `exec`, or set `init: true` or another"
+    " `stop_signal`"
 )
 
 _BROKEN: Final = (errno.EIO, errno.ESTALE, errno.ENOTCONN, errno.EHOSTDOWN, errno.ETIMEDOUT)

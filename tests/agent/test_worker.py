@@ -219,7 +219,11 @@ def test_a_task_that_ignores_its_signal_is_killed_after_its_grace_period() -> No
             await asyncio.sleep(2)
             last = bench.reporter.last(1)
             assert (last.state, last.exit_code) == (S.STOPPED, 137)
-            assert last.message.startswith("it did not end after SIGTERM within 10 s")
+            assert last.message == (
+                "it did not end after SIGTERM within 10 s and was killed: raise `stop_grace_period`"
+                " if it needs longer; otherwise let its script start the program by `exec`, or set"
+                " `init: true` or another `stop_signal`"
+            )
 
     with_bench(story)
 
