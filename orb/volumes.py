@@ -97,5 +97,5 @@ def own_data(service: "ServiceSpec") -> str:
         return ""
     return (
         f"replicas of {service.name} on different nodes do not share the data in "
-        f"{', '.join(written)}: each node has its own volume"
+        f"{', '.join(written)}: each node has its own volume, and replicas on one node share it"
     )

@@ -670,7 +670,7 @@ def test_a_second_database_without_the_data_is_announced(
     assert orbctl("scale", "db=1", "-d").stderr == ""
     assert orbctl("scale", "db=2", "-d").stderr == (
         "note: replicas of db on different nodes do not share the data in data: each node has its "
-        "own volume\n"
+        "own volume, and replicas on one node share it\n"
     )
 
 
