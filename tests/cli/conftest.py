@@ -1,5 +1,6 @@
 """A fake cluster on loopback, certificates for it, and orbctl run as a person would."""
 
+import signal
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
@@ -22,6 +23,14 @@ PATIENT_ORBCTL = (
     ),
 )
 """The command for a process that talks to the fake cluster; see the fixture `patience`."""
+
+
+@pytest.fixture(autouse=True)
+def _ctrl_c() -> Iterator[None]:
+    """A shell starts what runs in the background so that it ignores Ctrl-C."""
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield
+    signal.signal(signal.SIGINT, before)
 
 
 @pytest.fixture(scope="session")
