@@ -93,7 +93,7 @@ async def test_a_silent_pull_ends_and_is_blamed_on_the_registry(
 def test_repeated_messages_are_no_progress() -> None:
     steps = cycle({"id": layer, "progressDetail": {"current": 1}} for layer in "ab")
 
-    assert first_error(steps, PULL_SECONDS_MAX, count().__next__) == STALLED
+    assert first_error(steps, PULL_SECONDS_MAX, count().__next__) is None
 
 
 def test_a_pull_may_take_long_while_one_layer_moves() -> None:
@@ -117,7 +117,7 @@ class Slow(Engine):
     async def pull(self, *_: Any, **__: Any) -> Any:
         self.count += 1
         await asyncio.sleep(60)
-        return STALLED
+        return "denied"
 
 
 def test_replicas_share_a_pull_even_if_the_first_one_is_stopped() -> None:
@@ -168,6 +168,23 @@ async def test_an_image_arrives_although_its_engine_is_silent_for_long() -> None
 
     first, second = f"{STALLED} for 5 minutes", f"{STALLED} for 10 minutes"
     assert found == [first, first, second, "", first]
+    await engine.close()
+
+
+async def test_the_time_of_a_pull_that_always_stalls_has_a_limit() -> None:
+    """Else one dead connection could delay the next try by days after a long outage."""
+
+    class Dead(Engine):
+        def _client(self, timeout: int) -> docker.APIClient:
+            del timeout
+            return Mock(docker.APIClient, pull=Mock(side_effect=requests.ReadTimeout))
+
+    engine = Dead("unix:///nowhere")
+    images = Images(engine)
+
+    found = [await outcome(images, "big") for _ in range(7)]
+
+    assert found == [f"{STALLED} for {minutes} minutes" for minutes in (5, 10, 20, 40, 80, 80, 80)]
     await engine.close()
 
 

@@ -16,6 +16,8 @@ from agent.runtime.containers.registry_errors import is_about_image, is_passing,
 from orb.images import Login
 
 STALLED: Final = "the pull has made no progress"
+LONGEST_SECONDS: Final = 16 * PULL_SECONDS_MAX
+"""The time without progress doubles up to this."""
 
 _Key = tuple[str, str, Login | None]
 
@@ -61,13 +63,14 @@ class Pulls:
         limit_s = self._limits_s.get(image, PULL_SECONDS_MAX)
         api = await self._engine.pulls(limit_s)
 
-        def pull() -> str:
+        def pull() -> str | None:
+            """The error; empty if there is none, and None if the pull has stalled."""
             auth, wanted = auth_for(api, login), platform or None
             try:
                 steps = api.pull(image, stream=True, decode=True, platform=wanted, auth_config=auth)
                 return first_error(steps, limit_s)
             except (requests.ReadTimeout, urllib3.exceptions.ReadTimeoutError):
-                return STALLED
+                return None
 
         try:
             error = await self._engine.pull(pull)
@@ -77,9 +80,10 @@ class Pulls:
             if failure.temporary:
                 raise
             error = str(failure)
-        if has_stalled := error is STALLED:
-            self._limits_s[image] = 2 * limit_s
-            error += f" for {limit_s // 60} minutes"
+        has_stalled = error is None
+        if error is None:
+            self._limits_s[image] = min(2 * limit_s, LONGEST_SECONDS)
+            error = f"{STALLED} for {limit_s // 60} minutes"
         if error := without_queries(error):
             for_it = f" for {platform}" if platform else ""
             message = f"the image {image} is not on this node{for_it} and cannot be pulled: {error}"
@@ -95,9 +99,9 @@ class Pulls:
 
 def first_error(
     steps: Iterable[Mapping[str, Any]], limit_s: int, now_s: Callable[[], float] = time.monotonic
-) -> str:
-    """The error that ends the progress messages of a pull; empty if it succeeds. The containerd
-    image store repeats the last message of a stalled layer."""
+) -> str | None:
+    """The error that ends the progress messages of a pull; empty if it succeeds, and None if it
+    stalls. The containerd image store repeats the last message of a stalled layer."""
     last: dict[object, Mapping[str, Any]] = {}
     moved_s = now_s()
     for step in steps:
@@ -106,7 +110,7 @@ def first_error(
         if last.get(step.get("id")) != step:
             last[step.get("id")], moved_s = step, now_s()
         elif now_s() - moved_s > limit_s:
-            return STALLED
+            return None
     return ""
 
 
