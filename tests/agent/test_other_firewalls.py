@@ -2,7 +2,9 @@
 
 import asyncio
 import json
+import socket
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -90,3 +92,24 @@ def test_an_engine_without_rules_is_told_unless_others_masquerade(
     (tmp_path / "etc/docker/daemon.json").write_text(json.dumps({"iptables": iptables}))
 
     assert troubles(tmp_path, chains, answers=(True,), saved=saved) == ["", trouble]
+
+
+@pytest.mark.parametrize("listens", [True, False])
+async def test_a_container_reaches_the_node_if_its_connection_is_accepted(
+    monkeypatch: pytest.MonkeyPatch, *, listens: bool
+) -> None:
+    with socket.socket() as dns:
+        dns.bind(("127.0.0.1", 0))
+        if listens:
+            dns.listen()
+        monkeypatch.setattr(other_firewalls, "DNS_PORT", dns.getsockname()[1])
+        monkeypatch.setattr(other_firewalls, "ANSWER_SECONDS", 60)
+        monkeypatch.setattr(other_firewalls, "within", lambda _pid, _id, call: call())
+        assert await other_firewalls.reaches(a_running(), "127.0.0.1") is listens
+
+
+async def test_a_container_that_has_just_ended_is_no_sign_of_a_firewall(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(other_firewalls, "within", Mock(side_effect=FileNotFoundError))
+    assert await other_firewalls.reaches(a_running(), "127.0.0.1") is True

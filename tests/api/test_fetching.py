@@ -11,6 +11,7 @@ from controlplane.dispatcher.image_transfers import SourceFailed
 from controlplane.dispatcher.images import Images
 from controlplane.dispatcher.relays import Relays
 from controlplane.state.tables import State
+from orb.autoscale import Autoscale
 from orb.errors import Unavailable
 from orb.ids import NodeName
 from orb.lifecycle import Availability, TaskState
@@ -257,3 +258,14 @@ def test_thousands_of_nodes_take_turns_for_a_limited_time() -> None:
         PULLS_AT_ONCE,
         WITHIN_S,
     )
+
+
+def test_a_replica_that_the_autoscaler_has_added_gets_the_image_too() -> None:
+    spec = replace(MOVABLE, autoscale=Autoscale(most=2, requests=50.0))
+    fleet = Fleet(running(spec, replicas=2))
+    assert (fleet.fetch(new(spec)), fleet.having) == ([], {"n1", "n2"})
+
+
+def test_a_replica_that_gives_up_its_volume_gets_the_image_before_it_stops() -> None:
+    fleet = Fleet(running(DB))
+    assert (fleet.fetch(new(a_service_spec("db", replicas=1))), fleet.having) == ([], {"n1"})

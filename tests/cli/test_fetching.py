@@ -1,11 +1,15 @@
 """What `apply` does if nodes lack the new images of replicas that stop first."""
 
+import asyncio
 import json
+from collections.abc import AsyncIterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from cli.fetching import question
+from cli.fetching import MAY_BE_DOWN, fetch_images, question
+from orb.errors import Unavailable
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
@@ -94,3 +98,28 @@ def test_a_plan_fetches_no_former_image_of_a_service_that_it_leaves_alone() -> N
     spec = an_app_spec(base.services[0], new(a_service_spec("web"), BUILT))
     asked = question(pb.ApplyRequest(spec=to_message(spec, types_pb2.AppSpec)), base)
     assert [one.task.container.image_digest for one in asked.spec.services] == ["", BUILT]
+
+
+def test_an_older_server_gets_the_release_without_a_warning(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.fetches = []  # it does not know the call
+    result = orbctl("apply", "-d")
+    assert (result.exit_code, result.stderr, len(cluster.asked("Apply"))) == (0, "", 1)
+
+
+def test_a_fetch_that_breaks_off_warns_and_counts_as_a_wait(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    """After a wait, `apply` looks again at what others have changed."""
+
+    async def stream(*_: object) -> AsyncIterator[pb.FetchImagesReply]:
+        yield pb.FetchImagesReply(missing=[pb.MissingImage(node="n1", image="db:2")])
+        raise Unavailable("the leader has changed")
+
+    client = Mock(channels=Mock(stream=stream))
+    has_waited = asyncio.run(fetch_images(client, pb.ApplyRequest(), None))
+    assert (has_waited, capsys.readouterr().err) == (
+        True,
+        f"{WAITING}warning: {MAY_BE_DOWN}: the leader has changed\n",
+    )
