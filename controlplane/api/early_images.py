@@ -48,9 +48,14 @@ def early_images(
             for key, node in _staying(state, service, new):
                 if node in nodes and all(suitability.suits(x.task.placement, node) for x in group):
                     is_bound = has_one_place or _stays_with_data(state, key, new)
-                    if is_bound or (node, pin) not in found:
-                        found[node, pin] = EarlyImage(node, new.task, is_bound, may_fail)
+                    early = EarlyImage(node, new.task, is_bound, may_fail)
+                    found[node, pin] = max(found.get((node, pin), early), early, key=_urgency)
     return [found[key] for key in sorted(found)]
+
+
+def _urgency(early: EarlyImage) -> tuple[bool, bool]:
+    """Of the services that share an image, the one that fails the release soonest counts."""
+    return not early.may_fail, early.is_bound
 
 
 def _groups(spec: AppSpec) -> list[list[ServiceSpec]]:

@@ -156,6 +156,17 @@ def test_only_an_image_without_which_the_release_fails_stops_it(
     assert (fleet.fetch(spec), fleet.having) == (missing, having)
 
 
+@pytest.mark.parametrize("name", ["before", "later"])
+@pytest.mark.parametrize("spec", [DB, MOVABLE])
+def test_a_service_that_may_fail_does_not_speak_for_others_with_its_image(
+    name: str, spec: ServiceSpec
+) -> None:
+    lenient = replace(spec, name=name, update=replace(spec.update, max_failure_ratio=0.5))
+    specs = sorted((spec, lenient), key=lambda one: one.name)
+    fleet = Fleet(running(*specs), n1="full", n2="full")
+    assert fleet.fetch(*map(new, specs)) == [("n1", "full; no other node has it", True)]
+
+
 def test_a_node_that_has_lost_the_image_is_no_source() -> None:
     fleet = Fleet(running(DB), n1="cut off")
     fleet.hold(PIN, NodeName("n2"), BUILT)
