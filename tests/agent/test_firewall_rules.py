@@ -224,6 +224,17 @@ def test_a_port_that_the_engine_would_keep_on_one_address_is_told(
     assert list(wider_ports([container], [network], routes.get)) == [warning] * is_told
 
 
+@pytest.mark.parametrize("settings", [None, {"Networks": None}])
+def test_a_container_that_is_listed_without_networks_ends_no_check(
+    tmp_path: Path, settings: Mapping[str, None] | None
+) -> None:
+    containers = [{**a_container(), "NetworkSettings": settings}]
+    narrow = {**SHOP, "Options": {OPTION: "127.0.0.1"}}
+
+    assert troubles(tmp_path, ENGINE, containers=containers) == [""]
+    assert list(wider_ports(containers, [narrow], lambda _: None)) == []
+
+
 def test_such_a_port_hides_no_other_problem() -> None:
     runtime = Listed(Listing())
     runtime._rules = rules = Rules(Saved(ENGINE), Known(), None)

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, Final, Protocol
 
 from agent.runtime.base import Running, RuntimeFailure
-from agent.runtime.containers.host_binding import EVERYWHERE, wider_ports
+from agent.runtime.containers.host_binding import EVERYWHERE, network_ids, wider_ports
 from agent.runtime.containers.ingress_ports import Routes
 from agent.runtime.containers.other_firewalls import OtherFirewalls
 from agent.runtime.firewall import FORWARDING, redirections
@@ -257,7 +257,7 @@ def on_bridges(
     here = (one for one, name in names if name and (cards / name).exists())
     usual = {one.get("Id") for one in here if not one.get("Internal")}
     for container in containers:
-        own = {one["NetworkID"] for one in container["NetworkSettings"]["Networks"].values()}
+        own = set(network_ids(container))
         if container["State"] == "running" and own and own <= usual:
             yield container
 

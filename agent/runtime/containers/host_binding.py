@@ -11,6 +11,12 @@ OPTION: Final = "com.docker.network.bridge.host_binding_ipv4"
 EVERYWHERE: Final = "0.0.0.0"  # noqa: S104 - nothing is bound
 
 
+def network_ids(container: Mapping[str, Any]) -> list[str]:
+    """The IDs of the networks of a listed container."""
+    networks = (container.get("NetworkSettings") or {}).get("Networks") or {}
+    return [one["NetworkID"] for one in networks.values()]
+
+
 def wider_ports(
     containers: Iterable[Mapping[str, Any]], networks: Iterable[Mapping[str, Any]], routes: Routes
 ) -> Iterator[str]:
@@ -18,8 +24,7 @@ def wider_ports(
     options = ((one.get("Id"), (one.get("Options") or {}).get(OPTION)) for one in networks)
     narrow = {identity: at for identity, at in options if at and at != EVERYWHERE}
     for container in containers if narrow else ():
-        own = (one["NetworkID"] for one in container["NetworkSettings"]["Networks"].values())
-        at = next((narrow[one] for one in own if one in narrow), "")
+        at = next((narrow[one] for one in network_ids(container) if one in narrow), "")
         replica = replica_of(container) if at else None
         if replica and (route := routes(replica.owner)):
             for port in (one for one in route.listens if one.published and not one.host_ip):
