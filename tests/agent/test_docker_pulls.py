@@ -12,6 +12,7 @@ from unittest.mock import Mock
 import docker
 import pytest
 import requests
+from docker.utils.json_stream import json_stream
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import PULL_SECONDS_MAX, Engine
@@ -185,6 +186,35 @@ async def test_the_time_of_a_pull_that_always_stalls_has_a_limit() -> None:
     found = [await outcome(images, "big") for _ in range(7)]
 
     assert found == [f"{STALLED} for {minutes} minutes" for minutes in (5, 10, 20, 40, 80, 80, 80)]
+    await engine.close()
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        "error pulling image configuration: download failed after attempts=1: unknown blob",
+        "blob unknown to registry",
+    ],
+)
+async def test_a_missing_layer_is_not_blamed_on_the_login(error: str) -> None:
+    engine = Unpacking("unix:///nowhere")
+    cast("Mock", await engine.pulls()).pull.side_effect = [[{"error": error}]]
+
+    with pytest.raises(RuntimeFailure) as caught:
+        await Images(engine).pull("shop:1", "", LOGIN)
+
+    assert (caught.value.image_unknown, caught.value.temporary) == (True, False)
+    await engine.close()
+
+
+async def test_a_pull_that_ends_within_a_message_is_tried_again() -> None:
+    engine = Unpacking("unix:///nowhere")
+    cast("Mock", await engine.pulls()).pull.side_effect = [json_stream([b'{"status": "Down'])]
+
+    with pytest.raises(RuntimeFailure) as caught:
+        await Images(engine).pull("shop:1", "", LOGIN)
+
+    assert (caught.value.image_missing, caught.value.temporary) == (False, True)
     await engine.close()
 
 

@@ -51,6 +51,7 @@ HEADER_BYTES_MAX: Final = 64 * 1024
 
 _BROKEN: Final = (
     docker.errors.DockerException,
+    docker.errors.StreamParseError,
     requests.RequestException,
     urllib3.exceptions.HTTPError,  # from the SDK's streams, such as pulls
 )

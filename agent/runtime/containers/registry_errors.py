@@ -16,7 +16,8 @@ _PASSING: Final = re.compile(
 )
 """Messages of engines about registries that temporarily do not answer."""
 _UNKNOWN: Final = re.compile(
-    r"\bmanifest unknown\b|\bno matching manifest\b|\bfailed to resolve reference .*: not found$",
+    r"\b(?:manifest|blob) unknown\b|\bunknown blob\b|\bno matching manifest\b"
+    r"|\bfailed to resolve reference .*: not found$",
     re.IGNORECASE | re.DOTALL,
 )
 """Messages about registries that answer and do not have the image."""
