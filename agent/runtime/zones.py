@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from agent.runtime.base import Running, RuntimeFailure
+from agent.runtime.docker_endpoints import networks_of
 from orb.bridge_options import GATEWAY_MODE, MASQUERADE, is_usual
 from orb.container import NetworkSpec
 from orb.ids import ReplicaKey, TaskId
@@ -146,7 +147,7 @@ class Zones:
         """The task of an inspected container. Its ports get the container's address if other nodes
         reach it directly on all its networks: answers may leave through any of them. Only then the
         ports that the engine has not published can be used."""
-        there = sorted((inspected["NetworkSettings"].get("Networks") or {}).items())
+        there = sorted(networks_of(inspected).items())
         own = [one["IPAddress"] for _, one in there if self._is_shared(one["NetworkID"])]
         hidden = tuple(_hidden_ports(inspected, running)) if running.running else ()
         if not own or len(own) < len(there):
@@ -185,7 +186,7 @@ class Zones:
         """Replace the containers by these running ones, as the engine lists them."""
         found: dict[str, list[OnZone]] = {}
         for replica, task, container in containers:
-            networks = container["NetworkSettings"]["Networks"].values()
+            networks = networks_of(container).values()
             addresses = {network["IPAddress"] for network in networks} - {""}
             for network in networks:
                 if address := network["IPAddress"]:

@@ -19,6 +19,7 @@ from typing import Any, Final
 
 from agent.runtime.base import Running
 from agent.runtime.containers.network_namespaces import within
+from agent.runtime.docker_endpoints import networks_of
 from agent.runtime.flows import Flow, forget_flows
 
 ETHERNET_ARP: Final = 0x0806
@@ -32,7 +33,7 @@ async def announce(inspected: Mapping[str, Any], known: Running | None) -> None:
     first process. Without the permission nothing is sent."""
     if known is not None and known.pid == inspected["State"]["Pid"]:
         return
-    networks = (inspected["NetworkSettings"].get("Networks") or {}).values()
+    networks = networks_of(inspected).values()
     addresses = {
         bytes.fromhex(each["MacAddress"].replace(":", "")): IPv4Address(each["IPAddress"])
         for each in networks

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from agent.runtime.containers.engine_settings import command_of_engine, config_of, values_of
+from agent.runtime.docker_endpoints import networks_of
 from agent.runtime.names import MachineDns, machine_dns
 
 FILE: Final = "/etc/resolv.conf"
@@ -51,7 +52,7 @@ def fault_of(inspected: Mapping[str, Any]) -> str:
         return ""
     if _NDOTS.search(text) and not (_FORWARDS.search(text) or _OWN_DOMAIN.search(text)):
         return HIDDEN
-    networks = inspected["NetworkSettings"]["Networks"].values()
+    networks = networks_of(inspected).values()
     has_ipv6 = any(network.get("GlobalIPv6Address") for network in networks)
     return ASKED_BESIDE if has_ipv6 and _IPV6_SERVER.search(text) else ""
 

@@ -21,6 +21,7 @@ from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.host_binding import EVERYWHERE, network_ids, wider_ports
 from agent.runtime.containers.ingress_ports import Routes
 from agent.runtime.containers.other_firewalls import OtherFirewalls
+from agent.runtime.docker_endpoints import networks_of
 from agent.runtime.firewall import FORWARDING, redirections
 from orb.bridge_options import (
     BRIDGE_NAME,
@@ -266,7 +267,7 @@ def misled(saved: str, containers: Iterable[Listed]) -> Iterator[str]:
     """The IDs of containers with a published port that the engine's rules do not lead to them."""
     led = redirections(saved, "DOCKER")
     for container in containers:
-        addresses = [one["IPAddress"] for one in container["NetworkSettings"]["Networks"].values()]
+        addresses = [one["IPAddress"] for one in networks_of(container).values()]
         for port in container.get("Ports") or ():
             if port.get("PublicPort") and "." in (at := port.get("IP", "")):
                 place = ("" if at == EVERYWHERE else at, port["Type"], port["PublicPort"])

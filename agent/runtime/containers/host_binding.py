@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from agent.runtime.containers.anonymous_volumes import replica_of
 from agent.runtime.containers.ingress_ports import Routes
+from agent.runtime.docker_endpoints import networks_of
 
 OPTION: Final = "com.docker.network.bridge.host_binding_ipv4"
 """Of a network; from the manifest, or from the engine's `default-network-opts`."""
@@ -13,7 +14,7 @@ EVERYWHERE: Final = "0.0.0.0"  # noqa: S104 - nothing is bound
 
 def network_ids(container: Mapping[str, Any]) -> list[str]:
     """The IDs of the networks of a listed container."""
-    networks = (container.get("NetworkSettings") or {}).get("Networks") or {}
+    networks = networks_of(container)
     return [one["NetworkID"] for one in networks.values()]
 
 

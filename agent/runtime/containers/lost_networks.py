@@ -15,6 +15,7 @@ import docker.errors
 from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.observed import millis_of
+from agent.runtime.docker_endpoints import networks_of
 
 DISCONNECTED: Final = (
     "its container was disconnected from all networks: `docker network connect` it again, or "
@@ -27,7 +28,7 @@ _JOINED: Final = {"NetworkMode": "net", "IpcMode": "ipc"}
 
 async def with_losses(engine: Engine, inspected: Mapping[str, Any], running: Running) -> Running:
     """The task of an inspected container that runs, with what it has lost."""
-    if running.has_network and not inspected["NetworkSettings"]["Networks"]:
+    if running.has_network and not networks_of(inspected):
         return replace(running, is_disconnected=True, remark=DISCONNECTED)
     for setting, kind in _JOINED.items():
         other = str(inspected["HostConfig"].get(setting)).partition("container:")[2]

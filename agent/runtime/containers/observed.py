@@ -28,6 +28,7 @@ from agent.runtime.containers.anonymous_volumes import kept_in, replica_of
 from agent.runtime.containers.engine import Engine, closing
 from agent.runtime.containers.host_config import bound_ports, remark_on_routed
 from agent.runtime.containers.plugin_volumes import folders_only_here
+from agent.runtime.docker_endpoints import networks_of
 from orb.clock import SystemClock
 from orb.ids import Millis, TaskId
 from orb.logs import Logger
@@ -155,7 +156,7 @@ def addresses_of(container: Mapping[str, Any]) -> list[str]:
     """The addresses at which the node reaches a listed container."""
     if container["HostConfig"]["NetworkMode"] == "host":
         return ["127.0.0.1"]
-    networks = container["NetworkSettings"]["Networks"].values()
+    networks = networks_of(container).values()
     return [network["IPAddress"] for network in networks if network["IPAddress"]]
 
 

@@ -30,6 +30,7 @@ from agent.runtime.containers.ingress_ports import IngressPorts, Routes, is_on_n
 from agent.runtime.containers.network_namespaces import within
 from agent.runtime.containers.own_sockets import OwnSockets
 from agent.runtime.containers.steady_ports import Found, SteadyPorts
+from agent.runtime.docker_endpoints import networks_of
 from agent.runtime.firewall import Firewall, is_behind_people, redirections
 from orb.logs import Logger
 from orb.work import BoundPort
@@ -120,7 +121,7 @@ class Openings:
     def look(self, inspected: Mapping[str, Any], running: Running) -> Running:
         """The task with the ports that were found; they work only after `open`."""
         identity, pid = running.container_id, int(inspected["State"]["Pid"])
-        networks = inspected["NetworkSettings"]["Networks"].values()
+        networks = networks_of(inspected).values()
         address = next((each["IPAddress"] for each in networks if each["IPAddress"]), "")
         self._containers.pop(identity, None)
         running = self._without_lost(running, address)

@@ -21,6 +21,7 @@ from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.network_names import LABEL_WALL
 from agent.runtime.containers.network_namespaces import within
 from agent.runtime.containers.service_routes import Bridge, have_routes
+from agent.runtime.docker_endpoints import networks_of
 from agent.runtime.names import Resolving, no_resolver
 from agent.runtime.zones import LABEL_INTERNAL, LABEL_ZONE, Zones
 from orb.spec import ContainerSpec
@@ -71,7 +72,7 @@ class DefaultRoutes:
         bridges still lead to no service. Raises RuntimeFailure."""
         if not running.running or await self._have_routes(inspected) or running.remark:
             return running
-        there, drivers = _networks_of(inspected), await self._drivers_beside_bridge(inspected)
+        there, drivers = networks_of(inspected), await self._drivers_beside_bridge(inspected)
         routed = [name for name in drivers if there[name].get("Gateway")]
         name = min(routed, key=lambda name: (*_rank(there[name]), name), default="")
         if drivers.get(name) not in PAST_THE_NODE:
@@ -86,7 +87,7 @@ class DefaultRoutes:
         """An inspected container with only its open bridges, if it has one. A node does not reach
         its own containers on a `macvlan` or `ipvlan` network, and answers from a network that the
         engine closes reach no other node. Raises RuntimeFailure."""
-        drivers, there = await self._drivers_beside_bridge(inspected), _networks_of(inspected)
+        drivers, there = await self._drivers_beside_bridge(inspected), networks_of(inspected)
         if not drivers:
             return inspected
         bridges = {name: there[name] for name, driver in drivers.items() if driver == "bridge"}
@@ -96,7 +97,7 @@ class DefaultRoutes:
     async def _have_routes(self, inspected: Mapping[str, Any]) -> bool:
         """Add the missing routes if the container is on a `macvlan` or `ipvlan` network and a
         bridge. Return whether it is such a container, and has a route to services."""
-        kinds, there = await self._kinds_beside_bridge(inspected), _networks_of(inspected)
+        kinds, there = await self._kinds_beside_bridge(inspected), networks_of(inspected)
         if PAST_THE_NODE.isdisjoint(kind.driver for kind in kinds.values()):
             return False
         bridges = [
@@ -122,7 +123,7 @@ class DefaultRoutes:
     async def _kinds_beside_bridge(self, inspected: Mapping[str, Any]) -> Mapping[str, _Kind]:
         """A container's networks by name, without internal ones; none unless it has several
         networks and a bridge."""
-        there = _networks_of(inspected).items()
+        there = networks_of(inspected).items()
         ids = {name: one["NetworkID"] for name, one in there if one.get("IPAddress")}
         if len(ids) < 2:
             return {}
@@ -143,10 +144,6 @@ def _kind_of(network: Network) -> _Kind:
     labels = network.get("Labels") or {}
     rank = (LABEL_WALL in labels, LABEL_ZONE not in labels, LABEL_INTERNAL in labels)
     return _Kind("" if network.get("Internal") else network["Driver"], rank)
-
-
-def _networks_of(inspected: Mapping[str, Any]) -> Mapping[str, Any]:
-    return inspected["NetworkSettings"].get("Networks") or {}
 
 
 def _rank(endpoint: Mapping[str, Any]) -> tuple[int, bool]:

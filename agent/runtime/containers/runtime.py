@@ -57,6 +57,7 @@ from agent.runtime.containers.task_slice import define_slice, in_slice
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
 from agent.runtime.containers.unconnected_networks import UnconnectedNetworks
 from agent.runtime.containers.volumes import Volumes
+from agent.runtime.docker_endpoints import networks_of
 from agent.runtime.docker_inspections import Inspections
 from agent.runtime.names import Resolving, no_resolver
 from agent.runtime.surroundings import Surroundings
@@ -208,8 +209,7 @@ class DockerRuntime:
         if found is not None:
             await self._volumes.rescue(found)
             await self._remove(found["Id"], found["State"])
-            networks = found["NetworkSettings"]["Networks"].values()
-            await self._networks.remove([network["NetworkID"] for network in networks])
+            await self._networks.remove([one["NetworkID"] for one in networks_of(found).values()])
         await self._networks.forget(task)
         self._containers.forget(task)
 

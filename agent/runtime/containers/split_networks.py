@@ -11,6 +11,7 @@ from agent.runtime.containers.cluster_networks import ClusterNetworks
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.network_names import FIRST, LAST, network_name
 from agent.runtime.containers.tasks import read_replica
+from agent.runtime.docker_endpoints import networks_of
 from agent.runtime.names import how_to_restart, some_of
 from agent.runtime.zones import LABEL_NODE, LABEL_ZONE, zone_name
 from orb.container import NetworkSpec
@@ -40,7 +41,7 @@ def _services_by_network(containers: Collection[Mapping[str, Any]]) -> dict[str,
     for one in containers:
         replica = read_replica(one["Labels"].get(LABEL_REPLICA, ""))
         if replica and one["State"] == "running":
-            for name in (one.get("NetworkSettings") or {}).get("Networks") or ():
+            for name in networks_of(one):
                 is_moved = name.startswith(f"{FIRST}{LAST}")
                 plain = name.removeprefix(FIRST) if is_moved else name
                 found.setdefault(plain, set()).add(replica.owner)

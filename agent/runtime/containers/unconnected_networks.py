@@ -15,6 +15,7 @@ from agent.runtime.containers.body import LABEL_REPLICA
 from agent.runtime.containers.cluster_networks import ClusterNetworks, Network
 from agent.runtime.containers.past_the_node import PAST_THE_NODE
 from agent.runtime.containers.tasks import read_replica
+from agent.runtime.docker_endpoints import networks_of
 from orb.work import UNCONNECTED_MAX, LanAddress, ShutIn
 
 ROUTES: Final = Path("/proc/net/route")
@@ -98,7 +99,7 @@ class UnconnectedNetworks:
 
 
 def _endpoints(container: Container) -> Mapping[str, Any]:
-    there = (container.get("NetworkSettings") or {}).get("Networks") or {}
+    there = networks_of(container)
     return {name: on for name, on in there.items() if on.get("IPAddress")}
 
 
