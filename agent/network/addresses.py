@@ -74,6 +74,12 @@ def own_ipv4() -> tuple[str, ...]:
     return tuple(sorted({address for _, address in _cards()}, key=socket.inet_aton))
 
 
+def client_cards() -> list[tuple[str, str]]:
+    """The interfaces at which other machines may connect, each with an IPv4 address."""
+    found = ((label.partition(":")[0], address) for label, address in _cards())
+    return [one for one in found if one[0] not in _LAST and not one[0].startswith("orbmesh-")]
+
+
 def outward_address() -> str:
     """The address of the interface with the default route; empty: there is none."""
     with contextlib.suppress(OSError):

@@ -33,6 +33,7 @@ from agent.network.proxy.held_requests import Waiting
 from agent.network.route_table import RoutesIntake, Table
 from agent.network.server_ports import ServerPorts
 from agent.network.service_network import LOOPBACK_NETWORK
+from agent.network.skipped_rules import SkippedRules
 from agent.network.store import RoutesStore
 from agent.network.traffic_log import Revisions, TrafficLog, listen
 from agent.network.traffic_reports import TrafficReports
@@ -88,6 +89,7 @@ class NetworkParts:
     """Returns whether the machine has a route to an address."""
     kernel: Kernel = field(default_factory=IdleKernel)
     servers: ServerPorts = field(default_factory=ServerPorts)
+    skipped: SkippedRules = field(default_factory=SkippedRules)
 
 
 class NodeNetwork:
@@ -170,6 +172,7 @@ class NodeNetwork:
             "confirmation": self._confirm,
             "departures": self._look,
             "ports of servers": partial(self._parts.servers.run, self._parts.clock),
+            "skipped rules": partial(self._parts.skipped.run, self._parts.clock),
         }
         if self._parts.log_socket:
             parts["traffic log"] = partial(
@@ -274,7 +277,7 @@ class NodeNetwork:
         found, bad = self._circles.found(), dict(self._parts.certificates.bad)
         basis = (table, machine, self._parts.services.trouble, found, bad)
         if self._basis == basis and self._silent == before:
-            if self._missing_routes.has_found_one():
+            if self._missing_routes.has_found_one() or self._parts.skipped.have_changed:
                 self._is_put.set()
             return
         layout = layout_of(table, machine)
@@ -392,3 +395,4 @@ class NodeNetwork:
         yield from problems.troubles(table, self._circles.found())
         yield from silent_ports(table, machine, layout, refused)
         yield from silent_datagrams(self._ways, self._silent, self._machine)
+        yield from self._parts.skipped.troubles(table, machine)

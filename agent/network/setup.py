@@ -39,6 +39,7 @@ from agent.network.proxy.neighbours import Neighbours
 from agent.network.proxy.process import HaproxyProcess
 from agent.network.server_ports import ServerPorts
 from agent.network.service_network import ServiceNetwork, drop_route
+from agent.network.skipped_rules import SkippedRules
 from agent.network.store import DiskRoutes, MeshStore
 from agent.reporter import Reporter
 from agent.runtime.blocks import Blocks, reached
@@ -128,11 +129,10 @@ def make(
     None: the machine has no folder in memory."""
     servers = [server.host for server in config.servers]
     contents, blocks = Contents(reporter.wake.set), _blocks(servers, reporter)
-    folder = config.data / PROXY_FOLDER
+    folder, log_socket = config.data / PROXY_FOLDER, f"orb-{mark}-{config.name}"
     if config.proxy is ProxyKind.OFF:
         return _without_proxy(folder, contents, blocks)
     certificates = DiskCertificates(keys, contents)
-    log_socket = f"orb-{mark}-{config.name}"
     chance = Random()  # noqa: S311 - it numbers queries to the node's own resolvers
     firewall = Firewall() if Firewall().is_ours else None
     balancers = Balancers(config.proxy_behind, config.proxy_behind_http)
@@ -155,6 +155,7 @@ def make(
             direct=lambda: meshing.direct,
             has_route=has_route,
             servers=ServerPorts(config.servers),
+            skipped=SkippedRules(firewall),
             kernel=kernel,
         )
     )

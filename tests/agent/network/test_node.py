@@ -11,11 +11,13 @@ from agent.network.layout import Layout, Place
 from agent.network.node import COUNT_SECONDS, NetworkParts, NodeNetwork
 from agent.network.problems import NO_LUA
 from agent.network.server_ports import WHY, ServerPorts
+from agent.network.skipped_rules import READ_SECONDS, SkippedRules, warning
 from agent.network.store import MemoryRoutes
 from orb.config_kinds import Address
 from orb.ids import ServiceKey, TaskId
 from orb.routes import Listen, Rule, Seen, Trouble
 from tests.agent.network.builders import ANYWHERE, a_message, a_route, a_target
+from tests.agent.test_firewall_rules import Saved
 from tests.virtual_time import LoopClock, run
 
 WEB = ServiceKey("default", "shop", "web")
@@ -46,6 +48,7 @@ class Bench:
         self.kernel = SlowKernel()
         self.wakes = 0
         self.has_routes = True
+        self.firewall = Saved("")
         self.addresses = (ANYWHERE, "127.0.0.1")
         self.network = self.again()
 
@@ -63,6 +66,7 @@ class Bench:
                 has_route=lambda _: self.has_routes,
                 kernel=self.kernel,
                 servers=ServerPorts([Address("192.0.2.77", 7400)], config=__file__),
+                skipped=SkippedRules(self.firewall, lambda: [("eth0", ANYWHERE)]),
                 log_socket=self.log_socket,
             )
         )
@@ -499,4 +503,20 @@ def test_open_connections_stay_counted_while_the_proxy_does_not_answer(monkeypat
         assert reported == [[(WEB, 1000)], [(WEB, 1000)], [(WEB, 3)], []]
 
     monkeypatch.setattr(Bench, "log_socket", f"orb-test-{os.getpid()}")
+    with_bench(story)
+
+
+def test_rules_that_a_published_port_skips_are_told_until_they_are_moved() -> None:
+    async def story(bench: Bench) -> None:
+        await bench.take(1, 1)
+        told = []
+        for chain in ("FORWARD", "DOCKER-USER", "INPUT"):
+            bench.firewall.text = f"*filter\n:INPUT ACCEPT [0:0]\n-A {chain} -j DROP\nCOMMIT\n"
+            await asyncio.sleep(2 * READ_SECONDS)
+            told.append(bench.network.news())
+
+        well = Seen(version=1, settled=1)
+        trouble = Trouble(service=WEB, message=warning("tcp", 8080))
+        assert told == [well, Seen(version=1, settled=1, troubles=(trouble,)), well]
+
     with_bench(story)

@@ -1,0 +1,240 @@
+"""Finds published ports whose clients the rules in `DOCKER-USER` would limit with Compose.
+
+The proxy answers at these ports, so their packets pass `INPUT` instead. The first packet of an
+unknown client is followed through both chains, and the clients that each one stops are compared.
+"""
+
+import contextlib
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
+from ipaddress import IPv4Network
+from typing import Final, NamedTuple, Protocol
+
+from agent.network.addresses import client_cards
+from agent.network.layout import HTTP_PORT, HTTPS_PORT, Machine, shown_by
+from agent.network.route_ports import EVERYWHERE
+from agent.network.route_table import Table
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.firewall import FORWARDING
+from orb.clock import Clock
+from orb.routes import Listen, Route, Trouble
+
+READ_SECONDS: Final = 30.0
+CHECKED: Final = "orb-checked"
+"""The comment of a rule by which the operator ends the warning for the ports that it matches."""
+UNKNOWN_CLIENTS: Final = "unknown"
+"""Stands for all clients that no rule names."""
+COMPOSE_BRIDGE, COMPOSE_SUBNET = "br-0", "172.18.0.0/16"
+"""Where Compose would have a container. Rules for a single container or network do not match."""
+_OF_TASKS: Final = "--ctorigdstport 20000:65535"
+"""The manual recommends such a rule for the ports at which tasks answer other nodes."""
+_JAIL: Final = "f2b-"
+"""Chains of fail2ban count also while they are empty."""
+_PORTS: Final = frozenset({"--dport", "--dports", "--ctorigdstport"})
+_SOURCES: Final = frozenset({"-s", "--src-range", "--match-set", "--source-country"})
+_OPTION: Final = re.compile(r'(! )?(--?[a-z][\w-]*)((?: "(?:\\.|[^"\\])*"| [^\s!-]\S*)*)')
+
+
+class FirewallReader(Protocol):
+    """Reads the firewall."""
+
+    async def saved(self) -> str:
+        """All its rules, as `iptables-save` writes them. Raises RuntimeFailure."""
+        ...
+
+
+class _Condition(NamedTuple):
+    is_negated: bool
+    option: str
+    value: str
+
+
+class _Rule(NamedTuple):
+    conditions: tuple[_Condition, ...]
+    target: str
+
+
+class _Packet(NamedTuple):
+    """Its ports are given by the lists of the rules that contain them: a range of a thousand
+    published ports is then followed once."""
+
+    card: str
+    address: str
+    protocol: str
+    published: frozenset[str]
+    port: frozenset[str]
+    is_forwarded: bool = False
+
+
+class Filter:
+    """The table `filter` in the output of `iptables-save`."""
+
+    def __init__(self, table: str = "") -> None:
+        self._chains: dict[str, list[_Rule]] = {}
+        self._is_closed = ":INPUT DROP " in table
+        for chain, text in re.findall(r"^-A (\S+) (.*)", table, re.MULTILINE):
+            if not chain.startswith(_JAIL) and _OF_TASKS not in text:
+                name = CHECKED if CHECKED in text else chain
+                self._chains.setdefault(name, []).append(_parsed(text))
+        found = (one for rules in self._chains.values() for r in rules for one in r.conditions)
+        self._lists = {one.value: _ranges(one.value) for one in found if one.option in _PORTS}
+        self._known: dict[_Packet, bool] = {}
+
+    def is_skipped(self, card: str, address: str, listen: Listen) -> bool:
+        """Whether `INPUT` lets clients reach a port that `DOCKER-USER` would stop."""
+        ports = self._lists_with(listen.published or 0), self._lists_with(listen.target)
+        packet = _Packet(card, address, listen.protocol, *ports, is_forwarded=True)
+        if packet not in self._known:
+            self._known[packet] = self._stops_more(packet)
+        return self._known[packet]
+
+    def _lists_with(self, port: int) -> frozenset[str]:
+        lists = self._lists.items()
+        return frozenset(text for text, ranges in lists if any(port in one for one in ranges))
+
+    def _stops_more(self, forwarded: _Packet) -> bool:
+        local = forwarded._replace(port=forwarded.published, is_forwarded=False)
+        if any(_clients(rule, local) is not None for rule in self._chains.get(CHECKED, ())):
+            return False
+        meant: set[str] = set()
+        stopped: set[str] = set()
+        self._follow(FORWARDING, forwarded, meant)
+        if not self._follow("INPUT", local, stopped) and self._is_closed:
+            return False
+        return UNKNOWN_CLIENTS not in stopped and not meant <= stopped
+
+    def _follow(self, chain: str, packet: _Packet, stopped: set[str]) -> bool:
+        """Add the clients that a chain stops. Returns whether it decides about unknown ones."""
+        for rule in self._chains.get(chain, ()):
+            if (clients := _clients(rule, packet)) is None:
+                continue
+            is_for_all = clients == UNKNOWN_CLIENTS
+            if rule.target.startswith(_JAIL):
+                stopped.add(rule.target)
+            elif rule.target in {"DROP", "REJECT"}:
+                stopped.add(clients)
+            if is_for_all and rule.target in {"DROP", "REJECT", "ACCEPT", "RETURN"}:
+                return rule.target != "RETURN"
+            inner = stopped if is_for_all else set()
+            if self._follow(rule.target, packet, inner) and is_for_all:
+                return True
+            if not is_for_all and UNKNOWN_CLIENTS in inner:
+                stopped.add(clients)
+        return False
+
+
+def _parsed(text: str) -> _Rule:
+    conditions: list[_Condition] = []
+    for negation, option, value in _OPTION.findall(text):
+        if option in {"-j", "-g"}:
+            return _Rule(tuple(conditions), value.strip())
+        if option not in {"-m", "--comment", "--ctdir"}:
+            conditions.append(_Condition(bool(negation), option, value.strip()))
+    return _Rule(tuple(conditions), "")
+
+
+def _ranges(ports: str) -> Sequence[range]:
+    found = re.findall(r"(\d+)(?::(\d+))?", ports)
+    return [range(int(first), int(last or first) + 1) for first, last in found]
+
+
+def _clients(rule: _Rule, packet: _Packet) -> str | None:
+    """The conditions that select the clients of a rule; None: it is for other packets."""
+    named = []
+    for condition in rule.conditions:
+        if (holds := _holds(condition, packet)) is None:
+            if not (condition.is_negated and condition.option in _SOURCES):
+                named.append(f"{condition.option} {condition.value}")
+        elif holds == condition.is_negated:
+            return None
+    return " ".join(named) or UNKNOWN_CLIENTS
+
+
+def _holds(condition: _Condition, packet: _Packet) -> bool | None:
+    """Whether it holds without its negation; None: that depends on the client."""
+    is_negated, option, value = condition
+    cards, is_forwarded = value.replace("+", "*"), packet.is_forwarded
+    states = {"NEW", "DNAT"} if is_forwarded else {"NEW"}
+    checks: Mapping[str, Callable[[], bool]] = {
+        "-i": lambda: fnmatchcase(packet.card, cards),
+        "-o": lambda: is_negated or fnmatchcase(COMPOSE_BRIDGE, cards),  # `! -o`: on the way out
+        "-d": lambda: _is_within(COMPOSE_SUBNET if is_forwarded else packet.address, value),
+        "-p": lambda: value == packet.protocol,
+        "--ctorigdst": lambda: _is_within(packet.address, value),
+        "--ctorigdstport": lambda: value in packet.published,
+        "--dport": lambda: value in packet.port,
+        "--dports": lambda: value in packet.port,
+        "--ctstate": lambda: not states.isdisjoint(value.split(",")),
+        "--state": lambda: not states.isdisjoint(value.split(",")),
+        "--tcp-flags": lambda: value.endswith(" SYN"),
+        "--dst-type": lambda: value == "LOCAL" and not is_forwarded,
+    }
+    return checks[option]() if option in checks else None
+
+
+def _is_within(part: str, whole: str) -> bool:
+    with contextlib.suppress(ValueError):  # a mask may have gaps
+        return IPv4Network(part).subnet_of(IPv4Network(whole, strict=False))
+    return False
+
+
+class SkippedRules:
+    """Those of one machine. *cards* returns the interfaces of clients, with their addresses."""
+
+    def __init__(
+        self,
+        firewall: FirewallReader | None = None,
+        cards: Callable[[], Sequence[tuple[str, str]]] = client_cards,
+    ) -> None:
+        self._firewall, self._cards = firewall, cards
+        self._table, self._filter = "", Filter()
+        self.have_changed = False
+        """Whether the rules have changed since the last call of `troubles`."""
+
+    async def run(self, clock: Clock) -> None:
+        """Read the rules until cancelled."""
+        while True:
+            with contextlib.suppress(RuntimeFailure):
+                table = _filter_in(await self._firewall.saved()) if self._firewall else ""
+                if table != self._table:
+                    self._table, self._filter, self.have_changed = table, Filter(table), True
+            await clock.sleep(READ_SECONDS)
+
+    def troubles(self, table: Table, machine: Machine) -> Iterator[Trouble]:
+        """One for each service with such ports."""
+        self.have_changed = False
+        cards = [one for one in self._cards() if one[1] in machine.addresses] if self._table else []
+        for service in sorted(table.routes) if cards else ():
+            skipped = {
+                (listen.protocol, listen.published or 0)
+                for listen in _published(table.routes[service], machine)
+                for card, address in cards
+                if listen.host_ip in {"", address, *EVERYWHERE}
+                and self._filter.is_skipped(card, address, listen)
+            }
+            if skipped:
+                yield Trouble(service=service, message=warning(*min(skipped)))
+
+
+def _filter_in(saved: str) -> str:
+    """The table without its counters; empty if it has no chain `DOCKER-USER`."""
+    table = saved.partition("*filter\n")[2].partition("\nCOMMIT")[0]
+    return re.sub(r"\[\d+:\d+\]", "", table) if f"\n-A {FORWARDING} " in table else ""
+
+
+def _published(route: Route, machine: Machine) -> Iterator[Listen]:
+    yield from (listen for listen in route.listens if listen.published)
+    if route.rules:
+        yield Listen(target=HTTP_PORT, published=HTTP_PORT)
+    if any(shown_by(rule, machine) for rule in route.rules):
+        yield Listen(target=HTTPS_PORT, published=HTTPS_PORT)
+
+
+def warning(protocol: str, port: int) -> str:
+    """The message for a published port."""
+    return (
+        f"rules in `{FORWARDING}` do not limit who reaches its port {port}/{protocol}: limit that "
+        "port in `INPUT`; if it is to be open, or another firewall limits it, run `iptables -I "
+        f"INPUT -p {protocol} --dport {port} -m comment --comment {CHECKED}`"
+    )

@@ -1,0 +1,108 @@
+"""Rules in `DOCKER-USER` that do not limit published ports."""
+
+import asyncio
+
+import pytest
+
+from agent.network.layout import Machine
+from agent.network.skipped_rules import SkippedRules, warning
+from controlplane.dispatcher.checks import TROUBLE_CHARACTERS_MAX
+from orb.concurrency import run_until_first_ends
+from orb.routes import Listen, Rule
+from tests.agent.network.builders import ANYWHERE, a_route, a_table
+from tests.agent.test_firewall_rules import Saved
+from tests.virtual_time import LoopClock, run
+
+USER = "DOCKER-USER"
+ONLY_OFFICE = f"{USER} ! -s 198.51.100.0/24 -i eth0 -j DROP"
+JAIL = "-p tcp -m multiport --dports 80,443 -j f2b-web"
+UFW_DOCKER = (
+    f"{USER} -j ufw-user-forward",
+    f"{USER} -s 10.0.0.0/8 -j RETURN",
+    f"{USER} -d 172.16.0.0/12 -p tcp -m tcp --tcp-flags FIN,SYN,RST,ACK SYN -j deny",
+    'deny -m limit --limit 3/min -j LOG --log-prefix "[UFW DOCKER BLOCK] -j ACCEPT"',
+    "deny -j DROP",
+    "ufw-user-forward -p tcp -m tcp --dport 80 -j ACCEPT",
+)
+UFW = (
+    "INPUT -i lo -j ACCEPT",
+    "INPUT -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT",
+    "INPUT -m conntrack --ctstate INVALID -j DROP",
+    "INPUT -j not-local",
+    "not-local -m addrtype --dst-type LOCAL -j RETURN",
+    "not-local -j DROP",
+    "INPUT -j ufw-user-input",
+    "ufw-user-input -p tcp -m tcp --dport 80 -j ACCEPT",
+)
+OF_ORB = (
+    f"{USER} -d 10.216.0.0/13 -m conntrack ! --ctstate DNAT -j ACCEPT",
+    f"{USER} -i eth1 ! -o eth1 -m conntrack --ctstate NEW -j DROP",
+    f"{USER} -j RETURN",
+)
+ROUTES = (
+    a_route("db", listens=[Listen(target=5432, published=5433)]),
+    a_route("inner"),
+    a_route("local", listens=[Listen(target=80, published=81, host_ip="127.0.0.1")]),
+    a_route("web", rules=[Rule(host="shop.example", target=8080)]),
+)
+
+
+def told(*rules: str, policy: str = "ACCEPT") -> list[str]:
+    lines = ("*filter", f":INPUT {policy} [3:180]", *(f"-A {rule}" for rule in rules), "COMMIT")
+    cards = [("eth0", ANYWHERE), ("eth1", "10.0.0.9")]
+    skipped = SkippedRules(Saved("\n".join(lines)), lambda: cards)
+
+    async def read() -> None:
+        await run_until_first_ends(skipped.run(LoopClock()), asyncio.sleep(1))
+
+    run(read())
+    machine = Machine(addresses=(ANYWHERE, "10.0.0.9", "127.0.0.1"))
+    return [one.message for one in skipped.troubles(a_table(*ROUTES), machine)]
+
+
+@pytest.mark.parametrize(
+    ("rules", "ports"),
+    [
+        (OF_ORB, []),
+        ((ONLY_OFFICE, *OF_ORB), [5433, 80]),
+        ((f"{USER} -j RETURN", ONLY_OFFICE), []),
+        ((f"{USER} -i eth+ -p tcp -m tcp --dport 80 -j RETURN", ONLY_OFFICE), [5433]),
+        ((f"{USER} -p tcp -m tcp --dport 5432 -j REJECT --reject-with tcp-reset",), [5433]),
+        ((f"{USER} -p tcp -m conntrack --ctorigdstport 5000:6000 -j DROP",), [5433]),
+        ((f"{USER} -m set --match-set banned src -j DROP",), [5433, 80]),
+        ((f"{USER} -s 203.0.113.7/32 -j out", "out -j DROP"), [5433, 80]),
+        ((f"{USER} {JAIL}", "f2b-web -j RETURN"), [80]),
+        ((f"{USER} {JAIL}", "INPUT -p tcp -j f2b-sshd"), [80]),
+        ((ONLY_OFFICE, "INPUT -s 203.0.113.7/32 -j DROP"), [5433, 80]),
+        # For other packets.
+        ((f"{USER} -p tcp -m tcp --dport 3306 -j DROP", f"{USER} -p udp -j DROP"), []),
+        ((f"{USER} -d 172.18.0.2/32 -j DROP", f"{USER} -o br-0123456789ab -j DROP"), []),
+        ((f"{USER} -i docker0 -j DROP", f"{USER} -m state --state INVALID -j DROP"), []),
+        ((f"{USER} -p tcp -m conntrack --ctorigdstport 20000:65535 -j DROP",), []),
+        # Also in `INPUT`, or checked.
+        ((f"{USER} {JAIL}", f"INPUT {JAIL}"), []),
+        ((ONLY_OFFICE, "INPUT ! -s 10.0.0.0/8 -p tcp -m tcp --dport 5433 -j DROP"), [80]),
+        ((ONLY_OFFICE, "INPUT -p tcp -m tcp --dport 80 -m comment --comment orb-checked"), [5433]),
+        ((ONLY_OFFICE, "INPUT -m comment --comment orb-checked"), []),
+    ],
+)
+def test_a_port_is_named_if_only_forwarded_packets_are_limited(
+    rules: tuple[str, ...], ports: list[int]
+) -> None:
+    assert told(*rules) == [warning("tcp", port) for port in ports]
+
+
+@pytest.mark.parametrize(
+    ("rule", "ports"),
+    [
+        ("ufw-user-input -s 198.51.100.0/24 -p tcp -m tcp --dport 5433 -j ACCEPT", []),
+        ("ufw-user-input -p tcp -m tcp --dport 5433 -j ACCEPT", [5433]),
+        (f"{USER} {JAIL}", [80]),
+    ],
+)
+def test_with_ufw_only_a_port_that_it_opens_to_all_is_named(rule: str, ports: list[int]) -> None:
+    assert told(rule, *UFW, *UFW_DOCKER, policy="DROP") == [warning("tcp", one) for one in ports]
+
+
+def test_the_servers_keep_the_whole_remedy() -> None:
+    assert len(warning("tcp", 65_535)) <= TROUBLE_CHARACTERS_MAX
