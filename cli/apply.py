@@ -17,7 +17,7 @@ from cli.apply_release import (
     warn_of_ignored_settings,
     with_other_services,
 )
-from cli.fetching import fetch_images, no_fetch_option
+from cli.fetching import fetch_images, no_fetch_option, question
 from cli.formatting import plain
 from cli.naming import COUNT_MAX
 from cli.queries import AppliedRelease, StillGoing
@@ -225,8 +225,8 @@ def apply(
         request.reserving.extend(loaded.reserving)
         declared = Declared.of(request, [one.name for one in app.services])
         known = seen if expected is None else None
-        is_late = (not no_fetch and await fetch_images(client, request, seen.spec)) or build
-        await _as_declared(client, request, declared, known, seconds, output, is_late=is_late)
+        is_late = not no_fetch and await fetch_images(client, question(request, seen.spec))
+        await _as_declared(client, request, declared, known, seconds, output, late=is_late or build)
 
     return scope.run(work)
 
@@ -239,12 +239,12 @@ async def _as_declared(
     seconds: float | None,
     output: str,
     *,
-    is_late: bool,
+    late: bool,
 ) -> None:
     """Apply a manifest, and wait for the release. Raises Conflict, Failed, StillGoing."""
     with messages_to_stderr(output):
         applied = await apply_after_others(
-            client, request, seen, seconds, is_late=is_late, check=declared.check_before
+            client, request, seen, seconds, is_late=late, check=declared.check_before
         )
     await warn_of_ignored_settings(client, request.environment, declared.spec)
     await report_and_wait(client, request.environment, [applied], seconds, output)
@@ -262,7 +262,7 @@ async def _as_planned(
     request, base, services = read(file, scope)
     declared = Declared.of(request, services)
     if fetch:
-        await fetch_images(client, request, base)
+        await fetch_images(client, question(request, base))
     applied = await apply_planned(client, request, base, seconds, check=declared.check_before)
     await report_and_wait(client, request.environment, [applied], seconds, output)
     if seconds is not None:

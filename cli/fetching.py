@@ -8,7 +8,7 @@ import click
 from cli.formatting import plain
 from cli.queries import Failed, Unreachable, Unsupported
 from cli.screen import note
-from orb.errors import Denied, InvalidInput, OrbError, Unavailable
+from orb.errors import Conflict, Denied, InvalidInput, OrbError, Unavailable
 
 if TYPE_CHECKING:
     from cli.client import Client
@@ -19,6 +19,7 @@ TELL_EVERY_S: Final = 10.0
 FETCHING: Final = "fetching images before replicas stop (--no-fetch does not wait)"
 DOWN: Final = "replicas that stop first will be down until their nodes have the new image"
 MAY_BE_DOWN: Final = "replicas that stop first may be down while their nodes get new images"
+UNDO_WORDS: Final = "undone", "undo again, or undo only other services: `orbctl undo APP SERVICE`"
 
 no_fetch_option = click.option(
     "--no-fetch",
@@ -27,29 +28,29 @@ no_fetch_option = click.option(
 )
 
 
-async def fetch_images(client: "Client", request: "ApplyRequest", base: "AppSpec | None") -> bool:
+async def fetch_images(client: "Client", asked: "FetchImagesRequest") -> bool:
     """Have the nodes get the images; return whether that took time. Raises Failed if the release
     would stop a replica and then fail, and what the servers would answer to the release too."""
     from orb.v1 import control_pb2 as pb
 
-    asked = question(request, base)
     last, told_s = pb.FetchImagesReply(), None
     try:
         async for last in client.channels.stream("FetchImages", asked, pb.FetchImagesReply):
             if not last.done and (told_s is None or time.monotonic() - told_s >= TELL_EVERY_S):
                 told_s = time.monotonic()
                 note(f"{FETCHING}:{_lines(last)}")
-    except Unsupported:
-        return False
+    except (Unsupported, InvalidInput):
+        return False  # the servers are older, or refuse the release too
     except OrbError as error:
-        if told_s is None and isinstance(error, Denied | InvalidInput | Unavailable | Unreachable):
+        if told_s is None and isinstance(error, Conflict | Denied | Unavailable | Unreachable):
             raise  # the release would fail in the same way
         note(f"warning: {MAY_BE_DOWN}: {plain(error.message)}")
     if any(one.fails_release for one in last.missing):
+        done, again = UNDO_WORDS if asked.HasField("undo") else ("applied", "apply again")
         raise Failed(
-            f"nothing was applied, because replicas would stop without their new image:"
+            f"nothing was {done}, because replicas would stop without their new image:"
             f"{_lines(last)}",
-            remedy="correct that and apply again; with --no-fetch they stop anyway",
+            remedy=f"correct that and {again}; with --no-fetch they stop anyway",
         )
     if last.done and last.missing:
         note(f"warning: {DOWN}:{_lines(last)}")

@@ -8,6 +8,7 @@ import click
 from cli.apply import release_option, report_and_wait
 from cli.apply_release import takes_steps, wait_for_paused_release
 from cli.completion import complete_name
+from cli.fetching import fetch_images, no_fetch_option
 from cli.formatting import now as time_now
 from cli.naming import find_app, is_number, split_release
 from cli.older_servers import changed_parts
@@ -48,6 +49,7 @@ COMPARE_WITHIN_S: Final = 2.0
     is_flag=True,
     help="Do not ask. Undo asks only right after an undo or an automatic rollback.",
 )
+@no_fetch_option
 @release_option
 @timeout_option
 @with_scope
@@ -60,6 +62,7 @@ def undo(
     only_plan: bool,
     with_secrets: bool,
     yes: bool,
+    no_fetch: bool,
     output: str,
     timeout: float,
 ) -> None:
@@ -89,14 +92,14 @@ def undo(
         scope.run(plan)
         return
     target = scope.run(lambda client: _target(client, environment, names, number))
-    seen = None
-    if number is None and target.current is not None:
+    if number is None:
         _ask_if_just_undone(target, yes=yes)
-        seen = target.current.number
 
     async def work(client: "Client") -> None:
         seconds = None if detach else timeout
         await wait_for_paused_release(client, environment, target.app, target.services, seconds)
+        late = not no_fetch and await _fetch(client, scope, target, number, secrets=with_secrets)
+        seen = target.current.number if target.current and (number is None or late) else None
         with _too_old_for(target.services):
             applied = await client.undo(
                 environment,
@@ -141,6 +144,19 @@ async def _target(
         await client.plan_undo(environment, app, None)  # fails before the confirmation prompt
     undone = 0 if services else await _undone_release(client, environment, current)
     return _Target(app, services, current, undone, await _has_just_returned(client, current))
+
+
+async def _fetch(
+    client: "Client", scope: Scope, target: _Target, number: int | None, *, secrets: bool
+) -> bool:
+    """Have nodes get the former images; return whether that took time. The undo must then not
+    replace a repair that somebody has released meanwhile. Raises Failed, Conflict."""
+    from cli.requests import undo_request
+    from orb.v1.control_pb2 import FetchImagesRequest
+
+    app, services = target.app, target.services
+    asked = undo_request(scope.environment, app, number, services, with_secrets=secrets)
+    return await fetch_images(client, FetchImagesRequest(undo=asked))
 
 
 async def _find_app_and_services(

@@ -1,4 +1,4 @@
-"""Has nodes get the new images of replicas that stop first, before `apply` makes the release.
+"""Has nodes get the new images of replicas that stop first, before `apply` or `undo` stops them.
 
 Nothing is written to the log. A node that is left out gets its image when its task needs it.
 """
@@ -11,11 +11,15 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
+from controlplane.api.checks import check_undo
 from controlplane.api.early_images import EarlyImage, early_images
-from controlplane.api.requests import apply_command
+from controlplane.api.former_images import SEARCH_WITHIN_S, check_former_images
+from controlplane.api.requests import apply_command, undo_command
 from controlplane.dispatcher import logins
+from controlplane.dispatcher.image_questions import HERE_WITHIN_S
 from controlplane.dispatcher.image_transfers import SourceFailed
 from controlplane.dispatcher.images import Images
+from controlplane.state import restored
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State
 from orb.concurrency import one_at_a_time, run_all, run_until_first_ends
@@ -74,9 +78,21 @@ async def fetch_images(
     request: pb.FetchImagesRequest,
     write: Callable[[pb.FetchImagesReply], Awaitable[object]],
 ) -> None:
-    """Bring the images, and report which are missing. Raises InvalidInput."""
-    command = apply_command(pb.ApplyRequest(environment=request.environment, spec=request.spec))
-    await _Fetch(images, state, command.environment, command.spec).run(one_at_a_time(write))
+    """Bring the images, and report which are missing. Raises InvalidInput, and what an undo
+    would raise anyway."""
+    if request.HasField("undo"):
+        undo = undo_command(request.undo)
+        if (then := restored.target(state, undo)) is None:
+            return
+        fetch = _Fetch(images, state, undo.app.environment, then.spec)
+        if groups := await fetch.lacking(SEARCH_WITHIN_S):  # an undo is urgent
+            await check_former_images(state, images, undo)
+            await check_undo(state, undo)
+    else:
+        apply = apply_command(pb.ApplyRequest(environment=request.environment, spec=request.spec))
+        fetch = _Fetch(images, state, apply.environment, apply.spec)
+        groups = await fetch.lacking(HERE_WITHIN_S)
+    await fetch.run(groups, one_at_a_time(write))
 
 
 class _Fetch:
@@ -99,15 +115,16 @@ class _Fetch:
         """A node receives one image at a time: it checks its free space for each one alone."""
         self._patient_until_s = asyncio.get_running_loop().time() + REGISTRY_PATIENCE_S
 
-    async def run(self, write: Callable[[pb.FetchImagesReply], Awaitable[object]]) -> None:
-        """Bring the images within WITHIN_S."""
+    async def run(
+        self, groups: list[list[_Need]], write: Callable[[pb.FetchImagesReply], Awaitable[object]]
+    ) -> None:
+        """Bring the images that are `lacking` within WITHIN_S."""
 
         async def tell() -> None:
             while True:
                 await write(self._reply(()))
                 await asyncio.sleep(PAUSE_S)
 
-        groups = await self._lacking()
         with suppress(TimeoutError):
             async with asyncio.timeout(WITHIN_S):
                 if groups:
@@ -119,20 +136,21 @@ class _Fetch:
             reply.done = True
             await write(reply)
 
-    async def _lacking(self) -> list[list[_Need]]:
+    async def lacking(self, within_s: float) -> list[list[_Need]]:
         """The images that nodes say they lack, grouped by image and platform."""
         needs, groups = list(self._missing), dict[tuple[str, tuple[str, str]], list[_Need]]()
-        for need, lack in zip(needs, await asyncio.gather(*map(self._look, needs)), strict=True):
+        lacks = await asyncio.gather(*(self._look(need, within_s) for need in needs))
+        for need, lack in zip(needs, lacks, strict=True):
             if lack:
                 groups.setdefault((need.pin, need.platform), []).append(need)
         return list(groups.values())
 
-    async def _look(self, need: _Need) -> "agent_pb2.Lack":
+    async def _look(self, need: _Need, within_s: float = HERE_WITHIN_S) -> "agent_pb2.Lack":
         """Why the node lacks the image; nothing if it has it, or cannot tell. Older agents are left
         alone."""
         question = agent_pb2.AskImage(pin=need.pin, fetch=agent_pb2.FetchImage())
         try:
-            found = await self._images.questions.ask(need.early.node, question)
+            found = await self._images.questions.ask(need.early.node, question, within_s=within_s)
         except Unavailable as error:
             found = agent_pb2.ImageFound(why=error.message)
         need.why = need.why or found.why

@@ -1,6 +1,7 @@
 """Refuses an undo whose image is gone: a service that stops first would stay down.
 
-Only images that no registry has are checked. An undo is urgent, so it goes on in case of doubt.
+Only images that no registry has are checked; `fetching` brings the others. An undo is urgent, so it
+goes on in case of doubt.
 """
 
 import asyncio

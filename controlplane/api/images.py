@@ -9,7 +9,7 @@ from controlplane.api.look import Look
 from controlplane.api.nodes import with_last_image
 from controlplane.api.reading import Parts, Reading
 from controlplane.dispatcher import logins
-from controlplane.dispatcher.image_questions import Answer
+from controlplane.dispatcher.image_questions import REGISTRY_WITHIN_S, Answer
 from controlplane.dispatcher.image_transfers import SourceFailed, is_loaded, words_of
 from controlplane.dispatcher.images import Images
 from controlplane.dispatcher.relays import SinkRelay
@@ -116,7 +116,7 @@ class _Finder:
             if of_registry.pin:
                 return of_registry
         if slow:
-            answers = await self._images.questions.ask_all(slow, ask, is_patient=True)
+            answers = await self._images.questions.ask_all(slow, ask, within_s=REGISTRY_WITHIN_S)
             copy = self._agreed(answers, [*self._without_engine, *_silent(slow, answers)])
         why = "; ".join(each.why for each in (copy, of_registry) if each.why)
         return copy if copy.pin else pb.ImageAnswer(why=why)

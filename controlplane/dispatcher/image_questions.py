@@ -48,11 +48,10 @@ class Questions:
         self._room = asyncio.Semaphore(QUESTIONS_MAX)
 
     async def ask(
-        self, node: NodeName, question: pb.AskImage, *, is_patient: bool = False
+        self, node: NodeName, question: pb.AskImage, *, within_s: float = HERE_WITHIN_S
     ) -> pb.ImageFound:
-        """The agent's answer. *is_patient*: wait as long as for a registry. Raises Unavailable on a
-        timeout."""
-        within = REGISTRY_WITHIN_S if question.registry or is_patient else HERE_WITHIN_S
+        """The agent's answer. Raises Unavailable after *within_s*, or the time for a registry."""
+        within = REGISTRY_WITHIN_S if question.registry else within_s
         async with self._room:
             with self._asked(node, question) as answer:
                 try:
@@ -60,7 +59,7 @@ class Questions:
                         return await answer
                 except TimeoutError:
                     raise Unavailable(
-                        f"the agent of {node} has not answered within {within:.0f} s",
+                        f"the agent of {node} has not answered within {within:g} s",
                         remedy=f"look at the node with `orbctl describe {node}`",
                     ) from None
 
@@ -70,7 +69,7 @@ class Questions:
             return await answer
 
     async def ask_all(
-        self, nodes: Iterable[NodeName], question: pb.AskImage, *, is_patient: bool = False
+        self, nodes: Iterable[NodeName], question: pb.AskImage, *, within_s: float = HERE_WITHIN_S
     ) -> list[Answer]:
         """The answers that arrive in time, in the order of *nodes*."""
 
@@ -78,7 +77,7 @@ class Questions:
             own = pb.AskImage()
             own.CopyFrom(question)
             try:
-                return Answer(node, await self.ask(node, own, is_patient=is_patient))
+                return Answer(node, await self.ask(node, own, within_s=within_s))
             except Unavailable:
                 return None
 

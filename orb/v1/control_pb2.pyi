@@ -436,12 +436,14 @@ class ImageAnswer(_message.Message):
     def __init__(self, pin: _Optional[str] = ..., platform: _Optional[str] = ..., why: _Optional[str] = ..., received: _Optional[bool] = ...) -> None: ...
 
 class FetchImagesRequest(_message.Message):
-    __slots__ = ("environment", "spec")
+    __slots__ = ("environment", "spec", "undo")
     ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
+    UNDO_FIELD_NUMBER: _ClassVar[int]
     environment: str
     spec: _types_pb2.AppSpec
-    def __init__(self, environment: _Optional[str] = ..., spec: _Optional[_Union[_types_pb2.AppSpec, _Mapping]] = ...) -> None: ...
+    undo: UndoRequest
+    def __init__(self, environment: _Optional[str] = ..., spec: _Optional[_Union[_types_pb2.AppSpec, _Mapping]] = ..., undo: _Optional[_Union[UndoRequest, _Mapping]] = ...) -> None: ...
 
 class FetchImagesReply(_message.Message):
     __slots__ = ("missing", "count", "done")

@@ -82,6 +82,9 @@ class Fleet(Images):
         spec = to_message(an_app_spec(*services), types_pb2.AppSpec)
         for volume in {name for one in services for name in one.task.named_volumes}:
             spec.volumes.add(name=volume)
+        return self.answer(pb.FetchImagesRequest(spec=spec))
+
+    def answer(self, request: pb.FetchImagesRequest) -> Result:
         replies = [pb.FetchImagesReply()]
 
         async def write(reply: pb.FetchImagesReply) -> None:
@@ -89,7 +92,7 @@ class Fleet(Images):
 
         async def story() -> None:
             began_s = asyncio.get_running_loop().time()
-            await fetch_images(self, self.state, pb.FetchImagesRequest(spec=spec), write)
+            await fetch_images(self, self.state, request, write)
             self.took_s = asyncio.get_running_loop().time() - began_s
 
         run(story())

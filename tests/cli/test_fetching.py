@@ -1,9 +1,10 @@
-"""What `apply` does if nodes lack the new images of replicas that stop first."""
+"""What `apply` and `undo` do if nodes lack the new images of replicas that stop first."""
 
 import asyncio
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import cast
 from unittest.mock import Mock
 
 import pytest
@@ -118,8 +119,33 @@ def test_a_fetch_that_breaks_off_warns_and_counts_as_a_wait(
         raise Unavailable("the leader has changed")
 
     client = Mock(channels=Mock(stream=stream))
-    has_waited = asyncio.run(fetch_images(client, pb.ApplyRequest(), None))
+    has_waited = asyncio.run(fetch_images(client, pb.FetchImagesRequest()))
     assert (has_waited, capsys.readouterr().err) == (
         True,
         f"{WAITING}warning: {MAY_BE_DOWN}: the leader has changed\n",
     )
+
+
+def test_an_undo_that_would_fail_is_made_only_on_request(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    ends(cluster, fails=True)
+    result = orbctl("undo", "shop", "1", "-d")
+    assert (result.exit_code, cluster.asked("Undo")) == (1, [])
+    assert result.stderr == WAITING + (
+        "error: nothing was undone, because replicas would stop without their new image:\n"
+        "  db:2 on n1: no room\n  and 2 more\n"
+        "  → correct that and undo again, or undo only other services: "
+        "`orbctl undo APP SERVICE`; with --no-fetch they stop anyway\n"
+    )
+    assert (orbctl("undo", "-d", "--no-fetch").exit_code, len(cluster.asked("Undo"))) == (0, 1)
+
+
+def test_an_undo_that_has_waited_replaces_no_later_release(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    orbctl("undo", "shop", "1", "-d")
+    cluster.fetches = []
+    orbctl("undo", "shop", "1", "-d")
+    undos = cast("list[pb.UndoRequest]", cluster.asked("Undo"))
+    assert [one.expected_release for one in undos] == [2, 0]
