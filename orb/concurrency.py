@@ -36,6 +36,8 @@ async def run_until_first_ends(*works: Work) -> None:
 
 async def run_all(*works: Work) -> None:
     """Run all *works* to their end; if one fails, cancel the others."""
+    if not works:
+        return
     doing = [asyncio.ensure_future(work) for work in works]
     try:
         await asyncio.wait(doing, return_when=asyncio.FIRST_EXCEPTION)

@@ -1,6 +1,6 @@
 """Finds the images that nodes should have before a release stops their replicas."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from controlplane.state import homes
@@ -22,6 +22,16 @@ class EarlyImage:
     """Whether no other node can take the replica."""
     may_fail: bool
     """Whether the release goes on after a failed replica."""
+
+
+@dataclass(frozen=True, slots=True)
+class Places:
+    """The nodes on which a service has run, and those on which it could run."""
+
+    used: list[NodeName]
+    suiting: list[NodeName]
+    is_bound: bool
+    """Whether all of its replicas stay with their data."""
 
 
 def early_images(
@@ -51,6 +61,23 @@ def early_images(
                     early = EarlyImage(node, new.task, is_bound, may_fail)
                     found[node, pin] = max(found.get((node, pin), early), early, key=_urgency)
     return [found[key] for key in sorted(found)]
+
+
+def places(state: State, key: ServiceKey, new: ServiceSpec, names: Sequence[NodeName]) -> Places:
+    """The places of the service among the nodes with these *names*."""
+    replicas = [replica.key for replica in state.replicas_in(key)]
+    used = {task.node for replica in replicas for task in state.tasks_in(replica)}
+    nodes = [state.nodes[name] for name in names if name in state.nodes]
+    suitability = Suitability(state.nodes)
+    suiting = [
+        node.name
+        for node in nodes
+        if node.schedulable and new.task.reservations.fits(node.facts.capacity)
+        if suitability.suits(new.task.placement, node.name)
+    ]
+    staying = sum(_stays_with_data(state, one, new) for one in replicas if key in state.services)
+    is_bound = not new.is_global and staying >= new.replicas
+    return Places([node.name for node in nodes if node.name in used], suiting, is_bound)
 
 
 def _urgency(early: EarlyImage) -> tuple[bool, bool]:

@@ -8,11 +8,10 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import islice
 from typing import Final
 
 from controlplane.api.checks import check_undo
-from controlplane.api.early_images import EarlyImage, early_images
+from controlplane.api.early_images import EarlyImage, early_images, places
 from controlplane.api.former_images import SEARCH_WITHIN_S, check_former_images
 from controlplane.api.requests import apply_command, undo_command
 from controlplane.dispatcher import logins
@@ -20,13 +19,13 @@ from controlplane.dispatcher.image_questions import HERE_WITHIN_S
 from controlplane.dispatcher.image_transfers import SourceFailed
 from controlplane.dispatcher.images import Images
 from controlplane.state import restored
-from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State
 from orb.concurrency import one_at_a_time, run_all, run_until_first_ends
 from orb.errors import Unavailable
 from orb.ids import NodeName, ServiceKey
 from orb.images import host_of, is_identity
-from orb.spec import AppSpec
+from orb.lifecycle import NodeStatus
+from orb.spec import AppSpec, TaskSpec
 from orb.v1 import agent_pb2
 from orb.v1 import control_pb2 as pb
 from orb.work import MESSAGE_CHARACTERS_MAX
@@ -41,7 +40,7 @@ REGISTRY_PATIENCE_S: Final = 15.0
 """For this long after the start, a registry that is away is tried again."""
 PAUSE_S: Final = 3.0
 HELPERS_MAX: Final = 3
-"""Nodes of each kind that pull an image for those that cannot."""
+"""Nodes of each kind that pull an image in turn for those that cannot."""
 NAMED_MAX: Final = 5
 """Missing images in one message."""
 
@@ -55,7 +54,7 @@ class _Need:
     """That of the node."""
     why: str = ""
     needs_copy: bool = False
-    """Whether it is certain that the node cannot pull it."""
+    """Whether it is certain that the node cannot pull it, and that a missing source is final."""
     refuses_copy: bool = False
     """Whether every transfer has failed on this node."""
 
@@ -69,7 +68,11 @@ class _Need:
 
     @property
     def may_pull(self) -> bool:
-        return self.early.task.container.pull_policy != "never" and not is_identity(self.pin)
+        return _may_pull(self.early.task)
+
+
+def _may_pull(task: TaskSpec) -> bool:
+    return task.container.pull_policy != "never" and not is_identity(task.container.image_digest)
 
 
 async def fetch_images(
@@ -103,8 +106,13 @@ class _Fetch:
         self._state = state
         self._environment = environment
         self._spec = spec
-        facts = {name: state.nodes[name].facts for name in images.nodes()}
-        self._platforms = {name: (x.os, x.arch) for name, x in facts.items() if not x.trouble}
+        self._platforms = {
+            name: (node.facts.os, node.facts.arch)
+            for name, node in sorted(state.nodes.items())
+            if node.facts.runtime == "docker" and not node.facts.trouble
+            if node.status is not NodeStatus.DOWN
+        }
+        """Also of nodes whose agents have not found a new leader yet."""
         self._missing = dict.fromkeys(
             _Need(one, self._platforms[one.node])
             for one in early_images(state, environment, spec, self._platforms)
@@ -132,7 +140,13 @@ class _Fetch:
         for need in self._missing:
             need.why = need.why or f"it has not arrived within {WITHIN_S / 60:.0f} minutes"
         if self._missing:
-            reply = self._reply([one for group in groups for one in self._fatal(group)])
+            # Meanwhile the app may have changed, or the agents may have left for another leader.
+            still = early_images(
+                self._state, self._environment, self._spec, {*self._images.nodes()}
+            )
+            kept = {(one.node, one.task.container.image_digest) for one in still}
+            fatal = (one for group in groups for one in self._fatal(group))
+            reply = self._reply([one for one in fatal if (one.early.node, one.pin) in kept])
             reply.done = True
             await write(reply)
 
@@ -160,16 +174,16 @@ class _Fetch:
 
     async def _get(self, needs: Sequence[_Need]) -> None:
         """Bring one image to nodes of one platform."""
-        if needs[0].may_pull:
-            await run_all(*map(self._pull, needs))
-            needs = [need for need in needs if need.needs_copy]
+        await run_all(*(self._pull(need) for need in needs if need.may_pull))
+        needs = [need for need in needs if need.needs_copy or not need.may_pull]
         if not needs:
             return
-        sources = await self._find_sources(needs[0], {need.early.node for need in needs})
+        sources, unsure = await self._find_sources(needs)
         for need in needs:
-            need.needs_copy = True
+            need.needs_copy = bool(sources or not unsure)
             if not sources:
-                need.why = "; ".join(filter(None, (need.why, "no other node has it")))
+                why = f"{unsure[0]} may get it and pass it on" if unsure else "no other node has it"
+                need.why = "; ".join(filter(None, (need.why, why)))
         if sources:
             await run_all(*(self._copy(need, sources) for need in needs))
 
@@ -209,46 +223,45 @@ class _Fetch:
         suiting = (one for one in holders if self._platforms.get(one) == need.platform)
         return list(holders if is_identity(need.pin) else suiting)
 
-    async def _find_sources(self, need: _Need, lacking: set[NodeName]) -> list[NodeName]:
-        """Nodes that can send the image. If none has it, some try to pull it: the release would
-        work if only the nodes that are *lacking* it have no access to the registry."""
+    async def _find_sources(self, needs: Sequence[_Need]) -> tuple[list[NodeName], list[NodeName]]:
+        """Nodes that can send the image, and nodes that may still pull it during the release. If
+        none has it, some try to pull it: perhaps only those of the *needs* have no access."""
+        need = max(needs, key=lambda one: one.may_pull)
+        lacking = {one.early.node for one in needs}
+        failed = {one.early.node for one in needs if one.may_pull}
 
         def others() -> list[NodeName]:
             return [one for one in self._sources(need) if one not in lacking]
 
+        async def ask(node: NodeName) -> None:
+            if (await self._pull_on(node, need)).lack:
+                failed.add(node)
+
         if need.may_pull or not others():  # a node that pulled it for others may have lost it
             await self._images.find_holders(need.pin)
-        for node in self._helpers(need, lacking) if need.may_pull else ():
-            if not others():
-                await self._pull_on(node, need)
-        return others()
+        if sources := others():
+            return sources, []
+        helpers, users = self._helpers(need, failed)
+        further = [node for node in users if node not in helpers][:PULLS_AT_ONCE]
+        for nodes in (*([node] for node in helpers), further):
+            if need.may_pull and not others():
+                await run_all(*map(ask, nodes))
+        return others(), [node for node in users if node not in failed]
 
-    def _helpers(self, need: _Need, lacking: set[NodeName]) -> list[NodeName]:
-        """Nodes on which a service with this image has run or could run. It may fill the disks of
-        the others."""
-        state, app, suitability = self._state, self._spec, Suitability(self._state.nodes)
-        services = [one for one in app.services if one.task.container.image_digest == need.pin]
-        users = {
-            task.node
-            for one in services
-            for replica in state.replicas_in(ServiceKey(self._environment, app.name, one.name))
-            for task in state.tasks_in(replica.key)
-        }
+    def _helpers(self, need: _Need, failed: set[NodeName]) -> tuple[list[NodeName], list[NodeName]]:
+        """A few nodes on which a service that pulls this image has run or could run, and all on
+        which the release may start one. The image may fill the disks of the others."""
         nodes = [
-            state.nodes[name]
-            for name, platform in self._platforms.items()
-            if platform == need.platform and name not in lacking and name in state.nodes
+            x for x, its in self._platforms.items() if its == need.platform and x not in failed
         ]
-        found = [node.name for node in nodes if node.name in users][:HELPERS_MAX]
-        for one in services:
-            suiting = (
-                node.name
-                for node in nodes
-                if node.schedulable and one.task.reservations.fits(node.facts.capacity)
-                if suitability.suits(one.task.placement, node.name)
-            )
-            found += islice(suiting, HELPERS_MAX)
-        return list(dict.fromkeys(found))
+        helpers, users = list[NodeName](), list[NodeName]()
+        for one in self._spec.services:
+            if one.task.container.image_digest == need.pin and _may_pull(one.task):
+                key = ServiceKey(self._environment, self._spec.name, one.name)
+                found = places(self._state, key, one, nodes)
+                helpers += found.used[:HELPERS_MAX] + found.suiting[:HELPERS_MAX]
+                users += found.used + ([] if found.is_bound else found.suiting)
+        return list(dict.fromkeys(helpers)), list(dict.fromkeys(users))
 
     async def _copy(self, need: _Need, sources: list[NodeName]) -> None:
         """Copy the image from the *sources*, which take turns, and add the node to them."""

@@ -47,10 +47,15 @@ class Fleet(Images):
         self.having = {name for name, word in words.items() if word == "has"}
         self.pulls: list[tuple[float, str]] = []
         self.took_s = 0.0
-        super().__init__(state, Relays(self.tell), self.tell, lambda: state.nodes, LoopClock())
+        super().__init__(state, Relays(self.tell), self.tell, self.connected, LoopClock())
+
+    def connected(self) -> list[NodeName]:
+        return [name for name in self.state.nodes if self.words.get(name) != "away"]
 
     def tell(self, node: NodeName, message: agent_pb2.ServerMessage) -> None:
         asked, word, loop = message.ask_image, self.words.get(node, ""), asyncio.get_running_loop()
+        if word == "away":
+            raise Unavailable("not connected")
         found, seconds = agent_pb2.ImageFound(question=asked.question), 0.0
         if asked.fetch.image and word != "old":
             self.pulls.append((loop.time(), node))
