@@ -19,6 +19,8 @@ KEEPALIVE_SECONDS: Final = 25
 """Keeps NAT mappings open and shows which peers answer."""
 PEERS_PER_CALL: Final = 200
 """The kernel limits the length of a command."""
+DENIED: Final = "fopen: Permission denied"
+"""What `wg` writes if it may not read the file of a key."""
 NOTHING: Final = "(none)"
 """How `wg` writes an unset value."""
 
@@ -96,14 +98,30 @@ async def configure(
     key in *folder*; *now* is in seconds since the Unix epoch. Raises MeshFailure."""
     device = read(await commands.run("wg", "show", card, "dump"))
     if device.key != own or device.port != str(plan.port):
-        own_settings = ("private-key", str(folder / KEY_FILE), "listen-port", str(plan.port))
         with taking(plan.port):
-            await commands.run("wg", "set", card, *own_settings)
+            await _set_own(card, folder, plan.port, commands)
     wanted = [peer for peer in plan.peers if peer.key and peer.key != own]
     changes = [*_gone(device, wanted), *_changed(device, wanted, now)]
     for first in range(0, len(changes), PEERS_PER_CALL):
         words = [word for change in changes[first : first + PEERS_PER_CALL] for word in change]
         await commands.run("wg", "set", card, *words)
+
+
+async def _set_own(card: str, folder: Path, port: int, commands: Commands) -> None:
+    """Set the private key and the port. Since Ubuntu 25.04, AppArmor lets `wg` open files only in
+    /etc/wireguard, so it then gets the key as its input. Raises MeshFailure."""
+    key = folder / KEY_FILE
+    words = ("wg", "set", card, "listen-port", str(port), "private-key")
+    try:
+        await commands.run(*words, str(key))
+    except MeshFailure as failure:
+        if DENIED not in str(failure):
+            raise
+        try:
+            private = key.read_text()
+        except OSError:
+            raise failure from None
+        await commands.run(*words, "/dev/stdin", text=private)
 
 
 def read(dump: str) -> Device:

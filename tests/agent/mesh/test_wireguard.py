@@ -2,7 +2,8 @@
 
 from pathlib import Path
 
-from agent.mesh.wireguard import KEEPALIVE_SECONDS, configure
+from agent.mesh.commands import MeshFailure
+from agent.mesh.wireguard import KEEPALIVE_SECONDS, KEY_FILE, configure
 from tests.agent.mesh.builders import a_peer, a_plan
 
 OWN, SECOND, THIRD, OLD = (letter * 42 + "A=" for letter in "ABCD")
@@ -61,3 +62,27 @@ async def test_a_peer_that_answers_from_another_address_keeps_it() -> None:
 
     assert await configured(answering) == []
     assert await configured(silent) == [("peer", SECOND, "endpoint", "192.0.2.2:51820")]
+
+
+class ConfinedWg(Wg):
+    """`wg` under the AppArmor profile of Ubuntu, with an interface that has no key yet."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.dump = "(none)\t(none)\t0\toff"
+
+    async def run(self, *words: str, text: str = "") -> str:
+        if words[1] == "set":
+            if words[words.index("private-key") + 1] != "/dev/stdin":
+                raise MeshFailure("`wg set card` failed: fopen: Permission denied")
+            self.told.append((*words[3:], text))
+        return self.dump
+
+
+async def test_a_program_that_may_not_read_the_key_gets_it_as_its_input(tmp_path: Path) -> None:
+    (tmp_path / KEY_FILE).write_text("private\n")
+    wg = ConfinedWg()
+
+    await configure("card", a_plan(1), OWN, tmp_path, NOW, wg)
+
+    assert wg.told == [("listen-port", "51820", "private-key", "/dev/stdin", "private\n")]
