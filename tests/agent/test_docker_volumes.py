@@ -368,3 +368,27 @@ def test_a_volume_of_the_image_gives_way_to_a_config_at_its_path() -> None:
     mounts = nameless_data(task, ["/etc/app.conf", "/data"], ())
 
     assert [mount.target for mount in mounts] == ["/data"]
+
+
+class WithoutFileServer(Left):
+    """An old engine, which hangs when it is asked for the volume `nas`."""
+
+    async def read(self, call: Callable[..., Any], *given: Any, **more: Any) -> Any:
+        if call.__name__ == "inspect_volume" and given[0].endswith("nas"):
+            await asyncio.Event().wait()
+        return await super().read(call, *given, **more)
+
+
+def test_a_volume_that_hangs_does_not_delay_a_task_with_another(tmp_path: Path) -> None:
+    volumes = Volumes(WithoutFileServer(tmp_path), OWNER, None)
+    nas = replace(a_volume(), source="nas", volume=VolumeSpec(name="nas"))
+    served, local = (an_assignment(spec=a_task_spec(mounts=(one,))) for one in (nas, a_volume()))
+
+    async def start_both() -> None:
+        async with asyncio.TaskGroup() as group:
+            hanging = group.create_task(volumes.have(served))
+            await asyncio.sleep(1)
+            assert await asyncio.wait_for(volumes.have(local), 1) == local
+            hanging.cancel()
+
+    run(start_both())

@@ -11,6 +11,7 @@ from typing import Final
 
 from agent.runtime.containers.body import LABEL_OWNER
 from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.volume_list import all_volumes
 from agent.runtime.containers.volume_places import Volume, is_stored_by_engine
 
 _OF_PROJECTS: Final = frozenset({"com.docker.compose.volume", "com.docker.stack.namespace"})
@@ -20,9 +21,7 @@ _ANONYMOUS: Final = re.compile(r"[0-9a-f]{64}")
 
 async def outside_volumes(engine: Engine) -> tuple[str, ...]:
     """Their names, those of projects first. Raises RuntimeFailure."""
-    api = await engine.connect()
-    listed = (await engine.read(api.volumes))["Volumes"] or ()
-    return await asyncio.to_thread(with_data, listed)
+    return await asyncio.to_thread(with_data, await all_volumes(engine))
 
 
 def with_data(listed: Iterable[Volume]) -> tuple[str, ...]:

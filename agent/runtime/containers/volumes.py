@@ -38,6 +38,7 @@ from agent.runtime.containers.mounts import OwnVolumes
 from agent.runtime.containers.moving import moved
 from agent.runtime.containers.plugin_volumes import with_folders_only_here
 from agent.runtime.containers.replica_containers import containers_of
+from agent.runtime.containers.volume_list import all_volumes
 from agent.runtime.containers.volume_options import with_fitting_volumes
 from agent.runtime.containers.volume_places import (
     Volume,
@@ -79,7 +80,7 @@ class Volumes:
         """Whether the last change of the book could not be written."""
         self._names: dict[str, str] = {}
         """The engine's name by the full name of a volume, for volumes in use."""
-        self._choosing = asyncio.Lock()
+        self._choosing: dict[str, asyncio.Lock] = {}
         self._moving: dict[str, asyncio.Lock] = {}
         """By volume: a start and a removal may take over the same data at the same time."""
         self._is_apart = False
@@ -89,8 +90,7 @@ class Volumes:
 
     async def here(self) -> Sequence[str]:
         """The full names of all volumes whose data is on this machine."""
-        api = await self._engine.connect()
-        listed = (await self._engine.read(api.volumes))["Volumes"] or ()
+        listed = await all_volumes(self._engine)
         there = {each["Name"]: self._full_name(each) for each in listed}
         mine = {name: full for name, full in there.items() if full}
         self._remember(mine)
@@ -135,18 +135,18 @@ class Volumes:
     async def _choose_name(self, replica: ReplicaKey, volume: str) -> str:
         """Choose the engine's name for a volume of an app. Raises RuntimeFailure."""
         full = f"{replica.environment}.{replica.app}.{volume}"
-        async with self._choosing:
+        usual = self._owner.volume(replica.environment, replica.app, volume)
+        async with self._choosing.setdefault(usual, asyncio.Lock()):  # two apps may have one name
             if full not in self._names:
-                self._names[full] = await self._new_name(replica, volume, full)
+                self._names[full] = await self._new_name(replica, volume, usual, full)
         return self._names[full]
 
-    async def _new_name(self, replica: ReplicaKey, volume: str, full: str) -> str:
+    async def _new_name(self, replica: ReplicaKey, volume: str, usual: str, full: str) -> str:
         """A name for a new volume. The usual name may belong to another app: `a-b` of `shop`, and
         `b` of `shop-a`.
 
         Agents before 0.2 let both apps use that volume. Neither may lose its data.
         """
-        usual = self._owner.volume(replica.environment, replica.app, volume)
         apart = self._owner.volume_apart(replica.environment, replica.app, volume)
         found = await self._inspect(usual)
         user = self._user(usual, found)

@@ -1,0 +1,73 @@
+"""A file server that hangs does not keep the agent from the other volumes."""
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from itertools import product
+from threading import Event
+from typing import Any
+
+import docker
+import pytest
+
+from agent.runtime.containers import volume_list
+from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.volume_list import all_volumes, other_than
+
+NAMES = ("db", "nas", "nas-2")
+
+
+class Listing(Engine):
+    """An engine with the volumes NAMES, which remembers those that it has looked into."""
+
+    def __init__(self, version: str) -> None:
+        self.version_of_api = version
+        self.looked: list[str] = []
+
+    async def connect(self) -> docker.APIClient:
+        return docker.APIClient(base_url="unix:///nowhere", version=self.version_of_api)
+
+    async def read(self, call: Callable[..., Any], *given: Any, **_: Any) -> Any:
+        assert call.__name__ == "volumes"
+        filters: Mapping[str, str] = given[0] or {"name": ""}
+        self.looked = [name for name in NAMES if re.search(filters["name"], name)]
+        return {"Volumes": [{"Name": name, "Labels": {}} for name in self.looked]}
+
+
+@pytest.fixture
+def point(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iterator[str]:
+    """Where the volume `nas` is mounted; a look at it hangs."""
+    back, path = Event(), f"/{request.node.name}/volumes/nas/_data"
+    monkeypatch.setattr(volume_list, "LOOK_SECONDS", 0)
+    monkeypatch.setattr(volume_list, "exists", lambda _: back.wait())
+    yield path
+    back.set()
+
+
+@pytest.mark.parametrize("kind", ["nfs4", "cifs", "fuse.sshfs"])
+async def test_an_old_engine_is_not_asked_for_a_volume_that_hangs(point: str, kind: str) -> None:
+    engine = Listing("1.41")
+
+    listed = await all_volumes(engine, lambda: f"9 1 0:50 / {point} rw - {kind} :/data rw")
+
+    assert engine.looked == ["db", "nas-2"]
+    assert listed == [
+        {"Name": "db", "Labels": {}},
+        {"Name": "nas-2", "Labels": {}},
+        {"Name": "nas", "Labels": None},
+    ]
+
+
+@pytest.mark.parametrize(("version", "kind"), [("1.45", "nfs4"), ("1.41", "ext4")])
+async def test_otherwise_the_engine_lists_all(point: str, version: str, kind: str) -> None:
+    table = f"9 1 0:50 / {point} rw - {kind} :/data rw"
+
+    listed = await all_volumes(Listing(version), lambda: table)
+
+    assert listed == [{"Name": name, "Labels": {}} for name in NAMES]
+
+
+def test_the_filter_leaves_out_exactly_the_given_names() -> None:
+    names = ["a", "a-", "a.z", "az", "z-a"]
+    texts = ["".join(one) for size in range(1, 5) for one in product("-.abz", repeat=size)]
+
+    assert sorted(text for text in texts if not re.match(other_than(names), text)) == names
