@@ -66,7 +66,9 @@ SERVICE: Final[Table] = table(
         "a replica gets requests once it is healthy, and is replaced if it becomes unhealthy",
     ),
     honoured(
-        "hostname", "the host name in the container; `{{.Task.Slot}}` is the number of the replica"
+        "hostname",
+        "the host name in the container; `{{.Task.Slot}}` is the number of the replica. Without "
+        "it, each container has another one, except those of RabbitMQ, MySQL and MariaDB",
     ),
     honoured("image", "the image"),
     honoured("init", "runs a small init process first"),

@@ -11,6 +11,7 @@ from msgspec import json
 from agent.runtime.containers.attachments import Attachment, main_address
 from agent.runtime.containers.engine import SEVERAL_NETWORKS, at_least
 from agent.runtime.containers.host_config import host_config, port_key
+from agent.runtime.containers.host_names import compose_name, host_name
 from agent.runtime.containers.mounts import OwnVolumes
 from agent.runtime.placeholders import with_placeholders
 from orb.ids import AppKey, ReplicaKey, TaskId
@@ -138,7 +139,7 @@ def container_body(
         # The agent runs the health checks itself; the image's test must not run a second time.
         "Healthcheck": {"Test": ["NONE"]},
         "HostConfig": host_config(api_version, volumes, assignment, address, attachments),
-        **_set_values(container),
+        **_set_values(container, host_name(assignment, [each.name for each in attachments])),
     }
     given = attachments if at_least(api_version, SEVERAL_NETWORKS) else attachments[:1]
     if given:
@@ -169,13 +170,13 @@ def without_own_labels(assignment: Assignment) -> Assignment:
     return replace(assignment, spec=spec)
 
 
-def _set_values(container: ContainerSpec) -> dict[str, object]:
+def _set_values(container: ContainerSpec, hostname: str) -> dict[str, object]:
     """Keep only set values: otherwise those of the image apply."""
     said: dict[str, object] = {
         "Cmd": None if container.command is None else list(container.command),
         "Entrypoint": None if container.entrypoint is None else list(container.entrypoint),
         "StopSignal": container.declared_stop_signal or None,
-        "Hostname": container.hostname or None,
+        "Hostname": hostname or None,
         "Domainname": container.networking.domainname or None,
         "User": container.user or None,
         "WorkingDir": container.working_dir or None,
@@ -200,10 +201,9 @@ def aliases(assignment: Assignment) -> tuple[str, ...]:
     """The names that a task answers to on each of its networks, also the one that Docker Compose
     gives to its container."""
     replica, container = assignment.replica, assignment.spec.container
-    of_compose = f"{replica.app}-{replica.service}-{replica.number}"
     names = [replica.service, replica_alias(assignment)]
     names += [name for name in (container.container_name, container.hostname) if name]
-    return tuple(dict.fromkeys((*names, of_compose)))
+    return tuple(dict.fromkeys((*names, compose_name(replica))))
 
 
 def replica_alias(assignment: Assignment) -> str:
