@@ -54,6 +54,7 @@ from orb.manifest.fixed_addresses import warn_of_fixed_addresses, warn_of_ports_
 from orb.manifest.listed_files import listed_in, why_partial
 from orb.manifest.merge import once, without_directives
 from orb.manifest.nodes import MapNode, Node
+from orb.manifest.ports import warn_of_mail_ports
 from orb.manifest.pre_start import with_jobs
 from orb.manifest.proxy_suggestions import Suggestion, note_proxied
 from orb.spec import DEFAULT_ENVIRONMENT, AppSpec
@@ -385,6 +386,7 @@ def _checked(app: AppSpec, context: Context) -> AppSpec:
     warn_of_fixed_addresses(app, context)
     warn_of_unreachable(app, context)
     warn_of_ports_without_bridge(app, context)
+    warn_of_mail_ports(app, context)
     before = context.problems.of(Severity.NOTE)
     note_defaults(app, context)
     notes = context.problems.of(Severity.NOTE)

@@ -10,7 +10,7 @@ from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place, excerpt
 from orb.manifest.nodes import Entry, MapNode, Node
 from orb.manifest.service_keys import PORT
-from orb.spec import Port, Protocol, PublishMode
+from orb.spec import AppSpec, Port, Protocol, PublishMode
 
 RANGE_MAX: Final = 1_000
 """Ports in one range; a longer one is refused."""
@@ -25,6 +25,8 @@ HTTP1: Final = frozenset({"http", "http1", "ws", "kubernetes.io/ws"})
 """The same for HTTP/1.1. Any other value means a protocol that is not HTTP, or is encrypted."""
 MODES: Final = {"ingress": PublishMode.INGRESS, "host": PublishMode.HOST}
 
+_MAIL: Final = frozenset({25, 465, 587})
+"""The ports at which mail servers take mail."""
 _REMEDY: Final = "Write it as `8080`, `80:8080`, `127.0.0.1:80:8080`, `8000-8010:8000-8010/udp`."
 
 
@@ -142,6 +144,30 @@ def show(port: Port) -> str:
     """A port as text: `8080/tcp`."""
     address = f"{port.host_ip} " if port.host_ip else ""
     return f"the port {address}{port.published or port.target}/{port.protocol.name.lower()}"
+
+
+def warn_of_mail_ports(app: AppSpec, context: Context) -> None:
+    """Warn once for each mail server that cannot tell clients from containers. Many relay all mail
+    from private addresses."""
+    for service in app.services:
+        for number, port in enumerate(service.task.ports):
+            if port.published in _MAIL and _hides_clients(port):
+                context.problems.warn(
+                    context.place(("services", service.name, "ports", number)),
+                    f"clients of the mail port {port.published} seem to come from a private "
+                    f"address of the cluster: if {service.name} trusts such addresses, anyone can "
+                    "send mail through it",
+                    "Give the port `mode: host`, or `app_protocol: proxy` if the program reads the "
+                    "PROXY protocol.",
+                )
+                break
+
+
+def _hides_clients(port: Port) -> bool:
+    """Whether TCP clients of other machines reach a published port without their address."""
+    is_local = bool(port.host_ip) and ipaddress.ip_address(port.host_ip).is_loopback
+    is_proxied = port.protocol is Protocol.TCP and port.mode is PublishMode.INGRESS
+    return is_proxied and not (is_local or port.proxy_protocol)
 
 
 def _one(item: Node, context: Context) -> Iterator[Port]:
