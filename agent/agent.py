@@ -23,7 +23,8 @@ from agent.restarts import restart_on_failure
 from agent.runtime.base import Facts, Runtime, RuntimeFailure
 from agent.runtime.blocks import Blocks
 from agent.runtime.former_volumes import FormerVolumes
-from agent.session import Session, SessionParts
+from agent.session import Session
+from agent.session_parts import SessionParts
 from agent.store import Store
 from agent.worker import Worker
 from orb.clock import Clock

@@ -5,34 +5,22 @@ assignments in the other. So lost messages do not matter.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
-from random import Random
-from typing import Final, Protocol
+from typing import Final
 
-from agent.cluster import Cluster, MemoryCluster, accept
-from agent.contents import Contents
-from agent.images import Images
+from agent.cluster import accept
 from agent.intake import TASKS_PER_NODE_MAX, Gap, Intake, WholeSet
-from agent.link import Dial, Exchange, Link, LinkBroken, LinkDenied
-from agent.metrics.gauge import Newest
-from agent.network.base import Network
-from agent.network.mesh_base import Meshing, NoMeshing
-from agent.reporter import Reporter
-from agent.runtime.base import Runtime
-from agent.runtime.blocks import Blocks
-from agent.runtime.former_volumes import FormerVolumes
+from agent.link import Exchange, Link, LinkBroken, LinkDenied
+from agent.named_servers import NamedServers
+from agent.session_parts import SessionParts
 from agent.streams import STREAMS, Streams
-from orb.clock import Clock
 from orb.concurrency import run_until_first_ends, run_until_set
 from orb.errors import Conflict, OrbError
-from orb.ids import TaskId
 from orb.logs import Logger
 from orb.recoveries import LeftOver
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
-from orb.work import HEARTBEAT_EVERY_MS, Assignment, NodeFacts, Usage
+from orb.work import HEARTBEAT_EVERY_MS, NodeFacts
 
 RETRY_FIRST_MS: Final = 200
 """The longest first wait before the next server is tried; it doubles, and is partly random."""
@@ -46,6 +34,9 @@ SETTLED_SECONDS: Final = 10.0
 """A session that broke earlier counts as a failure, so that the waits grow."""
 HINTS_FOLLOWED_MAX: Final = 3
 """Redirects to a leader that are followed at once; then the agent waits as after a failure."""
+QUICK_TRIES_MAX: Final = 50
+"""How often the wait is short because the leader cannot be reached at its own address. Through a
+load balancer, each attempt may reach it. After so many, there is probably none."""
 FIRST_ANSWER_SECONDS: Final = 5.0
 """A server that has not sent all assignments after this time is replaced by the next one. If no
 server has answered since the last success, all may be overloaded: then the limit doubles."""
@@ -67,61 +58,6 @@ class _Outdated(Exception):
     """The session must begin again, for the given reason."""
 
 
-class Duties(Protocol):
-    """Receives the assignments of a session."""
-
-    @property
-    def count(self) -> int:
-        """The number of tasks."""
-        ...
-
-    def take(self, assignments: Sequence[Assignment]) -> None:
-        """Replace all assignments of the machine."""
-        ...
-
-    def change(self, assignments: Sequence[Assignment], removed: Sequence[TaskId]) -> None:
-        """Add or change assignments, and remove others."""
-        ...
-
-
-class Machine(Protocol):
-    """The facts and the usage of the machine."""
-
-    @property
-    def facts(self) -> NodeFacts:
-        """The facts at the last reading."""
-        ...
-
-    def usage(self, tasks: int) -> Usage:
-        """The current usage; *tasks* run on the machine."""
-        ...
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SessionParts:
-    """What a session works with."""
-
-    addresses: Sequence[str]
-    dial: Dial
-    clock: Clock
-    chance: Random
-    machine: Machine
-    reporter: Reporter
-    contents: Contents
-    images: Images
-    runtime: Runtime
-    duties: Duties
-    network: Network
-    cluster: Cluster = field(default_factory=MemoryCluster)
-    former_volumes: FormerVolumes = field(default_factory=FormerVolumes)
-    blocks: Blocks = field(default_factory=Blocks)
-    meshing: Meshing = field(default_factory=NoMeshing)
-    metrics: Newest = field(default_factory=Newest)
-    knows_containers: Callable[[], bool] = lambda: True
-    """Whether the runtime has listed its containers. Before, the servers keep what they know of
-    this node's networks."""
-
-
 class Session:
     """Keeps a session with the current leader."""
 
@@ -132,6 +68,9 @@ class Session:
         self._told: tuple[str, ...] = ()
         """The addresses that the last server named. They are tried if no configured one answers:
         the servers may have been replaced while this agent ran."""
+        self._named = NamedServers(parts.addresses, parts.probe)
+        self._detours = 0
+        """How often a leader was named that cannot be reached, since the last session."""
         self._turn = 0
         self._failures = 0
         self._refused = False
@@ -151,18 +90,24 @@ class Session:
     async def run(self) -> None:
         """Keep a session open until cancelled."""
         leader, hints = "", 0
-        while True:
-            leader = await self._run_session(leader or self._next_address())
-            hints = hints + 1 if leader else 0
-            if not leader or hints > HINTS_FOLLOWED_MAX:
-                leader, hints = "", 0
-                await self._parts.clock.sleep(self._wait())
+        async with asyncio.TaskGroup() as probes:
+            while True:
+                address = leader or await self._next_address(probes)
+                leader = await self._run_session(address)
+                if leader and not await self._named.reachable([leader], probes):
+                    self._note_detour(address, leader)
+                    leader = ""
+                hints = hints + 1 if leader else 0
+                if not leader or hints > HINTS_FOLLOWED_MAX:
+                    leader, hints = "", 0
+                    await self._parts.clock.sleep(self._wait())
 
-    def _next_address(self) -> str:
+    async def _next_address(self, probes: asyncio.TaskGroup) -> str:
         """The next server in turn, but not the one that has just failed if there are others."""
         known = self._addresses
         if self._unanswered >= len(known):
-            known = list(dict.fromkeys((*known, *self._told)))
+            told = await self._named.reachable(self._told, probes)
+            known = list(dict.fromkeys((*known, *told)))
         for _ in known:
             self._turn += 1
             address = known[self._turn % len(known)]
@@ -197,9 +142,7 @@ class Session:
             if is_hint or (link is not None and link.fall_back()):
                 self._silences = 0
                 return broken.leader if is_hint else address
-            # Not a configured name: gRPC tells only the last error of all its addresses.
-            is_unrouted = address not in self._addresses and "Network is unreachable" in str(broken)
-            self._refused = broken.refused or is_unrouted
+            self._refused = broken.refused
             self._note_failure(address, str(broken))
         except TimeoutError:
             silences = self._silences
@@ -227,7 +170,7 @@ class Session:
                 first = await call.receive()
             if first is not None:
                 self._check_cluster(first.welcome)
-            self.server, self._unanswered = address, 0
+            self.server, self._unanswered, self._detours = address, 0, 0
             await run_until_first_ends(
                 streams.run(),  # first, so that it is ready when the server requests a stream
                 self._send_changes(link, call, facts, intake),
@@ -385,9 +328,15 @@ class Session:
         elif taken is not None:
             self._parts.duties.change(taken.assignments, taken.removed)
 
+    def _note_detour(self, address: str, leader: str) -> None:
+        self._detours += 1
+        self._refused = self._detours <= QUICK_TRIES_MAX
+        self._note_failure(address, f"it names the leader {leader}, which accepts no connection")
+
     def _note_failure(self, address: str, why: str) -> None:
         self._silences, self._failed = 0, address
         self._unanswered += 1
+        self._named.doubt(address)
         log.debug("a session failed", server=address, why=why)
         now = self._parts.clock.monotonic()
         if now - self._warned_at >= WARN_EVERY_MS / 1000:

@@ -98,6 +98,16 @@ class FakeServers:
     def __init__(self) -> None:
         self.links: list[FakeLink] = []
         self.answers: dict[str, pb.ServerMessage | LinkBroken | None] = {}
+        self.unreachable: dict[str, float] = {}
+        """The seconds after which a probe fails."""
+        self.probed: list[str] = []
+
+    async def probe(self, address: str) -> bool:
+        self.probed.append(address)
+        if address not in self.unreachable:
+            return True
+        await asyncio.sleep(self.unreachable[address])
+        return False
 
     def dial(self, address: str) -> FakeLink:
         link = FakeLink(address)

@@ -18,7 +18,8 @@ from agent.partials import Partials
 from agent.reporter import Reporter
 from agent.runtime.fake import FakeRuntime
 from agent.runtime.former_volumes import FormerVolumes
-from agent.session import FIRST_ANSWER_SECONDS, HINTS_FOLLOWED_MAX, Session, SessionParts
+from agent.session import FIRST_ANSWER_SECONDS, HINTS_FOLLOWED_MAX, Session
+from agent.session_parts import SessionParts
 from agent.streams import REFUSAL, SPARE_FOR_COMMANDS, STREAMS_MAX
 from orb.contents import digest_of
 from orb.ids import ServiceKey, TaskId
@@ -87,6 +88,7 @@ class Bench:
             SessionParts(
                 addresses=addresses or ("a:1",),
                 dial=self.servers.dial,
+                probe=self.servers.probe,
                 clock=LoopClock(),
                 chance=Random(1),
                 machine=self.machine,
@@ -326,15 +328,17 @@ def test_waits_grow_if_a_configured_server_has_an_address_without_a_route() -> N
 def test_waits_do_not_grow_if_there_is_no_route_to_the_leader_that_is_named() -> None:
     async def story(bench: Bench) -> None:
         bench.servers.answers = {"a:1": LinkBroken("gone"), "x:1": LinkBroken(UNROUTED)}
+        bench.servers.unreachable = {"x:1": 0.0}
         bench.link.say(LinkBroken("gone"))
         await asyncio.sleep(60)
         bench.servers.answers["a:1"] = LinkBroken("not me", leader="x:1")
         for _ in range(1_000):
             await asyncio.sleep(0.01)
-            if bench.servers.dialled[-1] == "x:1":
+            if bench.servers.probed:
                 break
+        before = len(bench.servers.links)
         await asyncio.sleep(0.5)
-        assert bench.servers.dialled[-2:] == ["x:1", "a:1"]
+        assert set(bench.servers.dialled[before:]) == {"a:1"}
 
     with_bench(story)
 
