@@ -14,16 +14,16 @@ os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # gRPC's own log would mix with
 import grpc
 from google.protobuf.message import Message
 
-from cli.contexts import FROM_VARIABLES, Context
+from cli.channel_credentials import channel_credentials
+from cli.contexts import Context
 from cli.diagnose import PROBE_S, diagnose
 from cli.processes import age_s
 from cli.queries import Unreachable, Unsupported
 from cli.time_limit import TimeLimit
 from orb import errors
-from orb.certificate_files import read_pem
 from orb.clock import Clock, SystemClock
-from orb.errors import NoQuorum, NotFound, OrbError, Unavailable, Unknown
-from orb.tls import TO_SERVERS, Credentials
+from orb.errors import NoQuorum, OrbError, Unavailable, Unknown
+from orb.tls import TO_SERVERS
 from orb.v1 import control_pb2 as pb
 
 M = TypeVar("M", bound=Message)
@@ -43,6 +43,8 @@ WHY_S: Final = 0.5
 """The timeout for asking a server why there is no leader, in seconds."""
 PAUSE_S: Final = 0.15
 """The pause between two attempts, in seconds."""
+REDIAL_S: Final = 0.03
+"""The same if the next attempt may reach the leader through a load balancer."""
 UNANSWERED: Final = "\nThe servers had not answered yet: the change may or may not have been made."
 LOST_ANSWER: Final = "; an answer was lost, so the change may or may not have been made"
 LOST_BEFORE: Final = "\nbefore that an answer was lost, so the change may or may not have been made"
@@ -69,6 +71,7 @@ _OPTIONS: Final = (
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1_000),
     ("grpc.enable_retries", 0),
+    ("grpc.use_local_subchannel_pool", 1),  # or a new channel may get the connection of another
 )
 
 
@@ -86,7 +89,7 @@ class Channels:
         self._warn = warn
         self._context = context
         self._clock = clock or SystemClock()
-        self._credentials = _channel_credentials(context)
+        self._credentials = channel_credentials(context)
         self._open: dict[str, grpc.aio.Channel] = {}
         self._leader = ""
         self._servers = list(context.servers)
@@ -95,6 +98,8 @@ class Channels:
         here, as behind NAT."""
         self._unreached = ""
         """The last address of a leader that has accepted no connection."""
+        self._conversations: dict[grpc.aio.Call, grpc.aio.Channel] = {}
+        """The open bidirectional streams."""
         self._is_first = True
         self.has_answered = False
         """Whether a server has answered a request."""
@@ -106,7 +111,7 @@ class Channels:
         answers, and within *seconds* if a connected one is too slow."""
         patience, is_change = self._patience(), bool(getattr(request, "sequence", 0))
         try:
-            return await self._request(method, request, answer, seconds, patience)
+            return (await self._request(method, request, answer, seconds, patience))[0]
         except asyncio.CancelledError:
             if is_change:
                 self._warn(UNANSWERED)
@@ -118,28 +123,31 @@ class Channels:
         except Unknown:
             if method not in READS:
                 raise
-            raise Unavailable(
-                f"the server did not answer within {seconds:.0f} s", remedy="try again in a moment"
-            ) from None
+            raise _too_slow(seconds) from None
 
     async def _request(
-        self, method: str, request: Message, answer: type[M], seconds: float, patience: TimeLimit
-    ) -> M:
+        self,
+        method: str,
+        request: Message,
+        answer: type[M],
+        seconds: float,
+        patience: TimeLimit,
+        answer_ms: int = KEEPALIVE_ANSWER_MS,
+    ) -> tuple[M, grpc.aio.Channel]:
         while True:
             address = await self._reachable_server(patience)
+            channel = self._channel(address, answer_ms)
             try:
-                ask = self._channel(address).unary_unary(
-                    SERVICE + method, _serialize, answer.FromString
-                )
+                ask = channel.unary_unary(SERVICE + method, _serialize, answer.FromString)
                 reply: M = await ask(request, timeout=seconds)
             except grpc.aio.AioRpcError as error:
-                await self._retry_or_raise(address, error, patience)
+                await self._retry_or_raise(address, channel, error, patience)
             except asyncio.CancelledError:
                 await self._after_closing(patience)
             else:
                 self._servers.sort(key=address.__ne__)
                 self.has_answered = True
-                return reply
+                return reply, channel
 
     async def stream(self, method: str, request: Message, answer: type[M]) -> AsyncIterator[M]:
         """Send a request and yield the answers. Only the start is retried; a break after the first
@@ -147,11 +155,9 @@ class Channels:
         patience = self._patience()
         while True:
             address = await self._reachable_server(patience)
-            begun, opened = False, self._clock.monotonic()
+            channel, begun, opened = self._channel(address), False, self._clock.monotonic()
             try:
-                ask = self._channel(address).unary_stream(
-                    SERVICE + method, _serialize, answer.FromString
-                )
+                ask = channel.unary_stream(SERVICE + method, _serialize, answer.FromString)
                 async for message in ask(request):
                     begun = True
                     yield message
@@ -161,7 +167,7 @@ class Channels:
                     raise translated(error) from error
                 if self._clock.monotonic() - opened > ANSWER_S:  # there was nothing to send yet
                     patience = self._patience()
-                await self._retry_or_raise(address, error, patience)
+                await self._retry_or_raise(address, channel, error, patience)
             except asyncio.CancelledError:
                 await self._after_closing(patience, begun=begun)
             else:
@@ -170,13 +176,22 @@ class Channels:
     async def converse(
         self, method: str, answer: type[M]
     ) -> "grpc.aio.StreamStreamCall[Message, M]":
-        """Open a bidirectional stream to the last known leader. Raises Unreachable."""
-        if not self._leader and len(self._servers) > 1:
-            # Such a call is not repeated. A question finds a server that can answer.
-            await self.call("Get", pb.GetRequest(kind="KIND_ENVIRONMENTS"), pb.GetReply)
-        address = await self._reachable_server(self._patience())
-        channel = self._channel(address, UPLOAD_ANSWER_MS)
-        return channel.stream_stream(SERVICE + method, _serialize, answer.FromString)(None)
+        """Open a bidirectional stream to the leader. Raises Unreachable, Unavailable."""
+        # Such a call is not repeated. So a question on the same connection first shows that it
+        # leads to the leader, and that the server has not closed it while it was idle.
+        seconds = UPLOAD_ANSWER_MS / 1000 if self._conversations else ANSWER_S
+        question = pb.GetRequest(kind="KIND_ENVIRONMENTS", limit=1)
+        try:
+            _, channel = await self._request(
+                "Get", question, pb.GetReply, seconds, self._patience(), UPLOAD_ANSWER_MS
+            )
+        except Unknown:
+            raise _too_slow(seconds) from None
+        begin = channel.stream_stream(SERVICE + method, _serialize, answer.FromString)
+        stream: grpc.aio.StreamStreamCall[Message, M] = begin(None)
+        self._conversations[stream] = channel
+        stream.add_done_callback(self._conversations.pop)
+        return stream
 
     def follow(self, error: grpc.aio.AioRpcError) -> bool:
         """Remember the leader that the error names; False if it names none."""
@@ -189,15 +204,19 @@ class Channels:
             await channel.close(None)
 
     async def _retry_or_raise(
-        self, address: str, error: grpc.aio.AioRpcError, patience: TimeLimit
+        self,
+        address: str,
+        channel: grpc.aio.Channel,
+        error: grpc.aio.AioRpcError,
+        patience: TimeLimit,
     ) -> None:
         """Wait before the next attempt, or raise the error for the user."""
         told = translated(error)
         if not isinstance(told, Unavailable | Unknown) or isinstance(told, errors.StorageFull):
             raise told from error
         self._servers.sort(key=address.__eq__)
-        if not self.follow(error):
-            await self._forget(address, error)
+        if not self.follow(error) and "orb-error" not in _metadata(error):
+            await self._forget(channel)  # it is broken
         kind = _kind(error)
         patience.has_lost_answer |= kind is None or isinstance(told, Unknown)
         if kind not in {None, errors.NotLeader}:
@@ -214,7 +233,18 @@ class Channels:
             if kind is errors.NotLeader:
                 told.message += await self._why_no_leader(address)
             raise (kind is Unavailable and patience.no_majority) or told from error
-        await self._clock.sleep(PAUSE_S)
+        await self._pause(channel, kind, patience)
+
+    async def _pause(
+        self, channel: grpc.aio.Channel, kind: type[OrbError] | None, patience: TimeLimit
+    ) -> None:
+        """Wait before the next attempt. That gets a new connection if only a load balancer can lead
+        to the leader: it chooses a server for each one."""
+        is_hidden = self._leader == self._unreached and self._leader not in {"", *self._servers}
+        if is_hidden or (kind is NoQuorum and len(self._servers) == 1):
+            patience.has_redialled = True
+            await self._forget(channel)
+        await self._clock.sleep(REDIAL_S if is_hidden else PAUSE_S)
 
     async def _after_closing(self, patience: TimeLimit, *, begun: bool = False) -> None:
         """Wait before the next attempt if another request closed the shared connection, which gRPC
@@ -241,12 +271,11 @@ class Channels:
         is_of_servers = not status.leader or not all(one.healthy for one in status.servers)
         return f": {status.problems[0]}" if is_of_servers and status.problems else ""
 
-    async def _forget(self, address: str, error: grpc.aio.AioRpcError) -> None:
-        """Close a broken connection; keep one over which a server answered."""
-        if "orb-error" not in _metadata(error):
-            channel = self._open.pop(address, None)
-            if channel is not None:
-                await channel.close(None)
+    async def _forget(self, channel: grpc.aio.Channel) -> None:
+        """Close a connection, unless a command or an upload still uses it."""
+        if channel not in self._conversations.values():
+            self._open = {key: one for key, one in self._open.items() if one is not channel}
+            await channel.close(None)
 
     def _patience(self) -> TimeLimit:
         """The time limit of a request. The first one includes the start of orbctl."""
@@ -256,13 +285,12 @@ class Channels:
 
     async def _reachable_server(self, patience: TimeLimit) -> str:
         """The address of a reachable server: the leader if known, else the first."""
-        connecting = TimeLimit(
-            self._clock, max(min(CONNECT_S, patience.left - PROBE_S), CONNECT_AT_LEAST_S)
-        )
+        left = CONNECT_S if patience.has_redialled else patience.left - PROBE_S
+        connecting = TimeLimit(self._clock, max(min(CONNECT_S, left), CONNECT_AT_LEAST_S))
         while True:
             named, self._leader = self._leader, ""
             if named:
-                seconds = PAUSE_S if named == self._unreached else connecting.left / 2
+                seconds = REDIAL_S if named == self._unreached else connecting.left / 2
                 found = await self._first_ready((named,), seconds)
                 self._unreached = "" if found else named
             else:
@@ -353,6 +381,11 @@ def _by_code(code: grpc.StatusCode, details: str) -> OrbError:
     return OrbError(f"the server answered {code.name}: {details}")
 
 
+def _too_slow(seconds: float) -> Unavailable:
+    message = f"the server did not answer within {seconds:.0f} s"
+    return Unavailable(message, remedy="try again in a moment")
+
+
 def _serialize(message: Message) -> bytes:
     return message.SerializeToString()
 
@@ -363,25 +396,3 @@ def _metadata(error: grpc.aio.AioRpcError) -> Mapping[str, str]:
     for key, value in metadata:
         found[key] = value.decode("utf-8", "replace") if isinstance(value, bytes) else value
     return found
-
-
-def _remedy_without_certificates(context: Context) -> str:
-    if context.name == FROM_VARIABLES:
-        return "set ORB_CERTS to the folder with ca.pem, cert.pem and key.pem"
-    return (
-        f"copy your certificate there; if the cluster of the context {context.name} is gone, "
-        f"run `orbctl context remove {context.name}`"
-    )
-
-
-def _channel_credentials(context: Context) -> grpc.ChannelCredentials:
-    credentials = Credentials.in_directory(context.certificates)
-    try:
-        credentials.check()
-    except NotFound as error:
-        raise NotFound(error.message, remedy=_remedy_without_certificates(context)) from None
-    return grpc.ssl_channel_credentials(
-        root_certificates=read_pem(credentials.ca),
-        private_key=read_pem(credentials.key),
-        certificate_chain=read_pem(credentials.certificate),
-    )

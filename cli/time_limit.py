@@ -15,6 +15,9 @@ class TimeLimit:
         self.has_lost_answer = False
         """Whether an attempt was sent, and its outcome is unknown."""
         self.has_heard_of_leader = False
+        self.has_redialled = False
+        """Whether a working connection was closed. The next one gets its full time to connect, or a
+        server that has answered would be called unreachable."""
 
     @property
     def no_majority(self) -> OrbError | None:

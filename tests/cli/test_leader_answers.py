@@ -216,6 +216,7 @@ def test_a_change_whose_connection_another_request_closes_may_have_been_made(
 
 
 async def test_an_upload_does_not_use_the_connection_whose_pings_must_be_quick(
+    server: Loopback,
     certificates: dict[str, Credentials],
 ) -> None:
     class Ready:
@@ -225,7 +226,7 @@ async def test_an_upload_does_not_use_the_connection_whose_pings_must_be_quick(
         async def close(self, _: None) -> None:
             pass
 
-    folder, address = certificates["user"].ca.parent, "127.0.0.1:1"
+    folder, address = certificates["user"].ca.parent, server.address
     channels = Channels(Context(name="c", servers=(address,), certificates=folder))
     ready: Any = Ready()
     channels._open[address] = ready
