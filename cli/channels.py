@@ -190,7 +190,7 @@ class Channels:
         begin = channel.stream_stream(SERVICE + method, _serialize, answer.FromString)
         stream: grpc.aio.StreamStreamCall[Message, M] = begin(None)
         self._conversations[stream] = channel
-        stream.add_done_callback(self._conversations.pop)
+        stream.add_done_callback(self._conversations.__delitem__)
         return stream
 
     def follow(self, error: grpc.aio.AioRpcError) -> bool:
