@@ -6,6 +6,7 @@ unknown client is followed through both chains, and the clients that each one st
 
 import contextlib
 import re
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from ipaddress import IPv4Network
@@ -18,9 +19,17 @@ from agent.network.route_table import Table
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.firewall import FORWARDING
 from orb.clock import Clock
+from orb.logs import Logger
 from orb.routes import Listen, Route, Trouble
 
 READ_SECONDS: Final = 30.0
+LISTED_MAX: Final = 200
+"""The rules for certain clients that are read of each chain. They stand for a longer blocklist."""
+STEPS_MAX: Final = 100_000
+"""Comparisons with rules until the firewall changes. They take 0.3 s, in which the agent does
+nothing else."""
+DEPTH_MAX: Final = 16
+"""Jumps from chain to chain; nftables allows no more."""
 CHECKED: Final = "orb-checked"
 """The comment of a rule by which the operator ends the warning for the ports that it matches."""
 UNKNOWN_CLIENTS: Final = "unknown"
@@ -35,6 +44,8 @@ _PORTS: Final = frozenset({"--dport", "--dports", "--ctorigdstport"})
 _SOURCES: Final = frozenset({"-s", "--src-range", "--match-set", "--source-country"})
 _OPTION: Final = re.compile(r'(! )?(--?[a-z][\w-]*)((?: "(?:\\.|[^"\\])*"| [^\s!-]\S*)*)')
 
+log = Logger("network")
+
 
 class FirewallReader(Protocol):
     """Reads the firewall."""
@@ -42,6 +53,10 @@ class FirewallReader(Protocol):
     async def saved(self) -> str:
         """All its rules, as `iptables-save` writes them. Raises RuntimeFailure."""
         ...
+
+
+class _TooManyRulesError(Exception):
+    """Following a packet would hold up the agent."""
 
 
 class _Condition(NamedTuple):
@@ -73,40 +88,62 @@ class Filter:
     def __init__(self, table: str = "") -> None:
         self._chains: dict[str, list[_Rule]] = {}
         self._is_closed = ":INPUT DROP " in table
+        listed: Counter[str] = Counter()
         for chain, text in re.findall(r"^-A (\S+) (.*)", table, re.MULTILINE):
+            if text.startswith("-s "):
+                listed[chain] += 1
+                if listed[chain] > LISTED_MAX:
+                    continue
             if not chain.startswith(_JAIL) and _OF_TASKS not in text:
                 name = CHECKED if CHECKED in text else chain
                 self._chains.setdefault(name, []).append(_parsed(text))
         found = (one for rules in self._chains.values() for r in rules for one in r.conditions)
         self._lists = {one.value: _ranges(one.value) for one in found if one.option in _PORTS}
         self._known: dict[_Packet, bool] = {}
+        self._of_port: dict[int, frozenset[str]] = {}
+        self._steps = 0
 
     def is_skipped(self, card: str, address: str, listen: Listen) -> bool:
-        """Whether `INPUT` lets clients reach a port that `DOCKER-USER` would stop."""
+        """Whether `INPUT` lets clients reach a port that `DOCKER-USER` would stop; False if
+        there are too many rules to tell."""
         ports = self._lists_with(listen.published or 0), self._lists_with(listen.target)
         packet = _Packet(card, address, listen.protocol, *ports, is_forwarded=True)
         if packet not in self._known:
-            self._known[packet] = self._stops_more(packet)
+            self._known[packet] = False
+            with contextlib.suppress(_TooManyRulesError):
+                self._known[packet] = self._stops_more(packet)
         return self._known[packet]
 
     def _lists_with(self, port: int) -> frozenset[str]:
-        lists = self._lists.items()
-        return frozenset(text for text, ranges in lists if any(port in one for one in ranges))
+        if port not in self._of_port:
+            found = (text for text, ranges in self._lists.items() for one in ranges if port in one)
+            self._of_port[port] = frozenset(found)
+        return self._of_port[port]
+
+    def _rules(self, chain: str, depth: int = 0) -> Iterator[_Rule]:
+        """Raises _TooManyRulesError."""
+        for rule in self._chains.get(chain, ()):
+            self._steps += 1
+            if self._steps == STEPS_MAX:
+                log.info(f"too many firewall rules to compare `{FORWARDING}` with `INPUT`")
+            if self._steps >= STEPS_MAX or depth > DEPTH_MAX:
+                raise _TooManyRulesError
+            yield rule
 
     def _stops_more(self, forwarded: _Packet) -> bool:
         local = forwarded._replace(port=forwarded.published, is_forwarded=False)
-        if any(_clients(rule, local) is not None for rule in self._chains.get(CHECKED, ())):
+        if any(_clients(rule, local) is not None for rule in self._rules(CHECKED)):
             return False
         meant: set[str] = set()
         stopped: set[str] = set()
         self._follow(FORWARDING, forwarded, meant)
-        if not self._follow("INPUT", local, stopped) and self._is_closed:
+        if not meant or (not self._follow("INPUT", local, stopped) and self._is_closed):
             return False
         return UNKNOWN_CLIENTS not in stopped and not meant <= stopped
 
-    def _follow(self, chain: str, packet: _Packet, stopped: set[str]) -> bool:
+    def _follow(self, chain: str, packet: _Packet, stopped: set[str], depth: int = 0) -> bool:
         """Add the clients that a chain stops. Returns whether it decides about unknown ones."""
-        for rule in self._chains.get(chain, ()):
+        for rule in self._rules(chain, depth):
             if (clients := _clients(rule, packet)) is None:
                 continue
             is_for_all = clients == UNKNOWN_CLIENTS
@@ -117,7 +154,7 @@ class Filter:
             if is_for_all and rule.target in {"DROP", "REJECT", "ACCEPT", "RETURN"}:
                 return rule.target != "RETURN"
             inner = stopped if is_for_all else set()
-            if self._follow(rule.target, packet, inner) and is_for_all:
+            if self._follow(rule.target, packet, inner, depth + 1) and is_for_all:
                 return True
             if not is_for_all and UNKNOWN_CLIENTS in inner:
                 stopped.add(clients)

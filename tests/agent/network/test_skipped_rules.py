@@ -1,11 +1,16 @@
 """Rules in `DOCKER-USER` that do not limit published ports."""
 
 import asyncio
+from ipaddress import IPv4Address
+from unittest.mock import Mock
 
 import pytest
+from hypothesis import given, seed
+from hypothesis import strategies as st
 
+from agent.network import skipped_rules
 from agent.network.layout import Machine
-from agent.network.skipped_rules import SkippedRules, warning
+from agent.network.skipped_rules import LISTED_MAX, SkippedRules, warning
 from controlplane.dispatcher.checks import TROUBLE_CHARACTERS_MAX
 from orb.concurrency import run_until_first_ends
 from orb.routes import Listen, Rule
@@ -106,3 +111,71 @@ def test_with_ufw_only_a_port_that_it_opens_to_all_is_named(rule: str, ports: li
 
 def test_the_servers_keep_the_whole_remedy() -> None:
     assert len(warning("tcp", 65_535)) <= TROUBLE_CHARACTERS_MAX
+
+
+def blocklist(chain: str, size: int, target: str = "DROP") -> list[str]:
+    return [f"{chain} -s {IPv4Address('198.18.0.0') + one}/32 -j {target}" for one in range(size)]
+
+
+@pytest.fixture
+def compared(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    """Counts the comparisons of a packet with a rule."""
+    counter = Mock(wraps=vars(skipped_rules)["_clients"])
+    monkeypatch.setattr(skipped_rules, "_clients", counter)
+    return counter
+
+
+def test_input_is_not_followed_if_nothing_is_limited(compared: Mock) -> None:
+    assert told(f"{USER} -j RETURN", *blocklist("INPUT", 100)) == []
+    assert compared.call_count == 2  # once for each card
+
+
+@pytest.mark.parametrize(
+    ("chains", "ports"), [([USER], [5433, 80]), ([USER, "INPUT"], []), (["INPUT"], [])]
+)
+def test_a_long_blocklist_is_judged_by_its_start(
+    chains: list[str], ports: list[int], compared: Mock
+) -> None:
+    jumps = (f"{chain} -j banned" for chain in chains)
+
+    assert told(*jumps, *OF_ORB, *blocklist("banned", 20_000)) == [warning("tcp", x) for x in ports]
+    assert compared.call_count < 5 * LISTED_MAX
+
+
+def test_chains_with_many_jumps_do_not_hold_up_the_agent(
+    compared: Mock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(skipped_rules, "STEPS_MAX", 1_000)
+    jumps = (rule for one in range(6) for rule in blocklist(f"c{one}", 5, f"c{one + 1}"))
+
+    assert told(f"{USER} -j c0", *jumps) == []
+    assert compared.call_count < 1_000
+
+
+def test_very_deep_chains_are_not_followed() -> None:
+    assert told(f"{USER} -j c0", *(f"c{one} -j c{one + 1}" for one in range(2_000))) == []
+
+
+CHAINS = st.sampled_from([USER, "INPUT", "a", "f2b-a", "orb-checked"])
+OPTIONS = st.sampled_from(
+    ["-s", "-d", "-i", "-o", "-p", "--dport", "--ctorigdst", "--ctstate", "--comment", "-g"]
+)
+VALUES = st.text(max_size=12) | st.sampled_from(
+    ["tcp", "eth+", "[a-", "80:", "9:1,5432", "NEW", "10.0.0.0/255.0.255.0", "::/0", '"a\\" -j a"']
+)
+CONDITIONS = st.lists(st.tuples(st.sampled_from(["", "! "]), OPTIONS, VALUES), max_size=3)
+TARGETS = CHAINS | st.sampled_from(["DROP", "ACCEPT", "RETURN", "LOG"])
+
+
+@seed(1)
+@given(st.lists(st.tuples(CHAINS, CONDITIONS, TARGETS), max_size=12))
+def test_no_rules_make_the_comparison_fail(
+    rules: list[tuple[str, list[tuple[str, str, str]], str]],
+) -> None:
+    """A failure would keep the node from confirming its routes."""
+    lines = (
+        " ".join([chain, *(f"{no}{option} {value}" for no, option, value in some), "-j", target])
+        for chain, some, target in rules
+    )
+
+    assert set(told(*lines)) <= {warning("tcp", 80), warning("tcp", 5433)}
