@@ -19,7 +19,7 @@ TELL_EVERY_S: Final = 10.0
 FETCHING: Final = "fetching images before replicas stop (--no-fetch does not wait)"
 DOWN: Final = "replicas that stop first will be down until their nodes have the new image"
 MAY_BE_DOWN: Final = "replicas that stop first may be down while their nodes get new images"
-UNDO_WORDS: Final = "undone", "undo again, or undo only other services: `orbctl undo APP SERVICE`"
+NOT_YET: Final = "nothing is undone until the images are there, and Ctrl-C cancels the undo"
 
 no_fetch_option = click.option(
     "--no-fetch",
@@ -37,8 +37,8 @@ async def fetch_images(client: "Client", asked: "FetchImagesRequest") -> bool:
     try:
         async for last in client.channels.stream("FetchImages", asked, pb.FetchImagesReply):
             if not last.done and (told_s is None or time.monotonic() - told_s >= TELL_EVERY_S):
+                _tell(asked, last, is_first=told_s is None)
                 told_s = time.monotonic()
-                note(f"{FETCHING}:{_lines(last)}")
     except (Unsupported, InvalidInput):
         return False  # the servers are older, or refuse the release too
     except OrbError as error:
@@ -46,12 +46,7 @@ async def fetch_images(client: "Client", asked: "FetchImagesRequest") -> bool:
             raise  # the release would fail in the same way
         note(f"warning: {MAY_BE_DOWN}: {plain(error.message)}")
     if any(one.fails_release for one in last.missing):
-        done, again = UNDO_WORDS if asked.HasField("undo") else ("applied", "apply again")
-        raise Failed(
-            f"nothing was {done}, because replicas would stop without their new image:"
-            f"{_lines(last)}",
-            remedy=f"correct that and {again}; with --no-fetch they stop anyway",
-        )
+        raise _refusal(asked, last)
     if last.done and last.missing:
         note(f"warning: {DOWN}:{_lines(last)}")
     return told_s is not None
@@ -68,6 +63,29 @@ def question(request: "ApplyRequest", base: "AppSpec | None") -> "FetchImagesReq
         if one.task.container.image_digest == had.get(one.name):
             one.task.container.image_digest = ""
     return asked
+
+
+def _tell(asked: "FetchImagesRequest", reply: "FetchImagesReply", *, is_first: bool) -> None:
+    if is_first and asked.HasField("undo"):
+        note(f"{NOT_YET}\n  {_by_name(asked)}")
+    note(f"{FETCHING}:{_lines(reply)}")
+
+
+def _refusal(asked: "FetchImagesRequest", reply: "FetchImagesReply") -> Failed:
+    why = f"because replicas would stop without their new image:{_lines(reply)}"
+    anyway = "with --no-fetch they stop anyway"
+    if asked.HasField("undo"):
+        remedy = f"correct that and undo again; {anyway}. {_by_name(asked)}"
+        return Failed(f"nothing was undone, {why}", remedy=remedy)
+    return Failed(f"nothing was applied, {why}", remedy=f"correct that and apply again; {anyway}")
+
+
+def _by_name(asked: "FetchImagesRequest") -> str:
+    app = asked.undo.services[0].app if asked.undo.services else asked.undo.app.app
+    return (
+        f"`orbctl undo {app} SERVICE` undoes another service now; if you do that, undo the rest by "
+        "name too, because a plain undo would revert it"
+    )
 
 
 def _lines(reply: "FetchImagesReply") -> str:

@@ -26,6 +26,14 @@ from tests.cli.fake_control import (
 from tests.factories import a_service_spec, an_app_spec
 
 WAITING = "fetching images before replicas stop (--no-fetch does not wait):\n  db:2 on n1\n"
+BY_NAME = (
+    "`orbctl undo shop SERVICE` undoes another service now; if you do that, undo the rest by name "
+    "too, because a plain undo would revert it\n"
+)
+UNDO_WAITING = (
+    "nothing is undone until the images are there, and Ctrl-C cancels the undo\n"
+    f"  {BY_NAME}{WAITING}"
+)
 
 
 @pytest.fixture(autouse=True)
@@ -132,11 +140,10 @@ def test_an_undo_that_would_fail_is_made_only_on_request(
     ends(cluster, fails=True)
     result = orbctl("undo", "shop", "1", "-d")
     assert (result.exit_code, cluster.asked("Undo")) == (1, [])
-    assert result.stderr == WAITING + (
+    assert result.stderr == UNDO_WAITING + (
         "error: nothing was undone, because replicas would stop without their new image:\n"
         "  db:2 on n1: no room\n  and 2 more\n"
-        "  → correct that and undo again, or undo only other services: "
-        "`orbctl undo APP SERVICE`; with --no-fetch they stop anyway\n"
+        f"  → correct that and undo again; with --no-fetch they stop anyway. {BY_NAME}"
     )
     assert (orbctl("undo", "-d", "--no-fetch").exit_code, len(cluster.asked("Undo"))) == (0, 1)
 
