@@ -11,12 +11,12 @@ from cli.completion import complete_name
 from cli.fetching import fetch_images, no_fetch_option
 from cli.formatting import now as time_now
 from cli.naming import find_app, is_number, split_release
-from cli.older_servers import changed_parts
+from cli.older_servers import changed_parts, is_outdated
 from cli.plan import show
 from cli.queries import Query, Unsupported
 from cli.scope import Scope, confirm, timeout_option, with_scope
 from cli.screen import note
-from orb.errors import InvalidInput, NotFound, OrbError
+from orb.errors import Conflict, InvalidInput, NotFound, OrbError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -100,7 +100,7 @@ def undo(
         await wait_for_paused_release(client, environment, target.app, target.services, seconds)
         late = not no_fetch and await _fetch(client, scope, target, number, secrets=with_secrets)
         seen = target.current.number if target.current and (number is None or late) else None
-        with _too_old_for(target.services):
+        with _too_old_for(target.services), _explain_overtaken(target):
             applied = await client.undo(
                 environment,
                 target.app,
@@ -193,6 +193,23 @@ def _too_old_for(services: tuple[str, ...]) -> "Iterator[None]":
             "the servers are too old to undo single services",
             remedy="upgrade them, or undo the whole app",
         ) from error
+
+
+@contextmanager
+def _explain_overtaken(target: _Target) -> "Iterator[None]":
+    """Explains a refusal that another release has caused. The same command could now revert that
+    one, so the remedy asks for a number. Raises Conflict."""
+    try:
+        yield
+    except Conflict as error:
+        if not is_outdated(error):
+            raise
+        named = " ".join((target.app, *target.services))
+        raise type(error)(
+            f"nothing was undone, because another release was made meanwhile: {error.message}",
+            remedy=f"look at `orbctl rollout history {target.app}`; if you still want to go back, "
+            f"name the release: `orbctl undo {named} RELEASE`",
+        ) from None
 
 
 async def _undone_release(client: "Client", environment: str, current: "ReleaseView") -> int:

@@ -156,3 +156,18 @@ def test_an_undo_that_has_waited_replaces_no_later_release(
     orbctl("undo", "shop", "1", "-d")
     undos = cast("list[pb.UndoRequest]", cluster.asked("Undo"))
     assert [one.expected_release for one in undos] == [2, 0]
+
+
+@pytest.mark.parametrize("names", ["shop", "shop web"])
+def test_an_undo_that_is_overtaken_says_what_to_do(
+    orbctl: Orbctl, cluster: FakeCluster, names: str
+) -> None:
+    details = "shop is at release 3, not 2"
+    cluster.refusals.append(Refusal(error="Conflict", details=details, method="Undo"))
+    result = orbctl("undo", *names.split(), "-d")
+    assert result.exit_code == 1
+    assert result.stderr == UNDO_WAITING + (
+        "error: nothing was undone, because another release was made meanwhile: "
+        f"{details}\n  → look at `orbctl rollout history shop`; if you still want to go back, "
+        f"name the release: `orbctl undo {names} RELEASE`\n"
+    )
