@@ -17,7 +17,7 @@ import signal
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import docker.errors
 
@@ -27,6 +27,7 @@ from agent.runtime.cgroups import ROOT
 from agent.runtime.containers.anonymous_volumes import kept_in, replica_of
 from agent.runtime.containers.engine import Engine, closing
 from agent.runtime.containers.host_config import bound_ports, remark_on_routed
+from agent.runtime.containers.no_restarts import bar_start, end_restarts
 from agent.runtime.containers.plugin_volumes import folders_only_here
 from agent.runtime.docker_endpoints import networks_of
 from orb.clock import SystemClock
@@ -52,8 +53,6 @@ EVENTS_BYTES_MAX: Final = 256 * 1024
 EVENTS_KEPT: Final = 256
 """The engine keeps this many events, of all containers, images and networks together."""
 DIED: Final = b'"Action":"die"'
-NO_RESTARTS: Final = "no"
-"""The restart policy of all tasks: Orb itself replaces them."""
 UPDATED: Final = b'"Action":"update"'
 _FORCED: Final = str(int(signal.SIGKILL))
 FORCED: Final = f'"signal":"{_FORCED}"'.encode()
@@ -74,24 +73,11 @@ async def seen_of(
     if inspected["State"]["Status"] == "removing":
         raise docker.errors.NotFound("the container is being removed")
     await end_restarts(engine, inspected)
+    await bar_start(engine, inspected)
     stop_signal = str(inspected["Config"].get("StopSignal") or "")
     running = running_of(inspected, task, address, healthcheck)
     is_limited = bool(inspected["HostConfig"].get("Memory"))
     return await with_cause(engine, running, stop_signal, is_limited=is_limited)
-
-
-async def end_restarts(engine: Engine, inspected: Mapping[str, Any]) -> None:
-    """Turn off a restart policy that somebody has given the container of a task. With `always`, an
-    engine that restarts also starts ended ones, beside their successors on the same volumes."""
-    policy = (inspected["HostConfig"].get("RestartPolicy") or {}).get("Name")
-    if policy in {None, "", NO_RESTARTS}:
-        return
-    log.warning("Orb restarts tasks: turns off a restart policy", container=inspected["Name"])
-    api, off = await engine.connect(), cast("Any", {"Name": NO_RESTARTS})
-    try:
-        await engine.change(api.update_container, inspected["Id"], restart_policy=off)
-    except RuntimeFailure as failure:  # the next inspection tries again
-        log.warning("a restart policy cannot be turned off", why=failure)
 
 
 def running_of(
