@@ -34,12 +34,14 @@ _DATA: Final[Mapping[str, str]] = {
     "mariadb": "/var/lib/mysql",
     "mongo": "/data/db",
     "mysql": "/var/lib/mysql",
-    "postgres": "/var/lib/postgresql/data",
+    "postgres": "/var/lib/postgresql",
     "rabbitmq": "/var/lib/rabbitmq",
     "redis": "/data",
     "valkey": "/data",
 }
 """The data folders of well-known images, whose replicas do not share data."""
+_POSTGRES_BEFORE_18: Final = re.compile(r"(^|/)postgres:(9|1[0-7])(?!\d)")
+"""These have their volume one folder further down. Later ones refuse a volume there."""
 _EXPOSE: Final = re.compile(r"^\s*EXPOSE\s+(\d{1,5})\b", re.IGNORECASE | re.MULTILINE)
 _REMARK_CHARACTERS_MAX: Final = 300
 """A longer remark is truncated."""
@@ -68,12 +70,17 @@ def _bare(image: str) -> str:
     return image.rpartition("/")[2].partition(":")[0].partition("@")[0]
 
 
+def _data_folder(image: str) -> str:
+    folder = _DATA.get(_bare(image), "")
+    return f"{folder}/data" if _POSTGRES_BEFORE_18.search(image) else folder
+
+
 def fresh(name: str, image: str, port: str, *, builds: bool) -> str:
     """The manifest of an app with one service; *port* may be empty."""
     inner = _PORTS.get(_bare(image), port).rpartition(":")[2]
     published = port if ":" in port else f"{port.partition('/')[0]}:{inner}"
     outside, _, inside = published.rpartition(":")
-    data = _DATA.get(_bare(image), "")
+    data = _data_folder(image)
     lines = [
         f"# The app {name}. This is a Compose file: `docker compose up` runs it too.",
         "#   orbctl config     check it, and show all defaults",

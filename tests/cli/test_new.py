@@ -68,6 +68,13 @@ def test_a_store_has_one_replica_with_a_volume_and_a_known_image_its_own_port(
     ]
 
 
+@pytest.mark.parametrize("image", ["postgres", "postgres:18.1-alpine", "postgres:alpine"])
+def test_postgres_since_18_gets_its_volume_one_folder_higher(folder: Path, image: str) -> None:
+    assert orbctl("--name", "db", "--image", image, "--port", "5432").exit_code == 0
+    (service,) = load([folder / "compose.yaml"], environment={}).app.services
+    assert [each.target for each in service.task.container.mounts] == ["/var/lib/postgresql"]
+
+
 def test_without_a_terminal_all_must_be_given(folder: Path) -> None:
     result = orbctl("--name", "shop", given="nginx\n")
     assert result.exit_code == 2
