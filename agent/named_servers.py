@@ -5,36 +5,67 @@ node would be down before it has found a new leader at its configured address.
 """
 
 import asyncio
+import socket
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
+
+from agent.runtime.lookups import Lookups
 
 PROBE_SECONDS: Final = 4.0
 """The timeout of a probe; a session waits as long for its connection."""
 HEAD_START_SECONDS: Final = 1.0
 """How long the search waits for a probe, unless the last one failed. The probe then goes on."""
-NEXT_ADDRESS_SECONDS: Final = 0.25
-"""The delay between the addresses of one name, as in gRPC."""
+LOOK_UP_SECONDS: Final = 0.75
+"""A name that takes longer is left to the session. If a DNS server is silent, the C library waits
+5 s for it at each lookup, but gRPC soon asks the next one."""
 
 Probe = Callable[[str], Awaitable[bool]]
 """Whether a `host:port` accepts connections."""
+_Place = tuple[int, tuple[object, ...]]
+"""The family and the address of a socket."""
 
 
-async def accepts_connections(address: str) -> bool:
-    """Probe without TLS, which would be work for a leader that thousands of agents look for."""
+class Prober:
+    """Probes without TLS, which would be work for a leader that thousands of agents look for."""
+
+    def __init__(self) -> None:
+        self._lookups = Lookups[Sequence[_Place]]()  # a silent DNS server holds up no other work
+
+    async def __call__(self, address: str) -> bool:
+        """Whether a `host:port` accepts connections; also if its name is too slow to tell."""
+        try:
+            async with asyncio.timeout(LOOK_UP_SECONDS):
+                places = await self._lookups.result(address, partial(_places, address))
+        except TimeoutError:
+            return True
+        async with asyncio.TaskGroup() as group:
+            attempts = [group.create_task(_accepts(*place)) for place in places]
+            for attempt in asyncio.as_completed(attempts):
+                if await attempt:
+                    for other in attempts:
+                        other.cancel()
+                    return True
+        return False
+
+
+def _places(address: str) -> Sequence[_Place]:
     host, _, port = address.rpartition(":")
     try:
-        async with asyncio.timeout(PROBE_SECONDS):
-            transport, _ = await asyncio.get_running_loop().create_connection(
-                asyncio.Protocol,
-                host.strip("[]"),
-                int(port),
-                happy_eyeballs_delay=NEXT_ADDRESS_SECONDS,
-            )
+        found = socket.getaddrinfo(host.strip("[]"), int(port), type=socket.SOCK_STREAM)
     except (OSError, ValueError):
-        return False
-    transport.close()
-    return True
+        return ()
+    return [(family, target) for family, _, _, _, target in found]
+
+
+async def _accepts(family: int, target: tuple[object, ...]) -> bool:
+    with suppress(OSError), socket.socket(family) as connection:
+        connection.setblocking(False)  # noqa: FBT003 - it takes no keyword
+        async with asyncio.timeout(PROBE_SECONDS):
+            await asyncio.get_running_loop().sock_connect(connection, target)
+        return True
+    return False
 
 
 class NamedServers:

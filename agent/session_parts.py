@@ -10,7 +10,7 @@ from agent.contents import Contents
 from agent.images import Images
 from agent.link import Dial
 from agent.metrics.gauge import Newest
-from agent.named_servers import Probe, accepts_connections
+from agent.named_servers import Probe, Prober
 from agent.network.base import Network
 from agent.network.mesh_base import Meshing, NoMeshing
 from agent.reporter import Reporter
@@ -67,7 +67,7 @@ class SessionParts:
     runtime: Runtime
     duties: Duties
     network: Network
-    probe: Probe = accepts_connections
+    probe: Probe = field(default_factory=Prober)
     cluster: Cluster = field(default_factory=MemoryCluster)
     former_volumes: FormerVolumes = field(default_factory=FormerVolumes)
     blocks: Blocks = field(default_factory=Blocks)

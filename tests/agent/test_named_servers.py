@@ -2,13 +2,15 @@
 
 import asyncio
 import socket
+import threading
 from collections.abc import Iterable
 from dataclasses import replace
 
 import pytest
 
+from agent import named_servers
 from agent.link import LinkBroken
-from agent.named_servers import PROBE_SECONDS, accepts_connections
+from agent.named_servers import PROBE_SECONDS, Prober
 from agent.session import QUICK_TRIES_MAX
 from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
 from orb.v1 import agent_pb2 as pb
@@ -99,6 +101,43 @@ async def test_a_probe_finds_out_whether_a_port_listens() -> None:
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
         address = f"127.0.0.1:{listener.getsockname()[1]}"
-        before = await accepts_connections(address)
+        before = await Prober()(address)
         listener.listen()
-        assert (before, await accepts_connections(address)) == (False, True)
+        assert (before, await Prober()(address)) == (False, True)
+
+
+@pytest.mark.parametrize("hosts", [(), ("127.0.0.2",), ("127.0.0.2", "127.0.0.1")])
+async def test_one_address_of_a_name_is_enough(
+    monkeypatch: pytest.MonkeyPatch, hosts: tuple[str, ...]
+) -> None:
+    def look_up(_host: str, port: int, **_: object) -> list[tuple[object, ...]]:
+        if not hosts:
+            raise socket.gaierror
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (host, port)) for host in hosts]
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        monkeypatch.setattr(socket, "getaddrinfo", look_up)
+        assert await Prober()(f"s2:{listener.getsockname()[1]}") == ("127.0.0.1" in hosts)
+
+
+async def test_a_name_that_is_slow_to_look_up_is_left_to_the_session(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    daemons: list[bool] = []
+    asked, answered = threading.Event(), threading.Event()
+
+    def look_up(*_: object, **__: object) -> list[object]:
+        daemons.append(threading.current_thread().daemon)  # or the agent's end would wait for it
+        asked.set()
+        answered.wait()
+        return []
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    monkeypatch.setattr(named_servers, "LOOK_UP_SECONDS", 0.0)
+    probe = Prober()
+    try:
+        assert [await probe("s2:1") for _ in range(3)] == [True] * 3
+    finally:
+        answered.set()
+    await asyncio.to_thread(asked.wait)
+    assert daemons == [True]
