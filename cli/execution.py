@@ -42,7 +42,10 @@ async def execute(client: Client, query: "ExecQuery") -> int:
             if client.channels.follow(error):
                 continue
             raise translated(error) from error
-        return await _converse(stream, query, first)
+        else:
+            return await _converse(stream, query, first)
+        finally:
+            stream.cancel()  # or the client would keep it, and its connection, until it closes
     raise Unavailable("the servers have no leader", remedy="try again in a moment")
 
 

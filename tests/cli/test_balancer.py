@@ -128,3 +128,15 @@ async def test_a_failed_attempt_does_not_end_a_command_on_the_same_connection(
         server.cluster.refusals.append(Refusal(code=grpc.StatusCode.DEADLINE_EXCEEDED))
         await client.channels.converse("Exec", pb.ExecOutput)
         assert not running.done()
+
+
+async def test_a_command_that_is_cancelled_at_its_start_keeps_no_connection(
+    server: Loopback, certificates: dict[str, Credentials]
+) -> None:
+    async with client_of(Balancer([server]), certificates["user"]) as client:
+        running = asyncio.ensure_future(execute(client, QUERY))
+        while not client.channels._conversations:  # noqa: ASYNC110 - it lasts one turn
+            await asyncio.sleep(0)
+        running.cancel()
+        await asyncio.wait([running])
+        assert client.channels._conversations == {}
