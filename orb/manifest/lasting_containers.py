@@ -8,12 +8,13 @@ from orb.manifest.context import Context
 from orb.spec import AppSpec, ContainerSpec
 
 _WITHOUT_VOLUME: Final = {
-    "docker.elastic.co/elasticsearch/elasticsearch": "/usr/share/elasticsearch/data",
-    "docker.io/library/elasticsearch": "/usr/share/elasticsearch/data",
-    "docker.io/opensearchproject/opensearch": "/usr/share/opensearch/data",
-    "mcr.microsoft.com/mssql/server": "/var/opt/mssql",
+    "elasticsearch/elasticsearch": "/usr/share/elasticsearch/data",
+    "library/elasticsearch": "/usr/share/elasticsearch/data",
+    "opensearchproject/opensearch": "/usr/share/opensearch/data",
+    "mssql/server": "/var/opt/mssql",
 }
-"""The data folders of databases whose images declare no `VOLUME`."""
+"""The data folders of databases whose images declare no `VOLUME`. The names lack the registry, so
+that copies in a mirror count too."""
 _STOPPED_FOR_BACKUP: Final = "docker-volume-backup.stop-during-backup"
 
 
@@ -47,4 +48,4 @@ def _lost_folder(container: ContainerSpec) -> str:
     has_place = has_folder or container.tmpfs or container.volumes_from
     if has_place or container.command or container.entrypoint:
         return ""
-    return _WITHOUT_VOLUME.get(full_name(container.image), "")
+    return _WITHOUT_VOLUME.get(full_name(container.image).partition("/")[2], "")

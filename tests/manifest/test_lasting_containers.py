@@ -6,7 +6,7 @@ import pytest
 
 from tests.manifest.loading import warnings_of
 
-SQL = "image: mcr.microsoft.com/mssql/server:2022-latest"
+SQL = "image: registry.example/mssql/server:2022-latest"
 LOST = (
     "compose.yaml:2:8: warning: db has no volume, so it loses its data after each crash, reboot or "
     "move: Orb never starts the same container again\n"
