@@ -9,14 +9,16 @@ network with; the default networks of all apps count as one.
 import ipaddress
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import cached_property
 from itertools import product
 from typing import Final
 
 from agent.network.dns_packet import Answer, Code, Kind, Question, Service
 from agent.network.layout import Place, address_of
 from agent.network.route_table import Table
+from agent.runtime.names import lasting_mark, lasting_name
 from orb.container import DEFAULT_NETWORK
-from orb.ids import AppKey, ServiceKey
+from orb.ids import AppKey, ReplicaKey, ServiceKey
 from orb.placeholders import SLOT_IN_NAMES
 from orb.routes import Route
 
@@ -29,6 +31,8 @@ _REPLICA_END: Final = re.compile(r"([^.]+)-(\d{1,9})([.].+)?")
 _CONTAINER: Final = re.compile(r"[-_](.+)[-_]\d{1,9}")
 """What Docker Compose puts after the name of a project to name a container: `-db-1`, `_db_1`."""
 _CONTAINER_END: Final = re.compile(r"(.+[-_])\d{1,9}")
+_LASTING: Final = re.compile(r"[^.]+-(\d{1,9})-([0-9a-f]{8})")
+"""The host name of a replica with data."""
 _TASKS: Final = "tasks."
 """The prefix that selects all containers of a service, ready or not."""
 _NUMBER: Final = re.compile(r"[0-9]{1,9}")
@@ -143,7 +147,31 @@ class Names:
             for network in self._networks(asker):
                 keys = self._containers.get((asker.environment, network, container[1]), ())
                 found += (("", self._table.routes[key]) for key in keys)
+        found = found or [*self._by_host_name(name, asker)]
         return (each for each in found if self._share(asker, each[1]))
+
+    def _by_host_name(self, name: str, asker: ServiceKey) -> Iterator[tuple[str, Route]]:
+        """Find a replica with data by its host name, which programs such as MongoDB tell their
+        clients. Where its container is out of reach, its service stands for a single replica."""
+        if (parts := _LASTING.fullmatch(name)) is None:
+            return
+        number = int(parts[1])
+        for key in self._marked.get((asker.environment, parts[2]), ()):
+            route = self._table.routes[key]
+            if name != lasting_name(ReplicaKey(*key, number)):
+                continue
+            if number in self._members(key, asker) or number in self._here(key):
+                yield str(number), route
+            elif {target.number for target in route.targets} == {number}:
+                yield "", route
+
+    @cached_property
+    def _marked(self) -> Mapping[tuple[str, str], list[ServiceKey]]:
+        """The services by environment and by the end of their replicas' host names."""
+        found: dict[tuple[str, str], list[ServiceKey]] = {}
+        for key in self._table.routes:
+            found.setdefault((key.environment, lasting_mark(key)), []).append(key)
+        return found
 
     def _networks(self, service: ServiceKey) -> tuple[str, ...]:
         route = self._table.routes.get(service)

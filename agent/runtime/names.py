@@ -3,10 +3,11 @@
 import contextlib
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
+from hashlib import sha256
 from pathlib import Path
 from typing import Final, Protocol
 
-from orb.ids import AppKey, ServiceKey
+from orb.ids import AppKey, ReplicaKey, ServiceKey
 from orb.spec import DEFAULT_ENVIRONMENT
 
 
@@ -145,3 +146,19 @@ class Addresses:
 
 
 NO_ADDRESSES: Final = Addresses()
+
+
+def lasting_name(replica: ReplicaKey) -> str:
+    """The host name of a replica with data: `db-1-3fa9c2d1`. Data depend on it, so it must stay the
+    same in later versions.
+
+    It has no underscores, which Java refuses in URLs. It differs from Compose's name for the
+    container, because the engine would then answer that one with an address that does not last.
+    """
+    words = replica.service[:20].lower().replace("_", "-").rstrip("-")
+    return f"{words}-{replica.number}-{lasting_mark(replica.owner)}"
+
+
+def lasting_mark(service: ServiceKey) -> str:
+    """The end of these names. It tells apart the services of other apps and environments."""
+    return sha256("/".join(service).encode()).hexdigest()[:8]

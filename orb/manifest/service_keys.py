@@ -68,7 +68,7 @@ SERVICE: Final[Table] = table(
     honoured(
         "hostname",
         "the host name in the container; `{{.Task.Slot}}` is the number of the replica. Without "
-        "it, each container has another one, except those of RabbitMQ, MySQL and MariaDB",
+        "it, a replica with a volume has a [lasting one](moving.md#data-under-a-host-name)",
     ),
     honoured("image", "the image"),
     honoured("init", "runs a small init process first"),

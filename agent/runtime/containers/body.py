@@ -11,7 +11,7 @@ from msgspec import json
 from agent.runtime.containers.attachments import Attachment, main_address
 from agent.runtime.containers.engine import SEVERAL_NETWORKS, at_least
 from agent.runtime.containers.host_config import host_config, port_key
-from agent.runtime.containers.host_names import compose_name, host_name
+from agent.runtime.containers.host_names import host_name
 from agent.runtime.containers.mounts import OwnVolumes
 from agent.runtime.placeholders import with_placeholders
 from orb.ids import AppKey, ReplicaKey, TaskId
@@ -201,9 +201,10 @@ def aliases(assignment: Assignment) -> tuple[str, ...]:
     """The names that a task answers to on each of its networks, also the one that Docker Compose
     gives to its container."""
     replica, container = assignment.replica, assignment.spec.container
+    of_compose = f"{replica.app}-{replica.service}-{replica.number}"
     names = [replica.service, replica_alias(assignment)]
     names += [name for name in (container.container_name, container.hostname) if name]
-    return tuple(dict.fromkeys((*names, compose_name(replica))))
+    return tuple(dict.fromkeys((*names, of_compose)))
 
 
 def replica_alias(assignment: Assignment) -> str:

@@ -1,37 +1,53 @@
-"""Gives a lasting host name to programs that name their files after it.
+"""Gives a lasting host name to containers that keep data.
 
 The engine's default is the ID of the container. Compose starts the same container again after a
-crash or a reboot, but each task has a new one: RabbitMQ would start empty, and a replica of MySQL
-would miss its relay log. Other programs keep the default, because some use it to ask the engine
-about their own container.
+crash or a reboot, but each task has a new one. Many programs write the name into their data:
+RabbitMQ would start empty, and MongoDB would not find itself in its replica set.
+
+Other containers keep the default. Two tasks of their replica may run at the same time, and job
+queues and lock files tell them apart by this name.
 """
 
+import re
 from collections.abc import Iterable
 from typing import Final
 
-from orb.ids import ReplicaKey
+from agent.runtime.names import lasting_name
+from orb.data_folders import database_folders
+from orb.spec import ContainerSpec, MountKind, TaskSpec
+from orb.trust import reaches_engine
 from orb.work import Assignment
 
-_NAMED_AFTER_HOST: Final = ("/var/lib/rabbitmq/", "/var/lib/mysql/")
-"""The data folders of such programs."""
 _OWN_NETWORK: Final = frozenset({"", "bridge", "default", "none"})
 """The network modes in which a container does not get the host name of another or of its node."""
-HOST_NAME_MAX: Final = 63
-"""The characters of a label in DNS. A longer name loses its beginning."""
-
-
-def compose_name(replica: ReplicaKey) -> str:
-    """The name that Docker Compose gives to the container of a replica."""
-    return f"{replica.app}-{replica.service}-{replica.number}"
+_ENGINE_BY_TCP: Final = re.compile(r"\bDOCKER_HOST=.|(tcp|https?)://[\w.-]+:237[56]\b")
 
 
 def host_name(assignment: Assignment, networks: Iterable[str]) -> str:
-    """That of a task on the *networks* of these names; empty: the engine chooses. Data depend on
-    the result, so it must stay the same in later versions."""
+    """That of a task on the *networks* of these names; empty: the engine chooses. Its anonymous
+    volumes with data must have their names."""
     container = assignment.spec.container
     has_own = container.networking.mode in _OWN_NETWORK and "host" not in networks
     if container.hostname or container.security.uts or not has_own:
         return container.hostname
-    if any(f"{mount.target}/".startswith(_NAMED_AFTER_HOST) for mount in container.mounts):
-        return compose_name(assignment.replica)[-HOST_NAME_MAX:].lstrip("-_")
+    if _keeps_data(assignment.spec) and not _uses_engine(container):
+        return lasting_name(assignment.replica)
     return ""
+
+
+def _keeps_data(task: TaskSpec) -> bool:
+    """Whether it writes to a volume or to the bound folder of a database. Tasks of a replica may
+    share other folders."""
+    written = (mount for mount in task.container.mounts if not mount.read_only)
+    return bool(database_folders(task)) or any(
+        mount.kind is MountKind.VOLUME or "mnesia" in mount.target.split("/") for mount in written
+    )
+
+
+def _uses_engine(container: ContainerSpec) -> bool:
+    """Such programs ask the engine about their own container, with the host name as its ID."""
+    paths = (mount.source for mount in container.mounts if mount.kind is MountKind.BIND)
+    variables = (f"{name}={value}" for name, value in container.environment.items())
+    return any(reaches_engine(path.removeprefix("/var")) for path in paths) or any(
+        map(_ENGINE_BY_TCP.search, (*variables, *(container.command or ())))
+    )
