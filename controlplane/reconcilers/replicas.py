@@ -1,6 +1,7 @@
 """Creates missing replicas and stops surplus ones."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
+from itertools import count
 from typing import Final
 
 from controlplane.reconcilers.dependencies import is_opening, starts_no_tasks
@@ -8,6 +9,7 @@ from controlplane.reconcilers.drain import is_awaited
 from controlplane.reconcilers.replica_tasks import Place, is_over, place_of
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import CreateTasks, StopTasks
+from controlplane.state.last_uses import former_number, node_with, number_key
 from controlplane.state.records import Cause
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import is_forbidden_copy, surplus_around
@@ -82,13 +84,17 @@ def _nodes_without(survey: Survey, service: Service) -> Iterator[CreateTasks]:
         return
     known = survey.state.replicas_in(service.key)
     homes = {each.home: each for each in known if each.home is not None}
-    free = _free_numbers(known)
+    taken = {each.key.number for each in known}
+    free = _free_numbers(survey, service, taken)
     for node in survey.state.nodes.values():
         replica = homes.get(node.name)
         if replica is not None and survey.state.tasks_of_replica.get(replica.key):
             continue
         if node.schedulable and survey.belongs_on(service, node.name):
-            number = next(free) if replica is None else replica.key.number
+            number = former_number(node, service.key) if replica is None else replica.key.number
+            if number is None or (replica is None and number in taken):
+                number = next(free)
+            taken.add(number)
             revision = _revision_of_new(survey, service)
             yield _at_home(service, revision, number, node.name)
 
@@ -116,12 +122,11 @@ def _at_home(service: Service, revision: int, number: int, home: NodeName) -> Cr
     )
 
 
-def _free_numbers(known: Sequence[Replica]) -> Iterator[int]:
-    taken = {replica.key.number: None for replica in known}
-    number = 0
-    while True:
-        number += 1
-        if number not in taken:
+def _free_numbers(survey: Survey, service: Service, taken: Container[int]) -> Iterator[int]:
+    """The numbers that are not *taken*, and with which no suitable node has had data."""
+    for number in (each for each in count(1) if each not in taken):
+        node = node_with(survey.state, number_key(ReplicaKey(*service.key, number)))
+        if node is None or not survey.belongs_on(service, node):
             yield number
 
 

@@ -14,8 +14,9 @@ from controlplane.state.former_folders import covered, unnamed, volumes_of_plugi
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.record_limits import is_of_existing_app, newest
 from controlplane.state.records import Use
-from controlplane.state.tables import Service, State, Task
-from orb.ids import NodeName, ReplicaKey, TaskId
+from controlplane.state.tables import Node, Service, State, Task
+from orb.data_folders import database_folders
+from orb.ids import NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired, NodeStatus, TaskState
 from orb.spec import Mount, MountKind, TaskSpec
 
@@ -26,6 +27,7 @@ USES_MAX: Final = 1_000
 oldest are dropped first."""
 OF: Final = " of "
 """Stands before the service in the key of an own copy (controlplane.state.own_copies)."""
+_GLOBAL: Final = " global"
 
 
 class Data(NamedTuple):
@@ -59,6 +61,8 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
     key, spec = task.replica, state.spec_of(task)
     if service.spec.is_global:  # it starts on any node, and goes on with the data there
         _drop(state, [_unnamed_key(key, folder) for folder in folders or ()])
+        if folders or spec.named_volumes or database_folders(spec):
+            record(state, task.node, [Use(key=number_key(key))])
         return
     uses = [Use(key=data.key) for data in named(key, spec)]
     copies = [own_key(use.key, key.service) for use in uses]
@@ -353,6 +357,20 @@ def _unnamed_key(key: ReplicaKey, folder: str) -> str:
 
 def _image_key(key: ReplicaKey) -> str:
     return f"{'.'.join(key.owner)}/{key.number} image"
+
+
+def number_key(key: ReplicaKey) -> str:
+    """The key for the number of a global replica with data. Its host name and the names of its
+    unnamed volumes depend on that number."""
+    return f"{'.'.join(key.owner)}/{key.number}{_GLOBAL}"
+
+
+def former_number(node: Node, service: ServiceKey) -> int | None:
+    """The number with which a global service has last had data on the node."""
+    start = f"{'.'.join(service)}/"
+    keys = (use.key.removeprefix(start) for use in reversed(node.used) if use.key.startswith(start))
+    found = (key.removesuffix(_GLOBAL) for key in keys if key.endswith(_GLOBAL))
+    return next((int(number) for number in found if number.isdecimal()), None)
 
 
 def _is_external_here(mount: Mount) -> bool:
