@@ -73,6 +73,7 @@ def test_the_name_of_the_node_or_of_another_container_stays(said: dict[str, Any]
         ("/run/user/1000/docker.sock", {}, None),
         ("/var/www", {"environment": {"DOCKER_HOST": "tcp://proxy:80"}}, None),
         ("/var/www", {"command": ("-endpoint", "tcp://socket-proxy:2375")}, None),
+        ("/var/www", {"entrypoint": ("gen", "-endpoint", "tcp://socket-proxy:2375")}, None),
         ("/var/www", {"environment": {"DOCKER_HOST": "", "ETCD": "http://kv:2379"}}, LASTING),
     ],
 )
@@ -95,3 +96,19 @@ def test_the_names_never_change_and_differ_between_apps_and_environments() -> No
         "mq-2-5a4d245e",
         "queue-of-the-orders-12-e8a3ac8d",
     ]
+
+
+@pytest.mark.parametrize(
+    ("mount", "image"),
+    [
+        (replace(VOLUME, target="/var/lib/rabbitmq"), "app:v1"),
+        (replace(VOLUME, target="/bitnami/rabbitmq/mnesia"), "app:v1"),
+        (replace(VOLUME, target="/data/db"), "mongo:8"),
+        (bind("/srv/db", "/var/lib/mysql"), "app:v1"),
+    ],
+)
+def test_a_database_keeps_its_name_with_the_variables_of_other_services(
+    mount: Mount, image: str
+) -> None:
+    shared = {"DOCKER_HOST": "tcp://socket-proxy:2375"}
+    assert name_with(mount, image=image, environment=shared) == LASTING

@@ -13,8 +13,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from agent.runtime.names import lasting_name
-from orb.data_folders import database_folders
-from orb.spec import ContainerSpec, MountKind, TaskSpec
+from orb.data_folders import database_folders, has_database
+from orb.spec import MountKind, TaskSpec
 from orb.trust import reaches_engine
 from orb.work import Assignment
 
@@ -30,7 +30,7 @@ def host_name(assignment: Assignment, networks: Iterable[str]) -> str:
     has_own = container.networking.mode in _OWN_NETWORK and "host" not in networks
     if container.hostname or container.security.uts or not has_own:
         return container.hostname
-    if _keeps_data(assignment.spec) and not _uses_engine(container):
+    if _keeps_data(assignment.spec) and not _uses_engine(assignment.spec):
         return lasting_name(assignment.replica)
     return ""
 
@@ -44,10 +44,21 @@ def _keeps_data(task: TaskSpec) -> bool:
     )
 
 
-def _uses_engine(container: ContainerSpec) -> bool:
-    """Such programs ask the engine about their own container, with the host name as its ID."""
+def _uses_engine(task: TaskSpec) -> bool:
+    """Such programs ask the engine about their own container, with the host name as its ID. A
+    database has the engine's address only from an `env_file` that all services share."""
+    container = task.container
     paths = (mount.source for mount in container.mounts if mount.kind is MountKind.BIND)
+    if any(reaches_engine(path.removeprefix("/var")) for path in paths):
+        return True
     variables = (f"{name}={value}" for name, value in container.environment.items())
-    return any(reaches_engine(path.removeprefix("/var")) for path in paths) or any(
-        map(_ENGINE_BY_TCP.search, (*variables, *(container.command or ())))
+    settings = (*variables, *(container.entrypoint or ()), *(container.command or ()))
+    return any(map(_ENGINE_BY_TCP.search, settings)) and not _is_database(task)
+
+
+def _is_database(task: TaskSpec) -> bool:
+    written = (mount for mount in task.container.mounts if not mount.read_only)
+    return any(
+        has_database(task, mount.source, mount.target) or "mnesia" in mount.target.split("/")
+        for mount in written
     )
