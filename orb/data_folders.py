@@ -43,6 +43,12 @@ def has_database(task: TaskSpec, folder: str, target: str) -> bool:
     return bool(is_known) and binds_data(folder, target) and is_for_database(target)
 
 
+def writes_mnesia(task: TaskSpec) -> bool:
+    """Whether it mounts the folder in which RabbitMQ stores its data under its host name."""
+    written = (mount for mount in task.container.mounts if not mount.read_only)
+    return any("mnesia" in mount.target.split("/") for mount in written)
+
+
 def _written(task: TaskSpec) -> Iterator[Mount]:
     for one in task.container.mounts:
         is_folder = one.kind is MountKind.BIND and not is_a_file(one.source)

@@ -15,7 +15,7 @@ from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.record_limits import is_of_existing_app, newest
 from controlplane.state.records import Use
 from controlplane.state.tables import Node, Service, State, Task
-from orb.data_folders import database_folders
+from orb.data_folders import database_folders, writes_mnesia
 from orb.ids import NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired, NodeStatus, TaskState
 from orb.spec import Mount, MountKind, TaskSpec
@@ -61,8 +61,7 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
     key, spec = task.replica, state.spec_of(task)
     if service.spec.is_global:  # it starts on any node, and goes on with the data there
         _drop(state, [_unnamed_key(key, folder) for folder in folders or ()])
-        if folders or spec.named_volumes or database_folders(spec):
-            record(state, task.node, [Use(key=number_key(key))])
+        _note_number(state, task, has_unnamed=bool(folders))
         return
     uses = [Use(key=data.key) for data in named(key, spec)]
     copies = [own_key(use.key, key.service) for use in uses]
@@ -78,6 +77,24 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
         nameless = [use for use in nameless if node_with(state, use.key) not in {None, home}]
     if uses or nameless:
         record(state, task.node, (*uses, *nameless))
+
+
+def note_numbers(state: State, service: Service) -> None:
+    """Record the numbers of a service that has just become global. Its tasks go on running, and
+    their nodes may not report them again."""
+    is_global = service.spec.is_global and state.rules >= LAST_USES_RULES
+    for replica in state.replicas_in(service.key) if is_global else ():
+        for task in state.tasks_in(replica.key):
+            _note_number(state, task, has_unnamed=bool(service.keeps))
+
+
+def _note_number(state: State, task: Task, *, has_unnamed: bool) -> None:
+    """Not for a task without a home there: it is surplus, and the node goes on with another."""
+    spec, replica = state.spec_of(task), state.replicas.get(task.replica)
+    is_at_home = replica is not None and replica.home == task.node
+    has_data = has_unnamed or spec.named_volumes or database_folders(spec) or writes_mnesia(spec)
+    if has_data and is_at_home and task.node in state.nodes:
+        record(state, task.node, [Use(key=number_key(task.replica))])
 
 
 def _better_home(state: State, task: Task) -> NodeName | None:

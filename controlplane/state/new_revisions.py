@@ -6,6 +6,7 @@ from controlplane.state import (
     finishing,
     homes,
     indexes,
+    last_uses,
     left_folders,
     release_tasks,
     replicas,
@@ -111,6 +112,7 @@ def _change_nodes(state: State, key: ServiceKey, old: ServiceSpec, spec: Service
     """Correct the nodes that replicas remember, if the mode changes or the service leaves 0."""
     if old.is_global is not spec.is_global:
         homes.change_homes(state, key)
+        last_uses.note_numbers(state, state.services[key])
     elif is_off(old) and not is_off(spec):
         left_folders.begin_again(state, key)
 

@@ -1,12 +1,15 @@
 """A node gets its number in a global service again: host names and anonymous volumes have it."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from controlplane.state.commands import DeleteApp
+from controlplane.state.tables import Task
 from orb.ids import AppKey
-from orb.lifecycle import Availability
+from orb.lifecycle import Availability, TaskState
+from orb.work import Report
 from tests.reconcilers.unnamed_volumes import WithVolumes, service
 
 GLOBAL = {"mode": "global"}
@@ -30,6 +33,7 @@ def after_down(folder: Path, mq: dict[str, object]) -> WithVolumes:
     [
         (service("volume:1"), {"n1": 1, "n2": 2, "n3": 3}),
         (service(volumes=["/srv/mq:/var/lib/rabbitmq"]), {"n1": 1, "n2": 2, "n3": 3}),
+        (service(volumes=["/srv/mq:/bitnami/rabbitmq/mnesia"]), {"n1": 1, "n2": 2, "n3": 3}),
         (service(), {"n1": 3, "n2": 1, "n3": 2}),
     ],
 )
@@ -65,3 +69,46 @@ def test_a_new_node_gets_the_number_of_another_only_if_that_does_not_suit(
     cluster.set_availability("n1", Availability.CORDONED)
     cluster.deploy(mq=only_on(constraint))
     assert numbers(cluster) == {"n2": number}
+
+
+class WithExitCodes(WithVolumes):
+    """Stopped tasks have an exit code, as on a real node."""
+
+    def _step(self, task: Task) -> Report | None:
+        report = super()._step(task)
+        has_stopped = report is not None and report.state is TaskState.STOPPED
+        return replace(report, exit_code=0) if report and has_stopped else report
+
+
+WITH_DATA = [service("volume:1"), service(volumes=["/srv/mq:/var/lib/rabbitmq"])]
+
+
+@pytest.mark.parametrize("mq", WITH_DATA)
+def test_a_replica_that_stops_as_the_service_becomes_global_leaves_no_number(
+    tmp_path: Path, mq: dict[str, object]
+) -> None:
+    cluster, pinned = WithExitCodes(tmp_path), {"placement": {"constraints": ["node.name == n1"]}}
+    cluster.deploy(mq={**mq, "deploy": {"replicas": 2, **pinned}})
+    cluster.deploy(mq={**mq, "deploy": {**GLOBAL, **pinned}})
+    assert numbers(cluster) == {"n1": 1}
+    cluster.do(DeleteApp(app=AppKey("default", "shop")))
+    cluster.wait()
+    cluster.deploy(mq={**mq, "deploy": {**GLOBAL, **pinned}})
+    assert numbers(cluster) == {"n1": 1}
+
+
+@pytest.mark.parametrize("mq", WITH_DATA)
+def test_replicas_that_go_on_running_as_the_service_becomes_global_keep_their_numbers(
+    tmp_path: Path, mq: dict[str, object]
+) -> None:
+    cluster = WithExitCodes(tmp_path)
+    cluster.deploy(mq={**mq, "deploy": {"replicas": 3}})
+    cluster.deploy(mq={**mq, "deploy": GLOBAL})
+    before = numbers(cluster)
+    cluster.do(DeleteApp(app=AppKey("default", "shop")))
+    cluster.wait()
+    cluster.set_availability("n1", Availability.CORDONED)
+    cluster.deploy(mq={**mq, "deploy": GLOBAL})
+    cluster.set_availability("n1", Availability.ACTIVE)
+    cluster.wait()
+    assert numbers(cluster) == before

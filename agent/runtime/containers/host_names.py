@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from agent.runtime.names import lasting_name
-from orb.data_folders import database_folders, has_database
+from orb.data_folders import database_folders, has_database, writes_mnesia
 from orb.spec import MountKind, TaskSpec
 from orb.trust import reaches_engine
 from orb.work import Assignment
@@ -39,9 +39,8 @@ def _keeps_data(task: TaskSpec) -> bool:
     """Whether it writes to a volume or to the bound folder of a database. Tasks of a replica may
     share other folders."""
     written = (mount for mount in task.container.mounts if not mount.read_only)
-    return bool(database_folders(task)) or any(
-        mount.kind is MountKind.VOLUME or "mnesia" in mount.target.split("/") for mount in written
-    )
+    has_volume = any(mount.kind is MountKind.VOLUME for mount in written)
+    return has_volume or bool(database_folders(task)) or writes_mnesia(task)
 
 
 def _uses_engine(task: TaskSpec) -> bool:
@@ -58,7 +57,4 @@ def _uses_engine(task: TaskSpec) -> bool:
 
 def _is_database(task: TaskSpec) -> bool:
     written = (mount for mount in task.container.mounts if not mount.read_only)
-    return any(
-        has_database(task, mount.source, mount.target) or "mnesia" in mount.target.split("/")
-        for mount in written
-    )
+    return writes_mnesia(task) or any(has_database(task, m.source, m.target) for m in written)
