@@ -99,12 +99,16 @@ class Blocks:
         largest = sorted(collapse_addresses(self._foreign), key=lambda one: one.prefixlen)
         self.routed = tuple(str(one) for one in sorted(largest[:ROUTED_MAX]))
 
-    def free(self, prefix: int, taken: Iterable[IPv4Network]) -> IPv4Network | None:
-        """The first free subnet with that prefix; None: there is none."""
+    def free(
+        self, prefix: int, taken: Iterable[IPv4Network], preferred: Iterable[IPv4Network] = ()
+    ) -> IPv4Network | None:
+        """A free subnet with that prefix: a *preferred* one, else the first; None: there is
+        none."""
         if not self.known:
             return None
         machine = IPv4Network((int(IPv4Network(self.known[0])[1]), 32))
-        return first_free(self.known, prefix, [machine, *taken])
+        areas = [*map(str, filter(self.has, preferred)), *self.known]
+        return first_free(areas, prefix, [machine, *taken])
 
     def in_use(self) -> Iterator[IPv4Network]:
         """The networks that the machine reaches now, without Orb's routes to the node's blocks."""

@@ -47,7 +47,7 @@ class Real(Engine):
             return [{"Labels": {}}] * self.containers
         pattern = next(iter(given.get("names", [""])))
         return [
-            {"Id": name, "Labels": {}, "IPAM": {"Config": [{"Subnet": subnet}]}}
+            {"Id": name, "Name": name, "Labels": {}, "IPAM": {"Config": [{"Subnet": subnet}]}}
             for name, subnet in self.made.items()
             if pattern in {"", f"^{name.replace('.', '[.]')}$"}
         ]
@@ -55,6 +55,8 @@ class Real(Engine):
     async def change(self, order: Callable[..., Any], *given: Any, **more: Any) -> Any:
         if order.__name__ == "create_network":
             self.made[given[0]] = more["ipam"]["Config"][0]["Subnet"]
+        if order.__name__ == "remove_network":
+            del self.made[given[0]]
         return {"Id": given[0]}
 
 
@@ -91,6 +93,33 @@ def test_networks_get_subnets_of_the_blocks_and_the_next_block_is_asked_for_in_t
     # The first address of the first block is the machine's own.
     assert list(engine.made.values()) == ["198.18.0.32/27", "198.18.8.0/27", "198.18.8.32/27"]
     assert asked == [1, 2, 3]
+
+
+@pytest.mark.parametrize(
+    ("block", "apps", "starts"),
+    [
+        ("198.18.0.0/24", "dcba", ["0.128", "0.96", "0.64", "0.32"]),
+        ("198.18.0.0/25", "dcb", ["0.32", "0.96", "0.64"]),  # no other subnet is free for d
+        ("198.18.1.0/24", "cba", ["1.32", "1.64", "1.96"]),  # the node has lost its block
+    ],
+)
+def test_a_network_that_was_removed_gets_its_subnet_again(
+    block: str, apps: str, starts: list[str]
+) -> None:
+    engine, blocks = Real(), Blocks(reaches=nothing)
+    blocks.take(["198.18.0.0/24"])
+    networks = networks_on(engine, blocks)
+
+    async def work() -> None:
+        await three_apps(networks)
+        await networks.remove(list(engine.made))
+        blocks.take([block])
+        for app in apps:
+            await networks.have("default", app, NetworkSpec(name="default"))
+
+    run(work())
+
+    assert list(engine.made.values()) == [f"198.18.{start}/27" for start in starts]
 
 
 def test_one_block_of_a_new_container_network_is_enough_for_a_network() -> None:

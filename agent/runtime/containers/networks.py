@@ -362,9 +362,9 @@ class Networks:
                     continue
                 with contextlib.suppress(docker.errors.NotFound, RuntimeFailure):
                     await self._engine.change(api.remove_network, network)
-                    if self._firewall and (
-                        interface := (ours[network]["Labels"] or {}).get(LABEL_WALL)
-                    ):
+                    self._subnets.note_removed(ours[network])
+                    interface = (ours[network]["Labels"] or {}).get(LABEL_WALL)
+                    if self._firewall and interface:
                         await self._firewall.drop_forwarding(*wall(interface))
                     await drop_ways(self._firewall, found, ours[network])
 
@@ -397,4 +397,4 @@ class Networks:
 
         if settings["driver"] != "bridge" or spec.ipam != Ipam():
             return await make(ipam_body(spec.ipam, reserved))
-        return await self._subnets.make(make, prefix)
+        return await self._subnets.make(name, make, prefix)

@@ -47,20 +47,33 @@ class Subnets:
         self._engine = engine
         self._ranges = tuple(ranges)
         self._blocks = blocks or Blocks()
+        self._former: dict[IPv4Network, str] = {}
+        """The names of removed networks by their subnets."""
 
-    async def make(self, make: Make, prefix: int = SMALL) -> str:
+    def note_removed(self, network: Listed) -> None:
+        """Keep the subnet for the next network of this name, while others are free. A network is
+        removed whenever all its containers are replaced at once, and programs such as Redis Cluster
+        then look for each other at their former addresses."""
+        self._former |= dict.fromkeys(subnets_of(network), str(network.get("Name")))
+
+    async def make(self, name: str, make: Make, prefix: int = SMALL) -> str:
         """Create a network on a free subnet, one with *prefix* if it is from a block. If another
         node that shares the engine takes the subnet at the same moment, the next one is used.
         Raises RuntimeFailure."""
         tried: list[IPv4Network] = []
         while True:
-            subnet = await self._free(prefix, tried)
+            subnet = await self._free(name, prefix, tried)
             if subnet is None:
                 ranges = " and ".join(self._ranges)
                 why = f"no subnet of {ranges} is free for another network on this node"
                 remedy = "name another range in `container-ranges` of its agent"
                 raise RuntimeFailure(f"{why}: {remedy}")
             tried.append(subnet)
+            self._former = {
+                one: whose
+                for one, whose in self._former.items()
+                if whose != name and not one.overlaps(subnet)
+            }
             try:
                 return await make(types.IPAMConfig(pool_configs=[types.IPAMPool(str(subnet))]))
             except RuntimeFailure as failure:
@@ -85,11 +98,15 @@ class Subnets:
             return False
         return self._blocks.free(SMALL, await self._taken()) is not None
 
-    async def _free(self, prefix: int, tried: Sequence[IPv4Network]) -> IPv4Network | None:
+    async def _free(
+        self, name: str, prefix: int, tried: Sequence[IPv4Network]
+    ) -> IPv4Network | None:
         taken, blocks = [*tried, *await self._taken()], self._blocks
         if not blocks.wanted:
             return free_subnet(self._ranges, taken)
-        found = blocks.free(prefix, taken)
+        own = [one for one, whose in self._former.items() if whose == name]
+        kept = self._former.keys() - own
+        found = blocks.free(prefix, [*taken, *kept], own) or blocks.free(prefix, taken)
         while found is None and await blocks.more():
             # Orb's route to a new container network counts as taken until a block lies in it.
             taken = [*tried, *await self._taken()]
