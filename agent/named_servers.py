@@ -18,8 +18,8 @@ PROBE_SECONDS: Final = 4.0
 HEAD_START_SECONDS: Final = 1.0
 """How long the search waits for a probe, unless the last one failed. The probe then goes on."""
 LOOK_UP_SECONDS: Final = 0.75
-"""A name that takes longer is left to the session. If a DNS server is silent, the C library waits
-5 s for it at each lookup, but gRPC soon asks the next one."""
+"""A name that takes longer is probed at its last addresses. If a DNS server is silent, the C
+library waits 5 s for it at each lookup."""
 
 Probe = Callable[[str], Awaitable[bool]]
 """Whether a `host:port` accepts connections."""
@@ -31,15 +31,16 @@ class Prober:
     """Probes without TLS, which would be work for a leader that thousands of agents look for."""
 
     def __init__(self) -> None:
-        self._lookups = Lookups[Sequence[_Place]]()  # a silent DNS server holds up no other work
+        self._lookups = Lookups[None]()  # a silent DNS server holds up no other work
+        self._found: dict[str, Sequence[_Place]] = {}
+        """The results of the last lookups, also of those that ended too late for their probe."""
 
     async def __call__(self, address: str) -> bool:
-        """Whether a `host:port` accepts connections; also if its name is too slow to tell."""
-        try:
-            async with asyncio.timeout(LOOK_UP_SECONDS):
-                places = await self._lookups.result(address, partial(_places, address))
-        except TimeoutError:
-            return True
+        """Whether a `host:port` accepts connections."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(LOOK_UP_SECONDS if address in self._found else None):
+                await self._lookups.result(address, partial(self._look_up, address))
+        places = self._found.get(address, ())
         async with asyncio.TaskGroup() as group:
             attempts = [group.create_task(_accepts(*place)) for place in places]
             for attempt in asyncio.as_completed(attempts):
@@ -48,6 +49,9 @@ class Prober:
                         other.cancel()
                     return True
         return False
+
+    def _look_up(self, address: str) -> None:
+        self._found[address] = _places(address)
 
 
 def _places(address: str) -> Sequence[_Place]:

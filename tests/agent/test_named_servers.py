@@ -120,24 +120,49 @@ async def test_one_address_of_a_name_is_enough(
         assert await Prober()(f"s2:{listener.getsockname()[1]}") == ("127.0.0.1" in hosts)
 
 
-async def test_a_name_that_is_slow_to_look_up_is_left_to_the_session(
+async def test_a_name_that_is_slow_to_look_up_is_probed_where_it_was_last(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """If it simply counted as reachable, an agent behind a balancer would lose 4 s at each one."""
     daemons: list[bool] = []
     asked, answered = threading.Event(), threading.Event()
 
-    def look_up(*_: object, **__: object) -> list[object]:
+    def look_up(_host: str, port: int, **_: object) -> list[tuple[object, ...]]:
         daemons.append(threading.current_thread().daemon)  # or the agent's end would wait for it
-        asked.set()
-        answered.wait()
-        return []
+        if len(daemons) > 1:
+            asked.set()
+            answered.wait()
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port))]
 
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
     monkeypatch.setattr(named_servers, "LOOK_UP_SECONDS", 0.0)
     probe = Prober()
-    try:
-        assert [await probe("s2:1") for _ in range(3)] == [True] * 3
-    finally:
-        answered.set()
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.1", 0))
+        address = f"s2:{listener.getsockname()[1]}"
+        try:
+            before = [await probe(address) for _ in range(3)]
+            listener.listen()
+            assert (before, await probe(address)) == ([False] * 3, True)
+        finally:
+            answered.set()
     await asyncio.to_thread(asked.wait)
-    assert daemons == [True]
+    assert daemons == [True, True]
+
+
+@pytest.mark.parametrize("seconds", [5.0, 10.0], ids=["one silent DNS server", "two"])
+def test_a_leader_with_a_slow_name_is_found_before_the_node_is_down(seconds: float) -> None:
+    async def probe(address: str) -> bool:
+        await asyncio.sleep(seconds)
+        return address == "s2:1"
+
+    async def story(bench: Bench) -> None:
+        bench.session._named._probe = probe
+        bench.link.say(WELCOME)
+        await asyncio.sleep(60)
+        bench.servers.answers = {"a:1": FOLLOWER, "s2:1": WELCOME}
+        bench.link.say(LinkBroken("gone"))
+        await asyncio.sleep(DOWN_AFTER_MS / 1000)
+        assert bench.session.server == "s2:1"
+
+    with_bench(story, "a:1")
