@@ -88,12 +88,10 @@ class Filter:
     def __init__(self, table: str = "") -> None:
         self._chains: dict[str, list[_Rule]] = {}
         self._is_closed = ":INPUT DROP " in table
-        listed: Counter[str] = Counter()
+        sources = _first_sources(table)
         for chain, text in re.findall(r"^-A (\S+) (.*)", table, re.MULTILINE):
-            if text.startswith("-s "):
-                listed[chain] += 1
-                if listed[chain] > LISTED_MAX:
-                    continue
+            if text.startswith("-s ") and text.split(" ", 2)[1] not in sources:
+                continue
             if not chain.startswith(_JAIL) and _OF_TASKS not in text:
                 name = CHECKED if CHECKED in text else chain
                 self._chains.setdefault(name, []).append(_parsed(text))
@@ -159,6 +157,18 @@ class Filter:
             if not is_for_all and UNKNOWN_CLIENTS in inner:
                 stopped.add(clients)
         return False
+
+
+def _first_sources(table: str) -> set[str]:
+    """The clients at the start of any chain. They are read in all chains, where the same blocklist
+    may have another place or order."""
+    listed: Counter[str] = Counter()
+    sources = set()
+    for chain, source in re.findall(r"^-A (\S+) -s (\S+)", table, re.MULTILINE):
+        listed[chain] += 1
+        if listed[chain] <= LISTED_MAX:
+            sources.add(source)
+    return sources
 
 
 def _parsed(text: str) -> _Rule:

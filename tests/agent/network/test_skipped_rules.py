@@ -142,6 +142,13 @@ def test_a_long_blocklist_is_judged_by_its_start(
     assert compared.call_count < 5 * LISTED_MAX
 
 
+def test_a_long_blocklist_may_have_other_places_in_the_two_chains() -> None:
+    forwarded, local = (blocklist(chain, 3 * LISTED_MAX) for chain in (USER, "INPUT"))
+
+    assert told(*forwarded, "INPUT -s 203.0.113.1/32 -j ACCEPT", *local) == []
+    assert told(*forwarded, *reversed(local)) == []
+
+
 def test_chains_with_many_jumps_do_not_hold_up_the_agent(
     compared: Mock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
