@@ -94,7 +94,10 @@ def _note_number(state: State, task: Task, *, has_unnamed: bool) -> None:
     is_at_home = replica is not None and replica.home == task.node
     has_data = has_unnamed or spec.named_volumes or database_folders(spec) or writes_mnesia(spec)
     if has_data and is_at_home and task.node in state.nodes:
-        record(state, task.node, [Use(key=number_key(task.replica))])
+        key = number_key(task.replica)
+        if former_number(state.nodes[task.node], task.replica.owner) != task.replica.number:
+            _drop(state, [key])  # it must become the newest, also if the node has had it before
+        record(state, task.node, [Use(key=key)])
 
 
 def _better_home(state: State, task: Task) -> NodeName | None:

@@ -6,8 +6,10 @@ from pathlib import Path
 import pytest
 
 from controlplane.state.commands import DeleteApp
+from controlplane.state.last_uses import number_key, record
+from controlplane.state.records import Use
 from controlplane.state.tables import Task
-from orb.ids import AppKey
+from orb.ids import AppKey, ReplicaKey
 from orb.lifecycle import Availability, TaskState
 from orb.work import Report
 from tests.reconcilers.unnamed_volumes import WithVolumes, service
@@ -111,4 +113,19 @@ def test_replicas_that_go_on_running_as_the_service_becomes_global_keep_their_nu
     cluster.deploy(mq={**mq, "deploy": GLOBAL})
     cluster.set_availability("n1", Availability.ACTIVE)
     cluster.wait()
+    assert numbers(cluster) == before
+
+
+@pytest.mark.parametrize("mq", WITH_DATA)
+def test_a_node_that_has_had_two_numbers_gets_the_one_it_used_last(
+    tmp_path: Path, mq: dict[str, object]
+) -> None:
+    cluster = WithExitCodes(tmp_path)
+    cluster.deploy(mq={**mq, "deploy": GLOBAL})
+    before = numbers(cluster)
+    record(cluster.state, "n2", [Use(key=number_key(ReplicaKey("default", "shop", "mq", 4)))])
+    cluster.deploy(mq={**mq, "deploy": GLOBAL, "environment": {"NEW": "tasks"}})
+    cluster.do(DeleteApp(app=AppKey("default", "shop")))
+    cluster.wait()
+    cluster.deploy(mq={**mq, "deploy": GLOBAL})
     assert numbers(cluster) == before
