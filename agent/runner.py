@@ -18,6 +18,7 @@ from orb import telemetry
 from orb.concurrency import run_until_first_ends, run_until_set
 from orb.lifecycle import TERMINAL, Desired, TaskState
 from orb.logs import Logger
+from orb.spec import Mount
 from orb.work import Assignment, Report, first_tcp_port, may_inherit, must_end_before
 
 RETRY_FIRST_MS: Final = 500
@@ -163,7 +164,9 @@ class Runner:
         await self._tools.images.have(self._assignment, self._record.say)
         await self._tools.runtime.prepare(self._assignment)
 
-    def blocks(self, other: Assignment, shared: Sequence[str], seen: Running | None) -> bool:
+    def blocks(
+        self, other: Assignment, shared: Sequence[str], had: Sequence[Mount], seen: Running | None
+    ) -> bool:
         """Whether this task, last listed as *seen*, blocks volumes that the other may not share."""
         is_first = self.task < other.task or self._wanted is None  # servers may be restored
         keeps = with_facts(self._report, self._container).keeps
@@ -171,7 +174,8 @@ class Runner:
         is_back = self._wanted is Desired.RUN and other.release < self._assignment.release
         if self._is_half_started and may_keep and not is_back and self.replica == other.replica:
             return is_first  # the servers learn of its anonymous volumes only after the start
-        return is_first and must_end_before(self._assignment, self._wanted, other, keeps, shared)
+        mine = self._assignment
+        return is_first and must_end_before(mine, self._wanted, other, keeps, shared, had)
 
     @property
     def may_use_volumes(self) -> bool:

@@ -8,7 +8,7 @@ from typing import Final
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.resources import Resources
-from orb.spec import MountKind, Port, TaskSpec
+from orb.spec import Mount, MountKind, Port, TaskSpec
 from orb.volumes import binds_data
 
 HEARTBEAT_EVERY_MS: Final = 1_000
@@ -75,6 +75,7 @@ def must_end_before(
     younger: Assignment,
     keeps: Sequence[str] | None = None,
     shared: Sequence[str] = (),
+    had: Sequence[Mount] = (),
 ) -> bool:
     """Whether an older container must end before a younger one gets its volumes: it belongs to the
     same replica, or shares a volume and is not *wanted* any more. Wanted ones share volumes on
@@ -83,6 +84,7 @@ def must_end_before(
     If the older one *keeps* data in anonymous volumes, the younger one would start without them.
     The servers order the users of a bound path, but only those that they still know. The *shared*
     paths are those to which the service of the younger one wrote beside the older one, on purpose.
+    So it is with the volumes that it *had* beside it: a web server does not wait for a worker.
     """
     volumes, is_to_go = younger.spec.named_volumes, wanted is not Desired.RUN
     if wanted is None:
@@ -93,10 +95,12 @@ def must_end_before(
         return bool(volumes or (is_to_go and keeps))
     if not is_to_go:
         return False
+    new = [mount for mount in younger.spec.container.mounts if mount not in had]
+    new_volumes = {mount.source for mount in new if mount.kind is MountKind.VOLUME}
     is_of_one_app = older.replica.owner.owner == younger.replica.owner.owner
-    if is_of_one_app and not {*volumes}.isdisjoint(older.spec.named_volumes):
+    if is_of_one_app and not new_volumes.isdisjoint(older.spec.named_volumes):
         return True
-    return not _written_names(younger.spec).isdisjoint(_written_names(older.spec))
+    return not _written_names(new).isdisjoint(_written_names(older.spec.container.mounts))
 
 
 def may_inherit(younger: Assignment, keeps: Sequence[str] | None) -> bool:
@@ -118,10 +122,9 @@ def written_paths(spec: TaskSpec) -> tuple[str, ...]:
     )
 
 
-def _written_names(spec: TaskSpec) -> frozenset[str]:
+def _written_names(mounts: Sequence[Mount]) -> frozenset[str]:
     """The volumes with explicit names to which a task may write."""
-    mounts = (mount for mount in spec.container.mounts if not mount.read_only)
-    return frozenset(mount.own_name for mount in mounts if mount.own_name)
+    return frozenset(mount.own_name for mount in mounts if mount.own_name and not mount.read_only)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

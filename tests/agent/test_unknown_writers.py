@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -12,7 +13,7 @@ from agent.runtime.containers.observed import running_as_listed
 from agent.runtime.fake import FakeRuntime, FakeTimes
 from orb.ids import TaskId
 from orb.lifecycle import TaskState
-from orb.spec import Mount, MountKind
+from orb.spec import Mount, MountKind, VolumeSpec
 from orb.volumes import nameless
 from orb.work import Assignment
 from tests.agent.builders import an_assignment
@@ -247,6 +248,57 @@ def test_a_shared_folder_does_not_free_the_successor_or_a_new_writer_from_waitin
     assert beside_a_slow_one(reader, a_task(3, BIND, "web/1")) == [1]
     assert beside_a_slow_one(a_task(2, BIND, "web/1"), a_task(3, BIND, "postgres/1")) == [1]
     assert beside_a_slow_one(a_task(2, BIND, "db/2"), a_task(3, BIND, "db/1")) == [1]
+
+
+def while_a_worker_stops(mount: Mount, quick: Assignment, successor: Assignment) -> list[int]:
+    """The tasks that run 5 s after a release has stopped the *quick* task and a slow one of
+    worker/1 with that *mount*, which ran side by side."""
+    spec = replace(quick.spec, container=replace(quick.spec.container, image="app:v1"))
+    old = [replace(quick, spec=spec), a_task(1, mount, "worker/1")]
+
+    async def story() -> list[int]:
+        bench = Bench()
+        async with bench.working() as worker:
+            worker.take(old)
+            await asyncio.sleep(1)
+            worker.change([stopped(each) for each in old], [])
+            await asyncio.sleep(1)
+            worker.change([stopped(old[1]), successor], [])
+            await asyncio.sleep(4)
+            return sorted(task for task, runs in await bench.here() if runs)
+
+    return run(story())
+
+
+MEDIA = [a_volume(), replace(a_volume(), volume=VolumeSpec(name="data", outside_name="media"))]
+
+
+@pytest.mark.parametrize("media", MEDIA)
+@pytest.mark.parametrize("replica", ["web/1", "worker/2"])
+@pytest.mark.parametrize("read_only", [False, True])
+def test_a_service_does_not_wait_for_a_worker_with_which_it_has_shared_the_volume(
+    media: Mount, replica: str, *, read_only: bool
+) -> None:
+    mount = replace(media, read_only=read_only)
+    old, new = a_task(2, mount, replica), a_task(3, mount, replica)
+    assert while_a_worker_stops(media, old, new) == [1, 3]
+
+
+@pytest.mark.parametrize("media", MEDIA)
+@pytest.mark.parametrize(
+    ("former", "replica", "successor"),
+    [
+        ({"read_only": True}, "web/1", "web/1"),
+        ({"source": "other"}, "web/1", "web/1"),
+        ({}, "web/1", "renamed/1"),
+        ({}, "worker/2", "worker/1"),
+    ],
+)
+def test_a_shared_volume_does_not_free_the_successor_or_a_new_writer_from_waiting(
+    media: Mount, former: dict[str, Any], replica: str, successor: str
+) -> None:
+    old, new = a_task(2, replace(media, **former), replica), a_task(3, media, successor)
+    assert while_a_worker_stops(media, old, new) == [1]
 
 
 @pytest.mark.parametrize("has_container", [True, False])
