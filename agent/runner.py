@@ -18,7 +18,7 @@ from orb import telemetry
 from orb.concurrency import run_until_first_ends, run_until_set
 from orb.lifecycle import TERMINAL, Desired, TaskState
 from orb.logs import Logger
-from orb.spec import Mount
+from orb.spec import TaskSpec
 from orb.work import Assignment, Report, first_tcp_port, may_inherit, must_end_before
 
 RETRY_FIRST_MS: Final = 500
@@ -165,7 +165,7 @@ class Runner:
         await self._tools.runtime.prepare(self._assignment)
 
     def blocks(
-        self, other: Assignment, shared: Sequence[str], had: Sequence[Mount], seen: Running | None
+        self, other: Assignment, shared: Sequence[str], had: TaskSpec | None, seen: Running | None
     ) -> bool:
         """Whether this task, last listed as *seen*, blocks volumes that the other may not share."""
         is_first = self.task < other.task or self._wanted is None  # servers may be restored

@@ -23,7 +23,7 @@ from orb.concurrency import run_until_set
 from orb.ids import ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.logs import Logger
-from orb.spec import Mount
+from orb.spec import TaskSpec
 from orb.work import Assignment, written_paths
 
 LOOK_EVERY_MS: Final = 10_000
@@ -79,8 +79,8 @@ class Worker:
         self._shared: dict[TaskId, Mapping[ServiceKey, Sequence[str]]] = {}
         """For a running task that the servers have given up: the bound paths to which other
         replicas wrote at that time, by service."""
-        self._mounted: dict[TaskId, Mapping[ServiceKey, Sequence[Mount]]] = {}
-        """For a running task with volumes that is told to stop: the mounts of the other replicas
+        self._mounted: dict[TaskId, Mapping[ServiceKey, TaskSpec]] = {}
+        """For a running task with volumes that is told to stop: the specs of the other replicas
         that ran at that time, by service."""
         self._knows_all = asyncio.Event()
         """Set once the servers have sent a complete list of assignments."""
@@ -181,11 +181,11 @@ class Worker:
         """Remember who shares the volumes of a task on purpose: they do not wait for its end."""
         begins_to_stop = desired is Desired.STOP and runner.task not in self._mounted
         if begins_to_stop and runner.is_up and runner.spec.named_volumes:
-            self._mounted[runner.task] = self._mounts_beside(runner)
+            self._mounted[runner.task] = self._specs_beside(runner)
 
-    def _mounts_beside(self, runner: Runner) -> Mapping[ServiceKey, Sequence[Mount]]:
+    def _specs_beside(self, runner: Runner) -> Mapping[ServiceKey, TaskSpec]:
         others = (one for one in self._runners.values() if one.replica != runner.replica)
-        return {one.replica.owner: one.spec.container.mounts for one in others if one.is_up}
+        return {one.replica.owner: one.spec for one in others if one.is_up}
 
     async def _are_volumes_free(self, assignment: Assignment) -> bool:
         """Whether no older task can use the replica's volumes. A node that returns from a partition
@@ -194,12 +194,12 @@ class Worker:
         just restarted an ended container by hand, so the runtime is asked."""
         service = assignment.replica.owner
         shared = {task: paths.get(service, ()) for task, paths in self._shared.items()}
-        had = {task: mounts.get(service, ()) for task, mounts in self._mounted.items()}
+        had = {task: specs.get(service) for task, specs in self._mounted.items()}
         older = [
             runner
             for task, runner in self._runners.items()
             if runner.blocks(
-                assignment, shared.get(task, ()), had.get(task, ()), self._listed.get(task)
+                assignment, shared.get(task, ()), had.get(task), self._listed.get(task)
             )
         ]
         if any(runner.may_use_volumes for runner in older):

@@ -5,7 +5,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from orb.data_folders import has_database
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
+from orb.images import repository_of
 from orb.lifecycle import Desired, TaskState
 from orb.resources import Resources
 from orb.spec import Mount, MountKind, Port, TaskSpec
@@ -75,7 +77,7 @@ def must_end_before(
     younger: Assignment,
     keeps: Sequence[str] | None = None,
     shared: Sequence[str] = (),
-    had: Sequence[Mount] = (),
+    had: TaskSpec | None = None,
 ) -> bool:
     """Whether an older container must end before a younger one gets its volumes: it belongs to the
     same replica, or shares a volume and is not *wanted* any more. Wanted ones share volumes on
@@ -84,7 +86,7 @@ def must_end_before(
     If the older one *keeps* data in anonymous volumes, the younger one would start without them.
     The servers order the users of a bound path, but only those that they still know. The *shared*
     paths are those to which the service of the younger one wrote beside the older one, on purpose.
-    So it is with the volumes that it *had* beside it: a web server does not wait for a worker.
+    So it is with the volumes of the spec that it *had* there: a web server waits for no worker.
     """
     volumes, is_to_go = younger.spec.named_volumes, wanted is not Desired.RUN
     if wanted is None:
@@ -95,12 +97,32 @@ def must_end_before(
         return bool(volumes or (is_to_go and keeps))
     if not is_to_go:
         return False
-    new = [mount for mount in younger.spec.container.mounts if mount not in had]
+    new = _new_mounts(younger.spec, had)
     new_volumes = {mount.source for mount in new if mount.kind is MountKind.VOLUME}
     is_of_one_app = older.replica.owner.owner == younger.replica.owner.owner
     if is_of_one_app and not new_volumes.isdisjoint(older.spec.named_volumes):
         return True
     return not _written_names(new).isdisjoint(_written_names(older.spec.container.mounts))
+
+
+def _new_mounts(spec: TaskSpec, had: TaskSpec | None) -> Sequence[Mount]:
+    """The mounts that a service begins to use. The files of a database are new to another program,
+    as when an idle spare takes over."""
+    mounts = spec.container.mounts
+    if had is None:
+        return mounts
+    is_other = _program(spec) != _program(had)
+    return [
+        one
+        for one in mounts
+        if one not in had.container.mounts
+        or (is_other and has_database(spec, one.source, one.target))
+    ]
+
+
+def _program(spec: TaskSpec) -> tuple[object, ...]:
+    container = spec.container
+    return repository_of(container.image), container.entrypoint, container.command
 
 
 def may_inherit(younger: Assignment, keeps: Sequence[str] | None) -> bool:

@@ -301,6 +301,26 @@ def test_a_shared_volume_does_not_free_the_successor_or_a_new_writer_from_waitin
     assert while_a_worker_stops(media, old, new) == [1]
 
 
+@pytest.mark.parametrize(
+    ("target", "change", "expected"),
+    [
+        ("/var/lib/postgresql/data", {"command": ("postgres",)}, [1]),
+        ("/var/lib/postgresql/data", {"entrypoint": ("restore",)}, [1]),
+        ("/var/lib/postgresql/data", {"image": "postgres:16"}, [1]),
+        ("/var/lib/postgresql/data", {"image": "app:v2"}, [1, 3]),
+        ("/media", {"image": "other:v2", "command": ("serve",)}, [1, 3]),
+    ],
+)
+def test_another_program_on_the_files_of_a_database_is_a_new_user(
+    target: str, change: dict[str, Any], expected: list[int]
+) -> None:
+    mount = a_volume(target=target)
+    old, spec = a_task(2, mount, "spare/1"), a_task_spec(mounts=(mount,))
+    spec = replace(spec, container=replace(spec.container, **change))
+    new = replace(a_task(3, mount, "spare/1"), spec=spec)
+    assert while_a_worker_stops(mount, old, new) == expected
+
+
 @pytest.mark.parametrize("has_container", [True, False])
 def test_a_task_that_has_started_before_is_never_created_again(*, has_container: bool) -> None:
     task = replace(an_assignment(1), started=True)

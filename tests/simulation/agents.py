@@ -9,7 +9,7 @@ from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import NodeName, TaskId
 from orb.lifecycle import TERMINAL, Desired, TaskState
 from orb.resources import Resources
-from orb.work import HEARTBEAT_EVERY_MS, Assignment, NodeFacts, must_end_before
+from orb.work import HEARTBEAT_EVERY_MS, Assignment, NodeFacts
 from tests.simulation.clockwork import Clockwork, Deed, Trace
 from tests.simulation.features import ENDING
 from tests.simulation.machines import Container, Engine, Pace
@@ -186,7 +186,7 @@ class Agent:
                 self.containers[assignment.task] = container
                 self._advance(container)
             elif container.desired is not assignment.desired:
-                container.desired = assignment.desired
+                container.want(assignment.desired, self.containers.values())
                 self._advance(container)
         for task in removed:
             container = self.containers.get(task)
@@ -294,7 +294,7 @@ class Agent:
         older = (
             each for task, each in self.containers.items() if task < mine.task and each.running
         )
-        return any(must_end_before(e.assignment, e.desired, mine, e.keeps) for e in older)
+        return any(each.blocks(mine) for each in older)
 
     def _wake_waiting(self, changed: Container) -> None:
         """Continue the tasks that waited for this one to end or to run."""
@@ -302,7 +302,7 @@ class Agent:
         for other in list(self.containers.values()):
             is_waiting = other.prepared and not other.started and other.desired is Desired.RUN
             joins = mine.task in other.assignment.beside.values()
-            has_data = must_end_before(mine, changed.desired, other.assignment, changed.keeps)
+            has_data = changed.blocks(other.assignment)
             if is_waiting and (joins or has_data):
                 self._advance(other)
 

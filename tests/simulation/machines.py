@@ -1,12 +1,13 @@
 """A simulated machine: its containers, its engine, and the duration of their work."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from orb.ids import Millis
+from orb.ids import Millis, ServiceKey
 from orb.lifecycle import Desired, TaskState
-from orb.work import Assignment, BoundPort, Report
+from orb.spec import TaskSpec
+from orb.work import Assignment, BoundPort, Report, must_end_before
 from tests.simulation.clockwork import Deed
 from tests.simulation.features import HOLLOW, unnamed_volumes
 
@@ -53,6 +54,21 @@ class Container:
     finished_at: Millis | None = None
     epoch: int = 0
     """Counts the steps: a step that was planned before the last change is dropped."""
+    had: Mapping[ServiceKey, TaskSpec] = field(default_factory=dict)
+    """What other replicas ran when it was told to stop."""
+
+    def want(self, desired: Desired, others: Iterable["Container"]) -> None:
+        """Change its desired state."""
+        self.desired = desired
+        if desired is Desired.STOP and self.running:
+            up = (one.assignment for one in others if one.running)
+            mine = self.assignment.replica
+            self.had = {one.replica.owner: one.spec for one in up if one.replica != mine}
+
+    def blocks(self, younger: Assignment) -> bool:
+        """Whether it must end before that task starts."""
+        had = self.had.get(younger.replica.owner)
+        return must_end_before(self.assignment, self.desired, younger, self.keeps, had=had)
 
     def end(self, code: int, now: Millis) -> None:
         """End its process with an exit code."""
