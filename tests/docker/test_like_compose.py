@@ -45,6 +45,15 @@ ALL: Final = (
     Project("files", frozenset({"web/1", "api/1", "api/2", "hidden/1"}), 18231),
     Project("endings", frozenset({"seed/1", "seed/2", "web/1"}), 18232),
 )
+LASTING_NAMES: Final = {"files/1": "files-1-e01a88d2"}
+"""The host names of replicas with volumes. Compose gives them the ID of the container, which would
+change with each task."""
+
+
+def with_lasting_name(line: str) -> str:
+    """A line that a program wrote under Compose, as it must be under Orb."""
+    name = LASTING_NAMES.get(line.partition(":")[0])
+    return line.replace("(container)", name) if name else line
 
 
 def the_program() -> list[str]:
@@ -172,4 +181,4 @@ async def test_projects_behave_as_under_docker_compose(
 
         found = await asyncio.gather(*map(under_orb, ALL))
     for project, ours, theirs in zip(ALL, found, expected, strict=True):
-        assert ours == theirs, project.folder
+        assert ours == [*map(with_lasting_name, theirs)], project.folder
