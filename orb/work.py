@@ -106,23 +106,18 @@ def must_end_before(
 
 
 def _new_mounts(spec: TaskSpec, had: TaskSpec | None) -> Sequence[Mount]:
-    """The mounts that a service begins to use. The files of a database are new to another program,
-    as when an idle spare takes over."""
-    mounts = spec.container.mounts
-    if had is None:
+    """The mounts that a service begins to use. All are new to another image. The files of a
+    database are also new to another command, as when an idle spare takes over."""
+    now, mounts = spec.container, spec.container.mounts
+    if had is None or repository_of(now.image) != repository_of(had.container.image):
         return mounts
-    is_other = _program(spec) != _program(had)
+    is_other = (now.entrypoint, now.command) != (had.container.entrypoint, had.container.command)
     return [
         one
         for one in mounts
         if one not in had.container.mounts
         or (is_other and has_database(spec, one.source, one.target))
     ]
-
-
-def _program(spec: TaskSpec) -> tuple[object, ...]:
-    container = spec.container
-    return repository_of(container.image), container.entrypoint, container.command
 
 
 def may_inherit(younger: Assignment, keeps: Sequence[str] | None) -> bool:

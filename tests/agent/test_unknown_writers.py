@@ -250,11 +250,17 @@ def test_a_shared_folder_does_not_free_the_successor_or_a_new_writer_from_waitin
     assert beside_a_slow_one(a_task(2, BIND, "db/2"), a_task(3, BIND, "db/1")) == [1]
 
 
+def of_app(number: int, mount: Mount, replica: str, **changes: Any) -> Assignment:
+    """A task that ends at once."""
+    task = a_task(number, mount, replica)
+    container = replace(task.spec.container, **{"image": f"app:v{number}", **changes})
+    return replace(task, spec=replace(task.spec, container=container))
+
+
 def while_a_worker_stops(mount: Mount, quick: Assignment, successor: Assignment) -> list[int]:
     """The tasks that run 5 s after a release has stopped the *quick* task and a slow one of
     worker/1 with that *mount*, which ran side by side."""
-    spec = replace(quick.spec, container=replace(quick.spec.container, image="app:v1"))
-    old = [replace(quick, spec=spec), a_task(1, mount, "worker/1")]
+    old = [quick, a_task(1, mount, "worker/1")]
 
     async def story() -> list[int]:
         bench = Bench()
@@ -280,7 +286,7 @@ def test_a_service_does_not_wait_for_a_worker_with_which_it_has_shared_the_volum
     media: Mount, replica: str, *, read_only: bool
 ) -> None:
     mount = replace(media, read_only=read_only)
-    old, new = a_task(2, mount, replica), a_task(3, mount, replica)
+    old, new = of_app(2, mount, replica), of_app(3, mount, replica)
     assert while_a_worker_stops(media, old, new) == [1, 3]
 
 
@@ -297,7 +303,7 @@ def test_a_service_does_not_wait_for_a_worker_with_which_it_has_shared_the_volum
 def test_a_shared_volume_does_not_free_the_successor_or_a_new_writer_from_waiting(
     media: Mount, former: dict[str, Any], replica: str, successor: str
 ) -> None:
-    old, new = a_task(2, replace(media, **former), replica), a_task(3, media, successor)
+    old, new = of_app(2, replace(media, **former), replica), of_app(3, media, successor)
     assert while_a_worker_stops(media, old, new) == [1]
 
 
@@ -308,17 +314,34 @@ def test_a_shared_volume_does_not_free_the_successor_or_a_new_writer_from_waitin
         ("/var/lib/postgresql/data", {"entrypoint": ("restore",)}, [1]),
         ("/var/lib/postgresql/data", {"image": "postgres:16"}, [1]),
         ("/var/lib/postgresql/data", {"image": "app:v2"}, [1, 3]),
-        ("/media", {"image": "other:v2", "command": ("serve",)}, [1, 3]),
+        ("/media", {"command": ("serve",)}, [1, 3]),
+        ("/data", {"image": "gitea:1"}, [1]),
     ],
 )
 def test_another_program_on_the_files_of_a_database_is_a_new_user(
     target: str, change: dict[str, Any], expected: list[int]
 ) -> None:
     mount = a_volume(target=target)
-    old, spec = a_task(2, mount, "spare/1"), a_task_spec(mounts=(mount,))
-    spec = replace(spec, container=replace(spec.container, **change))
-    new = replace(a_task(3, mount, "spare/1"), spec=spec)
+    old, new = of_app(2, mount, "spare/1"), of_app(3, mount, "spare/1", **change)
     assert while_a_worker_stops(mount, old, new) == expected
+
+
+def test_a_service_that_has_only_waited_for_a_volume_has_not_shared_it() -> None:
+    first, second = (of_app(number, a_volume(), "renamed/1") for number in (2, 3))
+    db = a_task(1, a_volume())
+
+    async def story() -> list[int]:
+        bench = Bench()
+        async with bench.working() as worker:
+            worker.take([db])
+            await asyncio.sleep(1)
+            worker.change([first, stopped(db)], [])
+            await asyncio.sleep(1)
+            worker.change([stopped(first), second], [])
+            await asyncio.sleep(4)
+            return sorted(task for task, runs in await bench.here() if runs)
+
+    assert run(story()) == [1]
 
 
 @pytest.mark.parametrize("has_container", [True, False])
