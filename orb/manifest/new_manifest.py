@@ -40,7 +40,7 @@ _DATA: Final[Mapping[str, str]] = {
     "valkey": "/data",
 }
 """The data folders of well-known images, whose replicas do not share data."""
-_POSTGRES_BEFORE_18: Final = re.compile(r"(^|/)postgres:(9|1[0-7])(?!\d)")
+_POSTGRES_BEFORE_18: Final = re.compile(r"(^|/)postgres:(9|1[0-7]|bullseye|buster)(?!\d)")
 """These have their volume one folder further down. Later ones refuse a volume there."""
 _EXPOSE: Final = re.compile(r"^\s*EXPOSE\s+(\d{1,5})\b", re.IGNORECASE | re.MULTILINE)
 _REMARK_CHARACTERS_MAX: Final = 300

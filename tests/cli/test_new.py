@@ -75,6 +75,12 @@ def test_postgres_since_18_gets_its_volume_one_folder_higher(folder: Path, image
     assert [each.target for each in service.task.container.mounts] == ["/var/lib/postgresql"]
 
 
+def test_a_tag_of_an_older_debian_is_an_older_postgres(folder: Path) -> None:
+    assert orbctl("--name", "db", "--image", "postgres:bullseye", "--port", "5432").exit_code == 0
+    (service,) = load([folder / "compose.yaml"], environment={}).app.services
+    assert [each.target for each in service.task.container.mounts] == ["/var/lib/postgresql/data"]
+
+
 def test_without_a_terminal_all_must_be_given(folder: Path) -> None:
     result = orbctl("--name", "shop", given="nginx\n")
     assert result.exit_code == 2
