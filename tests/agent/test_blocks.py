@@ -122,6 +122,22 @@ def test_a_network_that_was_removed_gets_its_subnet_again(
     assert list(engine.made.values()) == [f"198.18.{start}/27" for start in starts]
 
 
+def test_a_kept_subnet_is_used_before_another_block_is_asked_for() -> None:
+    engine, blocks = Real(), Blocks(reaches=nothing)
+    blocks.take(["198.18.0.0/24"])
+    networks = networks_on(engine, blocks)
+
+    async def work() -> None:
+        await three_apps(networks)
+        await networks.remove(list(engine.made))
+        blocks.take(["198.18.0.0/25"])
+        await networks.have("default", "d", NetworkSpec(name="default"))
+
+    run(work())
+
+    assert (list(engine.made.values()), blocks.wanted) == (["198.18.0.32/27"], 1)
+
+
 def test_one_block_of_a_new_container_network_is_enough_for_a_network() -> None:
     """Orb's route to that range covers no block of the node before this one arrives."""
     engine, reserved = Real(), IPv4Network("198.19.0.0/20")

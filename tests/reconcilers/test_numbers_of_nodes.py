@@ -8,6 +8,7 @@ import pytest
 from controlplane.state.commands import DeleteApp
 from controlplane.state.last_uses import number_key, record
 from controlplane.state.records import Use
+from controlplane.state.rules import FIRST_RELEASE
 from controlplane.state.tables import Task
 from orb.ids import AppKey, ReplicaKey
 from orb.lifecycle import Availability, TaskState
@@ -129,3 +130,23 @@ def test_a_node_that_has_had_two_numbers_gets_the_one_it_used_last(
     cluster.wait()
     cluster.deploy(mq={**mq, "deploy": GLOBAL})
     assert numbers(cluster) == before
+
+
+def test_no_number_is_recorded_beside_a_server_of_the_first_release(tmp_path: Path) -> None:
+    """It would not record one, and the servers would differ."""
+    cluster, mq = WithExitCodes(tmp_path), service(volumes=["/srv/mq:/var/lib/rabbitmq"])
+    cluster.state.rules = FIRST_RELEASE
+    cluster.deploy(mq={**mq, "deploy": {"replicas": 3}})
+    cluster.deploy(mq={**mq, "deploy": GLOBAL})
+    assert [node.used for node in cluster.state.nodes.values()] == [(), (), ()]
+
+
+def test_a_node_does_not_get_its_number_while_another_has_it(tmp_path: Path) -> None:
+    cluster = WithVolumes(tmp_path)
+    cluster.deploy(mq=only_on("node.name == n1"))
+    cluster.do(DeleteApp(app=AppKey("default", "shop")))
+    cluster.wait()
+    cluster.pulling = True  # so n2 does not record the number
+    cluster.deploy(mq=only_on("node.name == n2"))
+    cluster.deploy(mq=only_on("node.name != n3"))
+    assert numbers(cluster) == {"n1": 2, "n2": 1}

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from agent.mesh.commands import MeshFailure
 from agent.mesh.wireguard import KEEPALIVE_SECONDS, KEY_FILE, configure
 from tests.agent.mesh.builders import a_peer, a_plan
@@ -86,3 +88,10 @@ async def test_a_program_that_may_not_read_the_key_gets_it_as_its_input(tmp_path
     await configure("card", a_plan(1), OWN, tmp_path, NOW, wg)
 
     assert wg.told == [("listen-port", "51820", "private-key", "/dev/stdin", "private\n")]
+
+
+async def test_a_key_that_the_agent_cannot_read_either_gives_the_error_of_the_program(
+    tmp_path: Path,
+) -> None:
+    with pytest.raises(MeshFailure, match="fopen: Permission denied"):
+        await configure("card", a_plan(1), OWN, tmp_path, NOW, ConfinedWg())
