@@ -285,7 +285,8 @@ class Channels:
 
     async def _reachable_server(self, patience: TimeLimit) -> str:
         """The address of a reachable server: the leader if known, else the first."""
-        left = CONNECT_S if patience.has_redialled else patience.left - PROBE_S
+        is_retry = patience.has_connected and not patience.has_redialled
+        left = patience.left - PROBE_S if is_retry else CONNECT_S
         connecting = TimeLimit(self._clock, max(min(CONNECT_S, left), CONNECT_AT_LEAST_S))
         while True:
             named, self._leader = self._leader, ""
@@ -296,6 +297,7 @@ class Channels:
             else:
                 found = await self._first_ready(self._servers, connecting.left)
             if found:
+                patience.has_connected = True
                 if named:
                     self._leader = named
                 return found

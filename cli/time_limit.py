@@ -15,6 +15,8 @@ class TimeLimit:
         self.has_lost_answer = False
         """Whether an attempt was sent, and its outcome is unknown."""
         self.has_heard_of_leader = False
+        self.has_connected = False
+        """The first connection gets its full time, also if orbctl itself has started slowly."""
         self.has_redialled = False
         """Whether a working connection was closed. The next one gets its full time to connect, or a
         server that has answered would be called unreachable."""

@@ -270,3 +270,22 @@ async def scale(channels: Channels) -> None:
         await channels.call("Scale", pb.ScaleRequest(sequence=1), pb.ApplyReply)
     finally:
         await channels.close()
+
+
+async def test_a_slow_start_of_orbctl_does_not_shorten_the_time_for_connecting(
+    certificates: dict[str, Credentials], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock, waits = OverAfterOnePause(), []
+
+    async def connect(_: Channels, addresses: list[str], seconds: float) -> str:
+        waits.append(seconds)
+        return addresses[0]
+
+    monkeypatch.setattr("cli.channels.age_s", lambda _: 10.0)
+    monkeypatch.setattr(Channels, "_first_ready", connect)
+    context = Context(name="c", servers=("a:1",), certificates=certificates["user"].ca.parent)
+    channels = Channels(context, clock)
+    patience = channels._patience()
+    for _ in range(2):
+        await channels._reachable_server(patience)
+    assert waits == [2.0, 1.0]
