@@ -11,6 +11,8 @@ from cli.screen import note
 from orb.errors import Conflict, Denied, InvalidInput, OrbError, Unavailable
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from cli.client import Client
     from orb.spec import AppSpec
     from orb.v1.control_pb2 import ApplyRequest, FetchImagesReply, FetchImagesRequest
@@ -19,7 +21,6 @@ TELL_EVERY_S: Final = 10.0
 FETCHING: Final = "fetching images before replicas stop (--no-fetch does not wait)"
 DOWN: Final = "replicas that stop first will be down until their nodes have the new image"
 MAY_BE_DOWN: Final = "replicas that stop first may be down while their nodes get new images"
-NOT_YET: Final = "nothing is undone until the images are there, and Ctrl-C cancels the undo"
 
 no_fetch_option = click.option(
     "--no-fetch",
@@ -28,16 +29,22 @@ no_fetch_option = click.option(
 )
 
 
-async def fetch_images(client: "Client", asked: "FetchImagesRequest") -> bool:
-    """Have the nodes get the images; return whether that took time. Raises Failed if the release
-    would stop a replica and then fail, and what the servers would answer to the release too."""
+async def fetch_images(
+    client: "Client",
+    asked: "FetchImagesRequest",
+    before_wait: "Callable[[], Awaitable[list[str]]] | None" = None,
+) -> bool:
+    """Have the nodes get the images; return whether that took time. *before_wait* returns advice
+    that a refusal repeats. Raises Failed if the release would stop a replica and then fail, and
+    what the servers would answer to the release too."""
     from orb.v1 import control_pb2 as pb
 
-    last, told_s = pb.FetchImagesReply(), None
+    last, told_s, advice = pb.FetchImagesReply(), None, list[str]()
     try:
         async for last in client.channels.stream("FetchImages", asked, pb.FetchImagesReply):
             if not last.done and (told_s is None or time.monotonic() - told_s >= TELL_EVERY_S):
-                _tell(asked, last, is_first=told_s is None)
+                advice = await before_wait() if before_wait and told_s is None else advice
+                note(f"{FETCHING}:{_lines(last)}")
                 told_s = time.monotonic()
     except (Unsupported, InvalidInput):
         return False  # the servers are older, or refuse the release too
@@ -46,7 +53,7 @@ async def fetch_images(client: "Client", asked: "FetchImagesRequest") -> bool:
             raise  # the release would fail in the same way
         note(f"warning: {MAY_BE_DOWN}: {plain(error.message)}")
     if any(one.fails_release for one in last.missing):
-        raise _refusal(asked, last)
+        raise _refusal(asked, last, advice)
     if last.done and last.missing:
         note(f"warning: {DOWN}:{_lines(last)}")
     return told_s is not None
@@ -65,27 +72,13 @@ def question(request: "ApplyRequest", base: "AppSpec | None") -> "FetchImagesReq
     return asked
 
 
-def _tell(asked: "FetchImagesRequest", reply: "FetchImagesReply", *, is_first: bool) -> None:
-    if is_first and asked.HasField("undo"):
-        note(f"{NOT_YET}\n  {_by_name(asked)}")
-    note(f"{FETCHING}:{_lines(reply)}")
-
-
-def _refusal(asked: "FetchImagesRequest", reply: "FetchImagesReply") -> Failed:
+def _refusal(asked: "FetchImagesRequest", reply: "FetchImagesReply", advice: list[str]) -> Failed:
     why = f"because replicas would stop without their new image:{_lines(reply)}"
     anyway = "with --no-fetch they stop anyway"
     if asked.HasField("undo"):
-        remedy = f"correct that and undo again; {anyway}. {_by_name(asked)}"
+        remedy = "\n    ".join((f"correct that and undo again; {anyway}", *advice))
         return Failed(f"nothing was undone, {why}", remedy=remedy)
     return Failed(f"nothing was applied, {why}", remedy=f"correct that and apply again; {anyway}")
-
-
-def _by_name(asked: "FetchImagesRequest") -> str:
-    app = asked.undo.services[0].app if asked.undo.services else asked.undo.app.app
-    return (
-        f"`orbctl undo {app} SERVICE` undoes another service now; if you do that, undo the rest by "
-        "name too, because a plain undo would revert it"
-    )
 
 
 def _lines(reply: "FetchImagesReply") -> str:

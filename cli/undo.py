@@ -10,6 +10,7 @@ from cli.apply_release import takes_steps, wait_for_paused_release
 from cli.completion import complete_name
 from cli.fetching import fetch_images, no_fetch_option
 from cli.formatting import now as time_now
+from cli.formatting import plain
 from cli.naming import find_app, is_number, split_release
 from cli.older_servers import changed_parts, is_outdated
 from cli.plan import show
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 
 JUST_MS: Final = 120_000
 """A second undo within this time was probably meant as the first one."""
+
+NOT_YET: Final = "nothing is undone until the images are there, and Ctrl-C cancels the undo"
 
 COMPARE_WITHIN_S: Final = 2.0
 """The timeout for checking whether somebody has already undone the release, in seconds."""
@@ -156,7 +159,42 @@ async def _fetch(
 
     app, services = target.app, target.services
     asked = undo_request(scope.environment, app, number, services, with_secrets=secrets)
-    return await fetch_images(client, FetchImagesRequest(undo=asked))
+
+    async def before_wait() -> list[str]:
+        advice = []
+        try:
+            advice += await _pause(client, target)
+        except OrbError as error:
+            advice.append(f"warning: the release may go on meanwhile: {plain(error.message)}")
+        with suppress(OrbError):
+            query = Query(kind="services", environment=scope.environment, app=app)
+            if len(services) != 1 and len(await client.services(query)) > 1:
+                advice.append(
+                    f"`orbctl undo {app} SERVICE` undoes another service now, and ends a pause; "
+                    "then undo the rest by name too, because a plain undo would revert it"
+                )
+        note("\n  ".join((NOT_YET, *advice)))
+        return advice
+
+    return await fetch_images(client, FetchImagesRequest(undo=asked), before_wait)
+
+
+async def _pause(client: "Client", target: _Target) -> list[str]:
+    """Keep the release that is to be undone from reaching further replicas, and say so. It stays
+    paused if the undo is given up: nobody has said that it is good. Raises OrbError."""
+    seen = target.current
+    if seen is None or seen.automatic:  # a rollback repairs the app
+        return []
+    if target.services and changed_parts(seen).isdisjoint(target.services):
+        return []
+    query = Query(kind="releases", environment=seen.environment, app=seen.app, limit=1)
+    for now in cast("tuple[ReleaseView, ...]", await client.get(query)):
+        # A pause by a failure holds only the services that fail.
+        if now.number == seen.number and now.status in {"rolling", "paused"}:
+            paused = await client.steer(now.environment, now.app, "pause")
+            stays = f"release {paused.release} is paused, and stays so if nothing is undone"
+            return [f"{stays}; `orbctl rollout resume {now.app}` would continue it"]
+    return []
 
 
 async def _find_app_and_services(

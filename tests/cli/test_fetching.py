@@ -27,13 +27,15 @@ from tests.factories import a_service_spec, an_app_spec
 
 WAITING = "fetching images before replicas stop (--no-fetch does not wait):\n  db:2 on n1\n"
 BY_NAME = (
-    "`orbctl undo shop SERVICE` undoes another service now; if you do that, undo the rest by name "
-    "too, because a plain undo would revert it\n"
+    "`orbctl undo shop SERVICE` undoes another service now, and ends a pause; then undo the rest "
+    "by name too, because a plain undo would revert it\n"
 )
-UNDO_WAITING = (
-    "nothing is undone until the images are there, and Ctrl-C cancels the undo\n"
-    f"  {BY_NAME}{WAITING}"
+PAUSED = (
+    "release 2 is paused, and stays so if nothing is undone; `orbctl rollout resume shop` would "
+    "continue it\n"
 )
+NOT_YET = "nothing is undone until the images are there, and Ctrl-C cancels the undo\n"
+UNDO_WAITING = NOT_YET + WAITING
 
 
 @pytest.fixture(autouse=True)
@@ -143,7 +145,7 @@ def test_an_undo_that_would_fail_is_made_only_on_request(
     assert result.stderr == UNDO_WAITING + (
         "error: nothing was undone, because replicas would stop without their new image:\n"
         "  db:2 on n1: no room\n  and 2 more\n"
-        f"  → correct that and undo again; with --no-fetch they stop anyway. {BY_NAME}"
+        "  → correct that and undo again; with --no-fetch they stop anyway\n"
     )
     assert (orbctl("undo", "-d", "--no-fetch").exit_code, len(cluster.asked("Undo"))) == (0, 1)
 
@@ -171,3 +173,56 @@ def test_an_undo_that_is_overtaken_says_what_to_do(
         f"{details}\n  → look at `orbctl rollout history shop`; if you still want to go back, "
         f"name the release: `orbctl undo {names} RELEASE`\n"
     )
+
+
+def wishes(cluster: FakeCluster) -> list[int]:
+    return [one.wish for one in cast("list[pb.SteerRequest]", cluster.asked("Steer"))]
+
+
+@pytest.mark.parametrize(
+    ("names", "changes", "pauses"),
+    [
+        ("shop", {"status": "rolling"}, True),
+        ("shop", {"status": "paused"}, True),
+        ("shop web", {"status": "rolling"}, True),
+        ("shop db", {"status": "rolling"}, False),
+        ("shop", {"status": "done"}, False),
+        ("shop", {"status": "rolling", "automatic": True}, False),
+    ],
+)
+def test_an_undo_that_waits_pauses_the_bad_release(
+    orbctl: Orbctl, cluster: FakeCluster, names: str, changes: dict[str, object], *, pauses: bool
+) -> None:
+    cluster.releases = [a_release_view(2, **changes)]
+    assert orbctl("undo", *names.split(), "1", "-d").exit_code == 0
+    assert (wishes(cluster), len(cluster.asked("Undo"))) == ([pb.STEERING_PAUSE] * pauses, 1)
+
+
+def test_an_undo_that_does_not_wait_pauses_nothing(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.releases, cluster.fetches = [a_release_view(2, status="rolling")], []
+    assert (orbctl("undo", "shop", "1", "-d").exit_code, wishes(cluster)) == (0, [])
+
+
+def test_the_release_stays_paused_if_the_images_do_not_come(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.releases = [a_release_view(2, status="rolling")]
+    cluster.services.append(a_service_view("db"))
+    ends(cluster, fails=True)
+    result = orbctl("undo", "shop", "1", "-d")
+    assert (result.exit_code, wishes(cluster)) == (1, [pb.STEERING_PAUSE])
+    assert result.stderr == (
+        f"{NOT_YET}  {PAUSED}  {BY_NAME}{WAITING}"
+        "error: nothing was undone, because replicas would stop without their new image:\n"
+        "  db:2 on n1: no room\n  and 2 more\n"
+        "  → correct that and undo again; with --no-fetch they stop anyway\n"
+        f"    {PAUSED}    {BY_NAME}"
+    )
+
+
+def test_an_undo_goes_on_if_the_pause_fails(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.releases = [a_release_view(2, status="rolling")]
+    cluster.refusals.append(Refusal(error="Conflict", details="it is done", method="Steer"))
+    result = orbctl("undo", "shop", "1", "-d")
+    warning = "  warning: the release may go on meanwhile: it is done\n"
+    assert (result.exit_code, result.stderr) == (0, NOT_YET + warning + WAITING)
