@@ -37,7 +37,8 @@ COPIES_AT_ONCE: Final = 4
 """Transfers between nodes, beside those for tasks."""
 COPY_TRIES: Final = 3
 REGISTRY_PATIENCE_S: Final = 15.0
-"""For this long after the start, a registry that is away is tried again."""
+"""For this long after the start, a registry that is away is tried again, and so is a node that may
+have an image that no registry has."""
 PAUSE_S: Final = 3.0
 HELPERS_MAX: Final = 3
 """Nodes of each kind that pull an image in turn for those that cannot."""
@@ -238,7 +239,7 @@ class _Fetch:
                 failed.add(node)
 
         if need.may_pull or not others():  # a node that pulled it for others may have lost it
-            await self._images.find_holders(need.pin)
+            await self._search(need.pin, is_enough=lambda: need.may_pull or bool(others()))
         if sources := others():
             return sources, []
         helpers, users = self._helpers(need, failed)
@@ -247,6 +248,16 @@ class _Fetch:
             if need.may_pull and not others():
                 await run_all(*map(ask, nodes))
         return others(), [node for node in users if node not in failed]
+
+    async def _search(self, pin: str, is_enough: Callable[[], bool]) -> None:
+        """Ask the nodes for the image; again for a while if the agent of one may be about to
+        connect."""
+        while True:
+            absent = self._platforms.keys() - self._images.nodes()
+            await self._images.find_holders(pin)
+            if not absent or is_enough() or not self._is_patient():
+                return
+            await asyncio.sleep(PAUSE_S)
 
     def _helpers(self, need: _Need, failed: set[NodeName]) -> tuple[list[NodeName], list[NodeName]]:
         """A few nodes on which a service that pulls this image has run or could run, and all on

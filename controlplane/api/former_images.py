@@ -40,7 +40,7 @@ async def check_former_images(state: State, images: Images | None, command: Undo
                 if lacking and lacking >= _possible_holders(state, command.app, services):
                     gone += services
     if gone := _on_engines(state, gone):
-        raise _refusal(command.app, gone)
+        raise _refusal(state, command.app, gone)
 
 
 def _returning(state: State, command: UndoRelease) -> dict[str, list[ServiceSpec]]:
@@ -91,17 +91,19 @@ def _nodes_of(state: State, service: ServiceKey) -> Iterator[NodeName | None]:
         yield from (one.node for one in state.tasks_in(replica.key) if one.desired is Desired.RUN)
 
 
-def _refusal(app: AppKey, gone: Sequence[ServiceSpec]) -> Conflict:
+def _refusal(state: State, app: AppKey, gone: Sequence[ServiceSpec]) -> Conflict:
     named = [
         f"{one.name} ({one.task.container.image}, {short(one.task.container.image_digest)})"
         for one in gone
     ]
     more = f" and {len(named) - NAMED_MAX} more" if len(named) > NAMED_MAX else ""
+    has_others = {*state.services_of_app.get(app, ())} - {one.name for one in gone}
+    by_name = f"; `orbctl undo {app.app} SERVICE` undoes only another service" if has_others else ""
     return Conflict(
         f"nothing was undone: no connected node has the former image of "
         f"{', '.join(named[:NAMED_MAX])}{more}; a prune may have deleted it",
         remedy=(
             "`orbctl apply --build` with the files of that version builds it again, or `docker "
-            f"load` it on a node; `orbctl undo {app.app} SERVICE` undoes only another service"
+            f"load` it on a node{by_name}"
         ),
     )

@@ -1,12 +1,15 @@
 """An undo stops no replica for an image that cannot come, and waits for no other."""
 
+import asyncio
 from dataclasses import replace
 
 import pytest
 
+from controlplane.api.fetching import REGISTRY_PATIENCE_S
 from controlplane.api.former_images import SEARCH_WITHIN_S
 from controlplane.state.tables import State
 from orb.errors import Conflict
+from orb.ids import NodeName
 from orb.v1 import control_pb2 as pb
 from tests.api.test_fetching import BUILT, DB, PIN, Fleet, Result, new, running
 from tests.api.test_former_images import SHOP
@@ -60,3 +63,36 @@ def test_a_built_image_that_is_gone_keeps_its_own_refusal() -> None:
     """`--no-fetch` does not get past that one."""
     with pytest.raises(Conflict, match="no connected node has the former image of db"):
         Fleet(updated(BUILT)).answer(UNDO)
+
+
+class Reconnecting(Fleet):
+    """The agent of n2 is back after 5 s."""
+
+    back_s = 0.0
+
+    def connected(self) -> list[NodeName]:
+        now_s = asyncio.get_running_loop().time()
+        self.back_s = self.back_s or now_s + 5
+        if now_s >= self.back_s:
+            self.words["n2"] = "has"
+            self.having.add("n2")
+        return super().connected()
+
+
+def test_it_waits_a_moment_for_a_node_that_may_have_a_built_image() -> None:
+    fleet = Reconnecting(updated(BUILT), n2="away")
+    assert (fleet.answer(UNDO), fleet.having) == ([], {"n1", "n2"})
+    fleet = Fleet(updated(BUILT), n2="away")
+    assert (fleet.answer(UNDO), fleet.took_s) == (
+        [("n1", "no other node has it", True)],
+        pytest.approx(REGISTRY_PATIENCE_S, abs=0.1),
+    )
+
+
+def test_the_refusal_names_no_other_service_if_there_is_none() -> None:
+    with pytest.raises(Conflict) as refusal:
+        Fleet(updated(BUILT)).answer(UNDO)
+    assert refusal.value.remedy == (
+        "`orbctl apply --build` with the files of that version builds it again, or `docker load` "
+        "it on a node"
+    )
