@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from cli.client import Client
 
 JOBS_MAX = 5
-"""Jobs that one line names; the rest are counted."""
+"""Jobs or replicas that one line names; the rest are counted."""
 DATA_MAX = 10
 """Services and apps with idle data that one line names; the rest are counted."""
 
@@ -86,8 +86,9 @@ def drain(
 ) -> None:
     """Move all tasks off nodes, and wait until these are empty.
 
-    Each new task is ready before the old one stops, unless its service stops first. Running jobs
-    are not interrupted: they finish first, or stop after --job-timeout. If only replicas are left
+    Each new task is ready before the old one stops. But a replica that stops first is down until
+    its new node has the image and has started it; the drain waits for that. Running jobs are not
+    interrupted: they finish first, or stop after --job-timeout. If only replicas are left
     whose volumes lie there, it fails and names them. Global services do not move: they stop there
     until `orbctl uncordon`, and their volumes stay. So does the data of replicas that are scaled
     down or have ended, and of deleted apps: a warning names them.
@@ -237,6 +238,7 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
             most[view.name] = max(most.get(view.name, 0), view.tasks)
         lines = [_line(view, most[view.name], bars=screen.live) for view in draining]
         lines += [_awaited(view) for view in draining if view.jobs]
+        lines += [_moving(view) for view in draining if view.moving]
         is_empty = not any(view.tasks or view.obstacles for view in draining)
         obstacles = [] if is_empty else [plain(why) for why in await _obstacles(client, draining)]
         is_stuck = not is_empty and all(view.tasks == view.tied_tasks for view in draining)
@@ -285,6 +287,11 @@ def _line(view: NodeView, most: int, *, bars: bool) -> str:
     moved = most - view.tasks
     gauge = f"{bar(moved, most)}  " if bars else ""
     return f"{view.name}  {gauge}{moved}/{most} moved"
+
+
+def _moving(view: NodeView) -> str:
+    names = plain(listed([*view.moving], JOBS_MAX))
+    return f"  down until another node has the image and starts it (keep {view.name} on): {names}"
 
 
 def _awaited(view: NodeView) -> str:

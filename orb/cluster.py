@@ -95,6 +95,8 @@ class NodeView:
     """While it is drained or silent: services and apps with data there that no replica uses."""
     databases: tuple[str, ...] = ()
     """While it is drained or silent: known databases whose replicas have their data there."""
+    moving: tuple[str, ...] = ()
+    """While it is drained: replicas that have stopped there, and not yet started elsewhere."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

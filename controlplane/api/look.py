@@ -11,6 +11,7 @@ from controlplane.dispatcher.registries import Refusal
 from controlplane.metrics.advice import Advice
 from controlplane.metrics.latest import Latest
 from controlplane.raft.log import LogStatus
+from controlplane.reconcilers.arrivals import Arrival, arrivals
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
 from controlplane.state.bound_paths import node_with_copies
@@ -82,6 +83,9 @@ class Look:
     _with_data: dict[int, dict[NodeName, list[ReplicaKey]]] = field(
         default_factory=dict, init=False, compare=False, repr=False
     )
+    _arrivals: dict[int, dict[NodeName, list[Arrival]]] = field(
+        default_factory=dict, init=False, compare=False, repr=False
+    )
 
     @property
     def survey(self) -> Survey:
@@ -102,6 +106,16 @@ class Look:
                 for name in filter(None, {one.home, one.bound, node_with_copies(self.state, one)}):
                     found.setdefault(name, []).append(one.key)
         return sorted(self._with_data[self.state.index].get(node, ()))
+
+    def arrivals_from(self, node: NodeName) -> list[Arrival]:
+        """The replicas that are down since they left a draining node, by name. All rows of an
+        answer share one pass over the replicas."""
+        if self.state.index not in self._arrivals:
+            self._arrivals.clear()
+            found = self._arrivals[self.state.index] = {}
+            for one in arrivals(self.survey):
+                found.setdefault(one.origin, []).append(one)
+        return sorted(self._arrivals[self.state.index].get(node, ()))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,6 +9,7 @@ from controlplane.api.look import Filter, Look, amounts, option_for
 from controlplane.api.mesh import mesh_of, why_without_blocks
 from controlplane.api.moving_databases import moves
 from controlplane.api.traffic import troubles_of_node
+from controlplane.reconcilers.arrivals import Arrival
 from controlplane.reconcilers.drain import is_awaited, why_it_is_kept
 from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.scheduler.process_nodes import PROCESSES
@@ -42,7 +43,8 @@ def node_view(look: Look, node: Node) -> NodeView:
         if usage is None
         else Amounts(cpus=usage.milli_cpus / 1000, memory_bytes=usage.memory_bytes)
     )
-    on_their_way = sum(not one.is_stuck for one in moves(look, node))
+    moving = [one.replica for one in _arrivals(look, node) if not one.failure]
+    on_their_way = len(moving) + sum(not one.is_stuck for one in moves(look, node))
     return NodeView(
         name=node.name,
         state=node.status.name.lower(),
@@ -76,6 +78,7 @@ def node_view(look: Look, node: Node) -> NodeView:
         last_images=tuple(_turned_off_with_image(look, node)),
         idle_data=tuple(_idle_data(look, node)),
         databases=tuple(map(full_name, with_databases(look, node))),
+        moving=tuple(f"{key.app}.{key.name}" for key in moving),
     )
 
 
@@ -107,6 +110,15 @@ def _to_move(look: Look, node: Node) -> list[Task]:
         and task.id not in jobs
         and not ((own := services.get(task.replica.owner)) and own.spec.is_global)
     ]
+
+
+def _arrivals(look: Look, node: Node) -> list[Arrival]:
+    """The replicas that are down since they left a draining node, without the databases that
+    `moves` reports."""
+    if node.availability is not Availability.DRAINING:
+        return []
+    known = {one.replica for one in moves(look, node)}
+    return [one for one in look.arrivals_from(node.name) if one.replica not in known]
 
 
 def _returning(look: Look, node: Node) -> Iterator[ReplicaKey]:
@@ -195,6 +207,7 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
             "Orb keeps trying, and would start it on half a copy: scale it to 0 while you copy "
             f"its bound folders to one. Or `orbctl uncordon {node.name}` starts it again"
         )
+    yield from _failed_elsewhere(look, node)
     with_data = {key.owner for key in needed}  # they cannot start on another node anyway
     waking = (key for key in with_last_image(look, node) if look.state.services[key].spec.autoscale)
     if idle := [key for key in waking if key not in with_data]:
@@ -209,6 +222,15 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
         yield f"no node takes {_names(movable)}"
     elif waits:
         yield f"no other node takes {listed(list(waits))}: {next(iter(waits.values()))}"
+
+
+def _failed_elsewhere(look: Look, node: Node) -> Iterator[str]:
+    if failed := [one for one in _arrivals(look, node) if one.failure]:
+        names = listed([f"{one.replica.app}.{one.replica.name}" for one in failed])
+        yield (
+            f"{names} is down: it has stopped there, and cannot start on another node: "
+            f"{failed[0].failure}. `orbctl uncordon {node.name}` lets it return"
+        )
 
 
 def _held_by_engine(look: Look, node: Node, tied: Sequence[Task]) -> Iterator[str]:

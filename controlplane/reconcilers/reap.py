@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from controlplane.reconcilers.arrivals import drained_task
 from controlplane.reconcilers.replica_tasks import (
     Place,
     has_completed,
@@ -44,7 +45,8 @@ def _old_tasks(survey: Survey) -> Iterator[TaskId]:
         for place in places:
             old = place.ended[:-ENDED_TASKS_PER_REPLICA_MAX]
             if old:
-                kept = (*_of_use(survey, place), _last_placed(place), _last_served(place))
+                lasts = _last_placed(place), _last_served(place), drained_task(survey, place)
+                kept = (*_of_use(survey, place), *lasts)
                 yield from (task.id for task in old if task not in kept)
 
 

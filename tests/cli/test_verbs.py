@@ -415,6 +415,17 @@ def test_a_drain_ends_when_only_replicas_with_local_data_are_left(
     )
 
 
+def test_a_drain_names_the_replicas_that_are_down_meanwhile(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.nodes = [a_node_view("n1", tasks=1, moving=("shop.web/1",)), a_node_view("n2")]
+    result = orbctl("drain", "n1", "-y", "--timeout", "0s")
+    assert (result.exit_code, result.stdout.splitlines()[-1]) == (
+        3,
+        "  down until another node has the image and starts it (keep n1 on): shop.web/1",
+    )
+
+
 def test_a_label_that_the_agent_sets_stays_and_a_node_is_named_once(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
