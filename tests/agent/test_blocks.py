@@ -138,6 +138,35 @@ def test_a_kept_subnet_is_used_before_another_block_is_asked_for() -> None:
     assert (list(engine.made.values()), blocks.wanted) == (["198.18.0.32/27"], 1)
 
 
+def test_a_subnet_stays_kept_while_the_engine_does_not_answer() -> None:
+    class Busy(Real):
+        is_busy = False
+
+        async def change(self, order: Callable[..., Any], *given: Any, **more: Any) -> Any:
+            if self.is_busy:
+                raise RuntimeFailure("no answer", temporary=True)
+            return await super().change(order, *given, **more)
+
+    engine, blocks = Busy(), Blocks(reaches=nothing)
+    blocks.take(["198.18.0.0/24"])
+    networks = networks_on(engine, blocks)
+
+    async def work() -> None:
+        await three_apps(networks)
+        before = dict(engine.made)
+        await networks.remove(list(engine.made))
+        engine.is_busy = True
+        for app in "abc":
+            with pytest.raises(RuntimeFailure):
+                await networks.have("default", app, NetworkSpec(name="default"))
+        engine.is_busy = False
+        for app in "cba":
+            await networks.have("default", app, NetworkSpec(name="default"))
+        assert engine.made == before
+
+    run(work())
+
+
 def test_one_block_of_a_new_container_network_is_enough_for_a_network() -> None:
     """Orb's route to that range covers no block of the node before this one arrives."""
     engine, reserved = Real(), IPv4Network("198.19.0.0/20")

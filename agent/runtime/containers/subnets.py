@@ -69,16 +69,18 @@ class Subnets:
                 remedy = "name another range in `container-ranges` of its agent"
                 raise RuntimeFailure(f"{why}: {remedy}")
             tried.append(subnet)
+            try:
+                made = await make(types.IPAMConfig(pool_configs=[types.IPAMPool(str(subnet))]))
+            except RuntimeFailure as failure:
+                if failure.temporary or len(tried) == SUBNETS_TRIED_MAX:
+                    raise
+                continue
             self._former = {
                 one: whose
                 for one, whose in self._former.items()
                 if whose != name and not one.overlaps(subnet)
             }
-            try:
-                return await make(types.IPAMConfig(pool_configs=[types.IPAMPool(str(subnet))]))
-            except RuntimeFailure as failure:
-                if failure.temporary or len(tried) == SUBNETS_TRIED_MAX:
-                    raise
+            return made
 
     async def why_refused(self, failure: RuntimeFailure, spec: NetworkSpec) -> str:
         """The message of a failure to create a network, with the network that is in its way."""
