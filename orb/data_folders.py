@@ -1,5 +1,6 @@
 """Which bound folders of a task have its data."""
 
+import re
 from collections.abc import Iterator
 from posixpath import splitext
 from typing import Final
@@ -13,6 +14,7 @@ _OF_PACKAGES: Final = ("/bitnami/", "/usr/share/", "/var/lib/", "/var/opt/")
 """Where images have the files of a database in a folder with its name."""
 _USUAL: Final = frozenset({"/data", "/data/db"})
 """Where other images have them."""
+_OF_ONE_TASK: Final = re.compile(r"\.Task\.(ID|Name)\b")
 
 
 def written_folders(task: TaskSpec) -> set[str]:
@@ -34,12 +36,26 @@ def main_folders(task: TaskSpec) -> set[str]:
     return {one.source for one in [*named] or [*usual] or mounts}
 
 
+def runs_database(task: TaskSpec) -> bool:
+    """Whether it surely is a database whose next task gets the same bound folder. A client may
+    have a folder such as `/certs/kafka`."""
+    lasting = (one for one in _written(task) if not _OF_ONE_TASK.search(one.source))
+    return any(
+        has_database(task, one.source, one.target)
+        and (_has_known_image(task) or one.target.startswith(_OF_PACKAGES))
+        for one in lasting
+    )
+
+
+def _has_known_image(task: TaskSpec) -> bool:
+    return bool(DATABASE.search(repository_of(task.container.image).rpartition("/")[2]))
+
+
 def has_database(task: TaskSpec, folder: str, target: str) -> bool:
     """Whether a known database has its files in the *folder*, which it has at *target*."""
     if splitext(target)[1][1:].isalpha():
         return False  # a file such as `elasticsearch.yml` or `mongo-init.js`
-    program = repository_of(task.container.image).rpartition("/")[2]
-    is_known = DATABASE.search(program) or DATABASE.search(target)
+    is_known = _has_known_image(task) or DATABASE.search(target)
     return bool(is_known) and binds_data(folder, target) and is_for_database(target)
 
 

@@ -1,13 +1,15 @@
 """Reads `deploy` of a service, except its resources, and `restart`."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Final
 
 from orb.constraints import ATTRIBUTES, LABEL_PREFIX, canonical_arch, parse
+from orb.data_folders import runs_database, writes_mnesia
 from orb.errors import InvalidInput
 from orb.ids import Millis
 from orb.manifest.context import Context
-from orb.manifest.diagnostics import did_you_mean, excerpt
+from orb.manifest.diagnostics import Place, did_you_mean, excerpt
 from orb.manifest.nodes import Entry, Node
 from orb.manifest.other_keys import PLACEMENT, PREFERENCE, RESTART_POLICY, UPDATE_CONFIG
 from orb.spec import (
@@ -17,6 +19,7 @@ from orb.spec import (
     Placement,
     RestartCondition,
     RestartPolicy,
+    ServiceSpec,
     UpdateConfig,
     UpdateOrder,
 )
@@ -177,6 +180,20 @@ def read_update(deploy: Entries, context: Context, *, alone: bool) -> UpdateConf
         monitor_ms=usual.monitor_ms if monitor is None else monitor,
         max_failure_ratio=values.optional(entries, "max_failure_ratio", values.ratio) or 0.0,
     )
+
+
+def with_safe_order(service: ServiceSpec, place: Place, context: Context) -> ServiceSpec:
+    """The service, which stops first if it is a database with a bound folder. All services often
+    share one `update_config`, and the lock of a database holds only inside of one container."""
+    is_database = runs_database(service.task) or writes_mnesia(service.task)
+    if service.update.order is UpdateOrder.STOP_FIRST or not is_database:
+        return service
+    context.problems.warn(
+        place,
+        f"{service.name} stops first: two databases at once would damage the files in its folder",
+        "Write `order: stop-first`. If it only reads the folder, bind that with `:ro`.",
+    )
+    return replace(service, update=replace(service.update, order=UpdateOrder.STOP_FIRST))
 
 
 def read_placement(service: Entries, deploy: Entries, context: Context) -> Placement:
