@@ -10,9 +10,9 @@ from typing import Final
 from controlplane.api.nodes import listed
 from controlplane.state.former_folders import contents_of, covered, unnamed
 from controlplane.state.tables import Service, State
-from orb.data_folders import written_folders
+from orb.data_folders import database_folders, written_folders
 from orb.ids import AppKey, ServiceKey
-from orb.spec import AppSpec, Mount, MountKind, TaskSpec
+from orb.spec import AppSpec, Mount, MountKind, ServiceSpec, TaskSpec
 from orb.volumes import keeps_data
 
 _STAYS: Final = "Orb does not copy it, and it stays where it is"
@@ -21,20 +21,38 @@ _MADE_BY_ORB: Final = re.compile(r"orb-[0-9a-f]{6}-")
 
 def notes_on_replaced_data(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
     """A warning for each such folder of the services that exist now."""
-    tasks = {one.name: one.task for one in spec.services}
+    specs = {one.name: one for one in spec.services}
     names = state.services_of_app.get(app, ())
-    added = [name for name in tasks if name not in names]
+    added = [name for name in specs if name not in names]
     found: list[str] = []
     for name in sorted(names):
         service = state.services[ServiceKey(*app, name)]
-        if name in tasks:
-            found += _replaced(state, service, tasks[name])
+        if name in specs:
+            found += _replaced(state, service, specs[name].task)
+            found += _left_by_mode(state, service, specs[name])
         elif added and unnamed(service):
             found.append(
                 f"warning: if {name} is renamed, the new service does not get its data in volumes "
                 f"without a name: {listed([*unnamed(service)])}. {_STAYS}"
             )
     return tuple(found)
+
+
+def _left_by_mode(state: State, service: Service, new: ServiceSpec) -> Iterator[str]:
+    """A global service that becomes replicated keeps its lowest numbers, not its newest data."""
+    task = service.spec.task
+    if not service.spec.is_global or new.is_global or new.is_job:
+        return
+    has_volume = any(one.is_local and not one.read_only for one in task.container.mounts)
+    if not (has_volume or service.keeps or database_folders(task)):
+        return
+    surplus = (one for one in state.replicas_in(service.key) if one.key.number > new.replicas)
+    if left := [f"{one.key.name} on {one.home}" for one in surplus if one.home in state.nodes]:
+        yield (
+            f"warning: {new.name} is no longer global, and may go on without the data of "
+            f"{listed(left)}, even if that is the newest. To choose a node, keep `mode: global` "
+            "and add `constraints`"
+        )
 
 
 def _replaced(state: State, service: Service, task: TaskSpec) -> Iterator[str]:

@@ -10,7 +10,7 @@ from controlplane.state.commands import RegisterNode
 from orb.clock import SystemClock
 from orb.ids import NodeName, TaskId
 from orb.lifecycle import TaskState
-from orb.spec import Mount, MountKind, ServiceSpec, VolumeSpec
+from orb.spec import Mode, Mount, MountKind, ServiceSpec, VolumeSpec
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
@@ -19,6 +19,7 @@ from tests.api.test_data_at_zero import db
 from tests.api.test_majorities import Server
 from tests.factories import an_app_spec
 from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_left_folders import on
 
 UNNAMED = Mount(kind=MountKind.ANONYMOUS, target="/data")
 NFS = {"type": "nfs", "o": "addr=files", "device": ":/shop"}
@@ -167,3 +168,31 @@ async def test_a_new_app_with_the_volume_key_of_another_one() -> None:
             "has its own volumes"
         )
     ]
+
+
+LEFT = (
+    "warning: db is no longer global, and may go on without the data of db/2 on n2, even if that "
+    "is the newest. To choose a node, keep `mode: global` and add `constraints`"
+)
+
+
+@pytest.mark.parametrize(
+    ("mount", "replicas", "expected"),
+    [
+        (volume("data"), 1, [LEFT]),
+        (bind("/srv/db"), 1, [LEFT]),
+        (volume("data"), 2, []),
+        (declared("data", **NFS), 1, []),
+        (replace(volume("data"), read_only=True), 1, []),
+    ],
+)
+async def test_a_global_service_that_becomes_replicated_leaves_the_data_of_higher_numbers(
+    mount: Mount, replicas: int, expected: list[str]
+) -> None:
+    toy, everywhere = Real(nodes=2), replace(db(mount), mode=Mode.GLOBAL)
+    server = Server(toy)
+    for version in (everywhere, on("n2", everywhere)):
+        await Changes(server, server, SystemClock()).apply(request(version), "ann", "")
+        toy.run(60, step_ms=2_000)
+    lines = await said(server, db(mount, replicas=replicas))
+    assert [line for line in lines if "global" in line] == expected
