@@ -39,7 +39,7 @@ from orb.routes import (
     Target,
 )
 from orb.spec import AppSpec, Port, PublishMode, ServiceSpec
-from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
+from orb.traffic import TLS_AUTO, TLS_OFF, Ingress, RolloutSpec
 from orb.work import BoundPort
 
 TARGETS_MAX: Final = 5_000
@@ -77,9 +77,12 @@ def route_of(state: State, key: ServiceKey, moved: MovedEntryPoints | None = Non
 
 
 def _counts_requests(spec: ServiceSpec) -> bool:
-    scaling = spec.autoscale
+    """Whether scaling, steps or a gate need its requests. A `deadline` alone does not: databases
+    have one too, and a proxy would hide their callers and refuse them until they are healthy."""
+    scaling, rollout = spec.autoscale, spec.rollout or RolloutSpec()
     is_scaled = scaling is not None and (scaling.requests or scaling.latency_ms) is not None
-    return is_scaled or spec.rollout is not None
+    has_gate = rollout.gate.errors is not None or rollout.gate.p99_ms is not None
+    return is_scaled or has_gate or bool(rollout.steps)
 
 
 def _is_on_node(state: State, service: Service) -> bool:
