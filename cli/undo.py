@@ -192,7 +192,14 @@ async def _pause(client: "Client", target: _Target) -> list[str]:
         # A pause by a failure holds only the services that fail.
         if now.number == seen.number and now.status in {"rolling", "paused"}:
             paused = await client.steer(now.environment, now.app, "pause")
-            stays = f"release {paused.release} is paused, and stays so if nothing is undone"
+            if paused.release != seen.number:  # it has just been made, and may be the rollback
+                if paused.changed:
+                    await client.steer(now.environment, now.app, "resume")
+                return []
+            stays = (
+                f"release {paused.release} is paused, so it is not rolled back automatically, and "
+                "stays so if nothing is undone"
+            )
             return [f"{stays}; `orbctl rollout resume {now.app}` would continue it"]
     return []
 

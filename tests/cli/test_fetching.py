@@ -31,8 +31,8 @@ BY_NAME = (
     "by name too, because a plain undo would revert it\n"
 )
 PAUSED = (
-    "release 2 is paused, and stays so if nothing is undone; `orbctl rollout resume shop` would "
-    "continue it\n"
+    "release 2 is paused, so it is not rolled back automatically, and stays so if nothing is "
+    "undone; `orbctl rollout resume shop` would continue it\n"
 )
 NOT_YET = "nothing is undone until the images are there, and Ctrl-C cancels the undo\n"
 UNDO_WAITING = NOT_YET + WAITING
@@ -196,6 +196,19 @@ def test_an_undo_that_waits_pauses_the_bad_release(
     cluster.releases = [a_release_view(2, **changes)]
     assert orbctl("undo", *names.split(), "1", "-d").exit_code == 0
     assert (wishes(cluster), len(cluster.asked("Undo"))) == ([pb.STEERING_PAUSE] * pauses, 1)
+
+
+@pytest.mark.parametrize("was_rolling", [True, False])
+def test_a_release_that_is_made_just_before_the_pause_is_left_as_it_was(
+    orbctl: Orbctl, cluster: FakeCluster, *, was_rolling: bool
+) -> None:
+    cluster.releases = [a_release_view(1, status="rolling")]  # the pause finds release 2
+    cluster.changed = was_rolling
+    result = orbctl("undo", "shop", "1", "-d")
+    assert (wishes(cluster), result.stderr) == (
+        [pb.STEERING_PAUSE, *[pb.STEERING_RESUME] * was_rolling],
+        UNDO_WAITING,
+    )
 
 
 def test_an_undo_that_does_not_wait_pauses_nothing(orbctl: Orbctl, cluster: FakeCluster) -> None:
