@@ -191,6 +191,7 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
     tied = [task for task in tasks if homes.ties_to_node(look.state, task)]
     movable = [task for task in tasks if task not in tied]
     waits = dict(_waiting(look, movable)) if movable else {}
+    waits.update(_stopped_in_vain(look, node))
     if bound := [*(task.replica for task in tied), *needed]:
         names = listed([key.name for key in bound])
         yield f"the volumes of {names} lie there{_way_out(look, node, bound)}"
@@ -298,13 +299,20 @@ def _waiting(look: Look, tasks: Sequence[Task]) -> Iterator[tuple[str, str]]:
     """The replicas whose replacements have no node or would find none, with the reasons."""
     seen = look.survey
     for task in tasks:
-        if why := _why_it_waits(look, task) or why_it_is_kept(seen, task):
+        if why := _why_it_waits(look, task.replica) or why_it_is_kept(seen, task):
             yield task.replica.name, why
 
 
-def _why_it_waits(look: Look, task: Task) -> str:
-    """Why the replacement of the task has no node; empty if it has one or does not exist yet."""
-    others = look.state.tasks_in(task.replica)
+def _stopped_in_vain(look: Look, node: Node) -> Iterator[tuple[str, str]]:
+    """The replicas that the drain has stopped and that find no node, with the reasons."""
+    for one in _arrivals(look, node):
+        if one.has_no_node:
+            yield one.replica.name, _why_it_waits(look, one.replica) or "it waits for a node"
+
+
+def _why_it_waits(look: Look, key: ReplicaKey) -> str:
+    """Why the next task of the replica has no node; empty if it has one or does not exist yet."""
+    others = look.state.tasks_in(key)
     return next((why for other in others if (why := look.pending.get(other.id, ""))), "")
 
 

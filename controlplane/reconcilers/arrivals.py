@@ -4,10 +4,14 @@ The draining node may have the only copy of their image, so it must not be switc
 """
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
-from controlplane.reconcilers.replica_tasks import Place, has_failed, is_over
+from controlplane.reconcilers.drain import WAITS_IN_VAIN_MS, reason_for
+from controlplane.reconcilers.replica_tasks import Place, has_failed
+from controlplane.reconcilers.returning import has_ended_for_good
 from controlplane.reconcilers.survey import Survey
+from controlplane.state import colocation
 from controlplane.state.last_tasks import runs_once
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Task
 from orb.ids import NodeName, ReplicaKey
@@ -21,6 +25,8 @@ class Arrival(NamedTuple):
     origin: NodeName
     failure: str
     """Why it cannot start; empty while a further node may still succeed."""
+    has_no_node: bool = False
+    """Whether it has waited for a node for a while."""
 
 
 def arrivals(survey: Survey) -> Iterator[Arrival]:
@@ -33,12 +39,17 @@ def arrivals(survey: Survey) -> Iterator[Arrival]:
             continue
         if survey.data_home(key) == node.name:
             continue
-        failed = [one for one in place.ended if one.id > last.id and has_failed(place, one)]
-        is_given_up = is_over(place, survey.now)
+        has_no_node = _waits_in_vain(survey, place)
+        if has_no_node and last.stop_reason != reason_for(last):
+            continue  # it was preempted, or the container that it joins is gone
+        later = (one for one in place.ended if one.id > last.id and one.revision == last.revision)
+        failed = [one for one in later if has_failed(place, one)]
+        part = place if last.revision == place.revision else replace(place, stays_at=last.revision)
+        is_given_up = has_ended_for_good(survey.state, part, survey.now)
         if failed and (is_given_up or len(failed) >= enough):
             yield Arrival(key, node.name, failed[-1].message or "it has failed")
         elif not is_given_up:
-            yield Arrival(key, node.name, "")
+            yield Arrival(key, node.name, "", has_no_node)
 
 
 def drained_task(survey: Survey, place: Place) -> Task | None:
@@ -48,10 +59,22 @@ def drained_task(survey: Survey, place: Place) -> Task | None:
     if spec.is_global or runs_once(spec) or any(map(_has_run, (*place.wanted, *place.stopping))):
         return None
     last = max(filter(_has_run, place.ended), key=lambda task: task.id, default=None)
-    if last is None or last.desired is Desired.RUN or last.revision != place.revision:
+    if last is None or last.desired is Desired.RUN:
         return None
     node = survey.node_of(last)
-    return last if node is not None and node.availability is Availability.DRAINING else None
+    if node is None or node.availability is not Availability.DRAINING:
+        return None
+    return last if any(part.revision == last.revision for part in survey.parts(place)) else None
+
+
+def _waits_in_vain(survey: Survey, place: Place) -> bool:
+    """Whether its next task has no node, and nothing has lately happened to it or to the containers
+    that it joins."""
+    if not place.wanted or any(task.node is not None for task in place.wanted):
+        return False
+    leaders = colocation.leaders(survey.state, place.replica.key)
+    joined = (task for key in leaders for task in survey.state.tasks_in(key) if task.wanted)
+    return all(survey.now - task.since > WAITS_IN_VAIN_MS for task in (*place.wanted, *joined))
 
 
 def _has_run(task: Task) -> bool:

@@ -36,12 +36,17 @@ WAITS_IN_VAIN_MS: Final = Millis(15_000)
 
 def drain(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     """Move the replicas of every service off the nodes that they must leave, a few at a time."""
-    chosen = [(place, f"drain of {place.wanted[0].node}") for place in _chosen(survey)]
+    chosen = [(place, reason_for(place.wanted[0])) for place in _chosen(survey)]
     movable = (each for each in chosen if not repeats_work(each[0].service))
     yield from replacements(survey.state, Cause.DRAIN, movable)
     for place, reason in chosen:
         if repeats_work(place.service):
             yield StopTasks(tasks=tuple(task.id for task in place.wanted), reason=reason)
+
+
+def reason_for(task: Task) -> str:
+    """The reason that a drain gives for the move of this task."""
+    return f"drain of {task.node}"
 
 
 def is_awaited(survey: Survey, task: Task) -> bool:

@@ -7,16 +7,19 @@ import pytest
 from controlplane.api.nodes import node_view
 from controlplane.state.tables import Task
 from orb.ids import NodeName
-from orb.lifecycle import Availability, TaskState
-from orb.spec import UpdateConfig, UpdateOrder
+from orb.lifecycle import Availability, ReleaseStatus, TaskState
+from orb.spec import FailureAction, Priority, UpdateConfig, UpdateOrder
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.api.test_drained_databases import drain
-from tests.factories import a_service_spec
+from tests.factories import a_service_spec, a_task_spec, joining, some_resources
+from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_several_folders import release
 
 WEB = a_service_spec(replicas=1, update=UpdateConfig(order=UpdateOrder.STOP_FIRST))
+SIDE = joining("side", "web", replicas=1)
+BIG = replace(WEB, task=a_task_spec(needs=some_resources(cpus=40)))
 
 
 def started(nodes: int = 2) -> tuple[Real, NodeName]:
@@ -26,7 +29,7 @@ def started(nodes: int = 2) -> tuple[Real, NodeName]:
 
 
 def seen(toy: Real, name: NodeName) -> tuple[int, tuple[str, ...]]:
-    view = node_view(a_look(toy.state), toy.state.nodes[name])
+    view = node_view(replace(a_look(toy.state), now=toy.now), toy.state.nodes[name])
     return view.tasks, view.moving
 
 
@@ -66,3 +69,59 @@ def test_it_fails_if_no_other_node_gets_the_image(nodes: int) -> None:
     assert drain(toy, own) == (why,)
     toy.run(600, step_ms=2_000)
     assert drain(toy, own) == (why,)
+
+
+def test_it_does_not_wait_for_the_sidecar_of_a_service_without_replicas() -> None:
+    toy, own = started()
+    release(toy, WEB, SIDE)
+    release(toy, replace(WEB, replicas=0), SIDE)
+    toy.set_availability(own, Availability.DRAINING)
+    assert (seen(toy, own), toy.living()) == ((0, ()), ["side/1@None r2 NEW"])
+
+
+def test_it_waits_for_the_sidecar_of_a_service_that_has_pulled_for_long() -> None:
+    toy, own = started()
+    release(toy, WEB, SIDE)
+    toy.behaviour = pulls
+    toy.set_availability(own, Availability.DRAINING)
+    toy.run(60, step_ms=1_000)
+    toy.behaviour = lambda task: pulls(task) if task.replica.service == "side" else None
+    toy.run(60, step_ms=1_000)
+    assert seen(toy, own) == (1, ("shop.side/1",))
+
+
+def test_it_does_not_wait_for_a_replica_that_was_preempted_before() -> None:
+    toy, low = Real(nodes=2), replace(BIG, priority=Priority.LOW, replicas=2)
+    release(toy, low)
+    release(toy, low, replace(BIG, name="api", priority=Priority.HIGH))
+    own = NodeName(toy.where("api/1")[0])
+    toy.set_availability(own, Availability.DRAINING)
+    toy.run(30, step_ms=1_000)
+    assert (seen(toy, own), toy.where("web/1"), toy.where("web/2")) == ((0, ()), ["-"], ["-"])
+
+
+def test_it_says_if_a_replica_that_it_has_stopped_finds_no_node() -> None:
+    toy, own = started()
+    toy.behaviour = pulls
+    toy.set_availability(own, Availability.DRAINING)
+    toy.run(3)
+    toy.silent = [name for name in toy.state.nodes if name != own]
+    toy.run(200, step_ms=2_000)
+    look = replace(a_look(toy.state), now=toy.now, pending=dict.fromkeys(toy.state.unplaced, "why"))
+    view = node_view(look, toy.state.nodes[own])
+    assert (view.tasks, view.obstacles) == (1, ("no other node takes web/1: why",))
+
+
+def test_it_waits_for_the_old_version_in_a_paused_release() -> None:
+    toy, _ = started()
+    toy.behaviour = lambda task: failed(task) if task.revision == 2 else None
+    update = replace(WEB.update, failure_action=FailureAction.PAUSE)
+    bad = replace(WEB, task=a_task_spec(image="app:v2"), update=update)
+    assert release(toy, bad) is ReleaseStatus.PAUSED
+    own = NodeName(toy.where("web/1")[0])
+    usual, toy.behaviour = toy.behaviour, pulls
+    toy.set_availability(own, Availability.DRAINING)
+    toy.run(60, step_ms=1_000)
+    assert seen(toy, own) == (1, ("shop.web/1",))
+    toy.behaviour = usual
+    assert drain(toy, own) == ()
