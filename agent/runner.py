@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
-from typing import Final
+from typing import Final, Self
 
 from agent import verdict
 from agent.lifecycle import ENDED_IN_START, Phase, Step, ending, next_step, phase_of
@@ -18,7 +18,6 @@ from orb import telemetry
 from orb.concurrency import run_until_first_ends, run_until_set
 from orb.lifecycle import TERMINAL, Desired, TaskState
 from orb.logs import Logger
-from orb.spec import TaskSpec
 from orb.work import Assignment, Report, first_tcp_port, may_inherit, must_end_before
 
 RETRY_FIRST_MS: Final = 500
@@ -165,17 +164,26 @@ class Runner:
         await self._tools.runtime.prepare(self._assignment)
 
     def blocks(
-        self, other: Assignment, shared: Sequence[str], had: TaskSpec | None, seen: Running | None
+        self, other: Assignment, shared: Sequence[str], own: Sequence[Self], seen: Running | None
     ) -> bool:
-        """Whether this task, last listed as *seen*, blocks volumes that the other may not share."""
+        """Whether this task, last listed as *seen*, blocks volumes that the other may not share.
+        The other's service has its *own* tasks on this node, the newest first."""
         is_first = self.task < other.task or self._wanted is None  # servers may be restored
         keeps = with_facts(self._report, self._container).keeps
         may_keep = may_inherit(other, seen.keeps) if seen else not self._failures  # being created
         is_back = self._wanted is Desired.RUN and other.release < self._assignment.release
         if self._is_half_started and may_keep and not is_back and self.replica == other.replica:
             return is_first  # the servers learn of its anonymous volumes only after the start
+        stops = self._wanted is Desired.STOP and self.is_up
+        had = next((one.spec for one in own if self._ran_beside(one)), None) if stops else None
         mine = self._assignment
         return is_first and must_end_before(mine, self._wanted, other, keeps, shared, had)
+
+    def _ran_beside(self, other: Self) -> bool:
+        """Whether a task of another replica has run since this one began."""
+        began, ended = self._report.started_at, other._report.finished_at
+        has_met = other.is_up or (began is not None and ended is not None and began < ended)
+        return has_met and other.replica != self.replica
 
     @property
     def may_use_volumes(self) -> bool:

@@ -21,9 +21,8 @@ from orb.clock import Clock
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.concurrency import run_until_set
 from orb.ids import ReplicaKey, ServiceKey, TaskId
-from orb.lifecycle import Desired, TaskState
+from orb.lifecycle import TaskState
 from orb.logs import Logger
-from orb.spec import TaskSpec
 from orb.work import Assignment, written_paths
 
 LOOK_EVERY_MS: Final = 10_000
@@ -79,9 +78,6 @@ class Worker:
         self._shared: dict[TaskId, Mapping[ServiceKey, Sequence[str]]] = {}
         """For a running task that the servers have given up: the bound paths to which other
         replicas wrote at that time, by service."""
-        self._mounted: dict[TaskId, Mapping[ServiceKey, TaskSpec]] = {}
-        """For a running task with volumes that is told to stop: the specs of the other replicas
-        that ran at that time, by service."""
         self._knows_all = asyncio.Event()
         """Set once the servers have sent a complete list of assignments."""
         self._kept: Sequence[Kept] = ()
@@ -156,7 +152,6 @@ class Worker:
             if runner is None:
                 self._add(assignment)
             else:
-                self._note_mounts_beside(runner, assignment.desired)
                 runner.set_desired(assignment)
         for task in removed:
             if (runner := self._runners.get(task)) is not None:
@@ -177,16 +172,6 @@ class Worker:
         written = ((one.replica.owner, written_paths(one.spec)) for one in others if one.is_up)
         return {service: paths for service, paths in written if paths}
 
-    def _note_mounts_beside(self, runner: Runner, desired: Desired) -> None:
-        """Remember who shares the volumes of a task on purpose: they do not wait for its end."""
-        begins_to_stop = desired is Desired.STOP and runner.task not in self._mounted
-        if begins_to_stop and runner.is_up and runner.spec.named_volumes:
-            self._mounted[runner.task] = self._specs_beside(runner)
-
-    def _specs_beside(self, runner: Runner) -> Mapping[ServiceKey, TaskSpec]:
-        others = (one for one in self._runners.values() if one.replica != runner.replica)
-        return {one.replica.owner: one.spec for one in others if one.is_up}
-
     async def _are_volumes_free(self, assignment: Assignment) -> bool:
         """Whether no older task can use the replica's volumes. A node that returns from a partition
         still runs tasks that were replaced meanwhile: they must end before their successors get the
@@ -194,13 +179,12 @@ class Worker:
         just restarted an ended container by hand, so the runtime is asked."""
         service = assignment.replica.owner
         shared = {task: paths.get(service, ()) for task, paths in self._shared.items()}
-        had = {task: specs.get(service) for task, specs in self._mounted.items()}
+        own = [one for one in self._runners.values() if one.replica.owner == service]
+        own.sort(key=lambda one: one.task, reverse=True)
         older = [
             runner
             for task, runner in self._runners.items()
-            if runner.blocks(
-                assignment, shared.get(task, ()), had.get(task), self._listed.get(task)
-            )
+            if runner.blocks(assignment, shared.get(task, ()), own, self._listed.get(task))
         ]
         if any(runner.may_use_volumes for runner in older):
             return False
@@ -286,7 +270,6 @@ class Worker:
             else:
                 del self._runners[runner.task]
                 self._shared.pop(runner.task, None)
-                self._mounted.pop(runner.task, None)
                 return
 
     async def _listen(self) -> None:

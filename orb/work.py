@@ -5,12 +5,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from orb.data_folders import has_database
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
-from orb.images import repository_of
 from orb.lifecycle import Desired, TaskState
 from orb.resources import Resources
 from orb.spec import Mount, MountKind, Port, TaskSpec
+from orb.volume_users import changes_role
 from orb.volumes import binds_data
 
 HEARTBEAT_EVERY_MS: Final = 1_000
@@ -97,27 +96,13 @@ def must_end_before(
         return bool(volumes or (is_to_go and keeps))
     if not is_to_go:
         return False
-    new = _new_mounts(younger.spec, had)
+    former = had.container.mounts if had and not changes_role(younger.spec, had, older.spec) else ()
+    new = [mount for mount in younger.spec.container.mounts if mount not in former]
     new_volumes = {mount.source for mount in new if mount.kind is MountKind.VOLUME}
     is_of_one_app = older.replica.owner.owner == younger.replica.owner.owner
     if is_of_one_app and not new_volumes.isdisjoint(older.spec.named_volumes):
         return True
     return not _written_names(new).isdisjoint(_written_names(older.spec.container.mounts))
-
-
-def _new_mounts(spec: TaskSpec, had: TaskSpec | None) -> Sequence[Mount]:
-    """The mounts that a service begins to use. All are new to another image. The files of a
-    database are also new to another command, as when an idle spare takes over."""
-    now, mounts = spec.container, spec.container.mounts
-    if had is None or repository_of(now.image) != repository_of(had.container.image):
-        return mounts
-    is_other = (now.entrypoint, now.command) != (had.container.entrypoint, had.container.command)
-    return [
-        one
-        for one in mounts
-        if one not in had.container.mounts
-        or (is_other and has_database(spec, one.source, one.target))
-    ]
 
 
 def may_inherit(younger: Assignment, keeps: Sequence[str] | None) -> bool:

@@ -308,22 +308,40 @@ def test_a_shared_volume_does_not_free_the_successor_or_a_new_writer_from_waitin
 
 
 @pytest.mark.parametrize(
-    ("target", "change", "expected"),
+    ("change", "expected"),
     [
-        ("/var/lib/postgresql/data", {"command": ("postgres",)}, [1]),
-        ("/var/lib/postgresql/data", {"entrypoint": ("restore",)}, [1]),
-        ("/var/lib/postgresql/data", {"image": "postgres:16"}, [1]),
-        ("/var/lib/postgresql/data", {"image": "app:v2"}, [1, 3]),
-        ("/media", {"command": ("serve",)}, [1, 3]),
-        ("/data", {"image": "gitea:1"}, [1]),
+        ({"command": ("store",)}, [1]),
+        ({"entrypoint": ("restore",)}, [1]),
+        ({"image": "gitea:1"}, [1]),
+        ({"command": ("serve", "--workers", "4")}, [1, 3]),
+        ({"environment": {"VERSION": "2"}}, [1, 3]),
     ],
 )
-def test_another_program_on_the_files_of_a_database_is_a_new_user(
-    target: str, change: dict[str, Any], expected: list[int]
+def test_another_program_is_a_new_user(change: dict[str, Any], expected: list[int]) -> None:
+    old = of_app(2, a_volume(), "spare/1", command=("serve",))
+    new = of_app(3, a_volume(), "spare/1", **{"command": ("serve",), **change})
+    assert while_a_worker_stops(a_volume(), old, new) == expected
+
+
+@pytest.mark.parametrize(("has_met", "expected"), [(True, [2, 3]), (False, [2])])
+def test_a_task_that_ended_earlier_counts_if_it_ran_beside_the_worker(
+    expected: list[int], *, has_met: bool
 ) -> None:
-    mount = a_volume(target=target)
-    old, new = of_app(2, mount, "spare/1"), of_app(3, mount, "spare/1", **change)
-    assert while_a_worker_stops(mount, old, new) == expected
+    old, new = (of_app(number, a_volume(), "web/1") for number in (1, 3))
+    slow = a_task(2, a_volume(), "worker/1")
+    between = [slow, stopped(old)] if has_met else [stopped(old), slow]
+
+    async def story() -> list[int]:
+        bench = Bench()
+        async with bench.working() as worker:
+            worker.take([old])
+            for each in (*between, stopped(slow), new):
+                await asyncio.sleep(1)
+                worker.change([each], [])
+            await asyncio.sleep(4)
+            return sorted(task for task, runs in await bench.here() if runs)
+
+    assert run(story()) == expected
 
 
 def test_a_service_that_has_only_waited_for_a_volume_has_not_shared_it() -> None:

@@ -186,7 +186,7 @@ class Agent:
                 self.containers[assignment.task] = container
                 self._advance(container)
             elif container.desired is not assignment.desired:
-                container.want(assignment.desired, self.containers.values())
+                container.desired = assignment.desired
                 self._advance(container)
         for task in removed:
             container = self.containers.get(task)
@@ -294,7 +294,7 @@ class Agent:
         older = (
             each for task, each in self.containers.items() if task < mine.task and each.running
         )
-        return any(each.blocks(mine) for each in older)
+        return any(each.blocks(mine, self.containers.values()) for each in older)
 
     def _wake_waiting(self, changed: Container) -> None:
         """Continue the tasks that waited for this one to end or to run."""
@@ -302,7 +302,7 @@ class Agent:
         for other in list(self.containers.values()):
             is_waiting = other.prepared and not other.started and other.desired is Desired.RUN
             joins = mine.task in other.assignment.beside.values()
-            has_data = changed.blocks(other.assignment)
+            has_data = changed.blocks(other.assignment, self.containers.values())
             if is_waiting and (joins or has_data):
                 self._advance(other)
 

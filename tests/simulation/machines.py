@@ -1,12 +1,11 @@
 """A simulated machine: its containers, its engine, and the duration of their work."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from orb.ids import Millis, ServiceKey
+from orb.ids import Millis
 from orb.lifecycle import Desired, TaskState
-from orb.spec import TaskSpec
 from orb.work import Assignment, BoundPort, Report, must_end_before
 from tests.simulation.clockwork import Deed
 from tests.simulation.features import HOLLOW, unnamed_volumes
@@ -54,20 +53,17 @@ class Container:
     finished_at: Millis | None = None
     epoch: int = 0
     """Counts the steps: a step that was planned before the last change is dropped."""
-    had: Mapping[ServiceKey, TaskSpec] = field(default_factory=dict)
-    """What other replicas ran when it was told to stop."""
 
-    def want(self, desired: Desired, others: Iterable["Container"]) -> None:
-        """Change its desired state."""
-        self.desired = desired
-        if desired is Desired.STOP and self.running:
-            up = (one.assignment for one in others if one.running)
-            mine = self.assignment.replica
-            self.had = {one.replica.owner: one.spec for one in up if one.replica != mine}
-
-    def blocks(self, younger: Assignment) -> bool:
+    def blocks(self, younger: Assignment, others: Iterable["Container"]) -> bool:
         """Whether it must end before that task starts."""
-        had = self.had.get(younger.replica.owner)
+        beside = {
+            one.assignment.task: one.assignment.spec
+            for one in (others if self.desired is Desired.STOP and self.running else ())
+            if one.assignment.replica.owner == younger.replica.owner
+            if one.assignment.replica != self.assignment.replica
+            if one.running or (one.finished_at or 0) > (self.started_at or 0)
+        }
+        had = beside[max(beside)] if beside else None
         return must_end_before(self.assignment, self.desired, younger, self.keeps, had=had)
 
     def end(self, code: int, now: Millis) -> None:
