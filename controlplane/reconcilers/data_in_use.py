@@ -128,8 +128,8 @@ def _ports(spec: TaskSpec) -> set[tuple[int, Protocol]]:
 def waits_for_givers(survey: Survey, service: Service) -> bool:
     """Whether another service of the app, which may be removed by now, got the data of this one
     while it had no replicas, and still has to give it back. One whose new version waits for this
-    service does not count: each would wait for the other. Only data of the open revision counts,
-    because the newest one waits in `data_in_use`."""
+    service does not count, unless it stops for it (`keeps_down`): each would wait for the other.
+    Only data of the open revision counts, because the newest one waits in `data_in_use`."""
     spec = service.spec.task
     wanted = frozenset((*volumes_of(spec), *folders_of(service.spec)))
     if wanted and service.opened not in {0, service.revision}:
@@ -149,10 +149,27 @@ def waits_for_givers(survey: Survey, service: Service) -> bool:
 def _waits_for(state: State, task: Task, service: Service) -> bool:
     """Whether the task stays for a new version of its service that has to wait for *service*."""
     other = state.services[task.replica.owner]
-    if is_off(other.spec):
+    if is_off(other.spec) or _is_down(state, service):
         return False
     awaited = (each.service for each in other.spec.depends_on)
     return other.opened != other.revision and service.key.service in awaited
+
+
+def keeps_down(survey: Survey, giver: Service, service: Service) -> bool:
+    """Whether old tasks of the *giver* have data without which the service starts no task."""
+    wanted = frozenset((*volumes_of(service.spec.task), *folders_of(service.spec)))
+    given = _given(survey, service, wanted) if wanted and _is_down(survey.state, service) else ()
+    return any(
+        _is_in_use(survey, service, data, (one for one in tasks if one.replica.owner == giver.key))
+        for data, tasks in given
+    )
+
+
+def _is_down(state: State, service: Service) -> bool:
+    """Whether its newest revision may start, and it has no task, as after it was scaled to 0."""
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    is_due = service.opened == service.revision and not is_off(service.spec)
+    return is_due and all(task.ended for task in tasks)
 
 
 def waits_for_other_apps(survey: Survey, service: Service) -> bool:
@@ -228,25 +245,28 @@ def _given_to_newest(
     survey: Survey, service: Service, wanted: frozenset[str]
 ) -> Iterator[tuple[frozenset[str], Sequence[Task]]]:
     """`_given` for a revision that is about to open."""
-    return _given(survey, service, wanted, survey.data_moves.gained(service, wanted))
+    return _given(survey, service, wanted, is_newest=True)
 
 
 def _given(
-    survey: Survey, service: Service, wanted: frozenset[str], gained: frozenset[str] = frozenset()
+    survey: Survey, service: Service, wanted: frozenset[str], *, is_newest: bool = False
 ) -> Iterator[tuple[frozenset[str], Sequence[Task]]]:
     """The *wanted* data that other services of the app no longer have, with their tasks that still
     use it. One that was scaled to zero has none. Data that it has shared with them only counts
-    if it is *gained*."""
-    state = survey.state
+    if the newest revision gains it."""
+    state, moves = survey.state, survey.data_moves
     for other in survey.data_users(service.key.owner, wanted):
         given = wanted if is_off(other.spec) else wanted.difference(data_of(other.spec.task))
-        if other.key == service.key or not given:
+        if other.key == service.key or not (given or service.key in moves.present_heirs(other)):
             continue
         for replica in state.replicas_in(other.key):
-            for task in state.tasks_in(replica.key):
-                left = _unshared(survey, service, task, given)
-                left |= given & gained & survey.data_moves.data(other.key, task.revision)
-                if left and not task.ended:
+            for task in (one for one in state.tasks_in(replica.key) if not one.ended):
+                old = (other.key, task.revision)
+                left = wanted.intersection(moves.heirs(old).get(service.key, ()))
+                left |= _unshared(survey, service, task, given)
+                if is_newest:
+                    left |= moves.gained(service, given & moves.data(*old), old)
+                if left:
                     yield left, [task]
 
 
@@ -317,7 +337,7 @@ def has_released_data(survey: Survey, service: Service) -> bool:
     if service.opened in {0, service.revision}:
         return False
     moves = survey.data_moves
-    left = moves.data(service.key, service.opened) - moves.data(service.key, service.revision)
+    left = survey.left_data(service, service.opened)
     others = survey.data_users(service.key.owner, left)
     if not any(
         other.opened == other.revision

@@ -11,6 +11,7 @@ from controlplane.reconcilers.replica_tasks import Place, is_over
 from controlplane.state.former_revisions import (
     data_of,
     folders_of,
+    is_off,
     is_outgoing,
     own_name,
     volumes_of,
@@ -20,7 +21,8 @@ from controlplane.state.tables import Replica, Service, SpecKey, State, Task
 from controlplane.state.written_volumes import may_meet
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import ReleaseStatus
-from orb.spec import TaskSpec
+from orb.spec import Mount, TaskSpec
+from orb.volume_users import role_left, taken_over, written_by_both
 
 Services = Mapping[ServiceKey, Service]
 NONE: Final[Services] = {}
@@ -40,6 +42,8 @@ class DataMoves:
         self._former_users: dict[ServiceKey, Services] = {}
         self._data_had: dict[ServiceKey, list[frozenset[str]]] = {}
         self._givers_of: dict[AppKey, frozenset[ServiceKey]] = {}
+        self._heirs: dict[SpecKey, Mapping[ServiceKey, frozenset[str]]] = {}
+        self._present_heirs: dict[ServiceKey, set[ServiceKey]] = {}
         self._exchanging: dict[ServiceKey, Services] = {}
 
     def data(self, service: ServiceKey, revision: int) -> frozenset[str]:
@@ -56,6 +60,52 @@ class DataMoves:
             specs = kept.spec.services
             self._data_at[key] = {one.name: frozenset(data_of(one.task)) for one in specs}
         return self._data_at.get(key)
+
+    def heirs(self, old: SpecKey) -> Mapping[ServiceKey, frozenset[str]]:
+        """The other services that get the role of an *old* revision, each with the data concerned.
+        Its own service gives that data up, even if it keeps the mounts for another purpose."""
+        if old not in self._heirs:
+            self._heirs[old] = dict(self._find_heirs(old))
+        return self._heirs[old]
+
+    def present_heirs(self, giver: Service) -> Collection[ServiceKey]:
+        """The heirs of all revisions of which it has tasks that have not ended."""
+        if giver.key not in self._present_heirs:
+            state = self._state
+            tasks = (
+                task for one in state.replicas_in(giver.key) for task in state.tasks_in(one.key)
+            )
+            each = (self.heirs((giver.key, task.revision)) for task in tasks if not task.ended)
+            self._present_heirs[giver.key] = set(chain.from_iterable(each))
+        return self._present_heirs[giver.key]
+
+    def _find_heirs(self, old: SpecKey) -> Iterator[tuple[ServiceKey, frozenset[str]]]:
+        giver, spec = self._state.services.get(old[0]), self._state.specs.get(old)
+        if giver is None or spec is None or old[1] == giver.revision:
+            return
+        has_role = role_left(spec, giver.spec.task)
+        if has_role is None or is_outgoing(self._state, giver.key):  # that stays until the end
+            return
+        for other in self._data_users(giver.key.owner, self.data(*old)):
+            if other.key != giver.key and not is_off(other.spec) and has_role(other.spec.task):
+                mounts = written_by_both(spec, other.spec.task)
+                if mounts and not self._were_twins(old, other, has_role):
+                    yield other.key, _names(mounts)
+
+    def _were_twins(
+        self, old: SpecKey, heir: Service, has_role: Callable[[TaskSpec], bool]
+    ) -> bool:
+        """Whether a release since the *old* revision has run both in its role, on common data, and
+        the heir stays as it was there."""
+        names, spec = {old[0].service, heir.key.service}, self._state.specs[old]
+        for number, release in self._state.releases.get(heir.key.owner, {}).items():
+            specs = release.spec.services if number >= old[1] else ()
+            both = {one.name: one.task for one in specs if one.name in names and not is_off(one)}
+            if len(both) > 1 and all(map(has_role, both.values())):
+                had = both[heir.key.service]
+                if not taken_over(heir.spec.task, had, spec):
+                    return True
+        return False
 
     def rivals(self, service: Service, revision: int, left: frozenset[str]) -> Iterator[Service]:
         """The services that may take over the data *left* by an older revision: its users in the
@@ -107,9 +157,11 @@ class DataMoves:
         """The part of the data that an *old* revision of another service *held* that both had in
         one release, that of the revision or a later one, as far as these are kept. A release in
         which one of them had no replicas does not count: they may take turns. A good release in
-        which the service did without the data ends the sharing."""
+        which the service did without the data ends the sharing, and so does an
+        exchange of roles."""
         mine, other, revision = service.key, old[0].service, old[1]
         found: frozenset[str] = frozenset()
+        held = held.difference(self.heirs(old).get(mine, ()))
         kept = self._state.releases.get(mine.owner, {})
         for number in sorted((one for one in kept if one >= revision), reverse=True):
             if held <= found:
@@ -121,11 +173,19 @@ class DataMoves:
                 held = had
         return found
 
-    def gained(self, service: Service, data: frozenset[str]) -> frozenset[str]:
-        """The part of this data that a service only gets when its newest revision opens: not each
-        of its present versions has it. It moves there, even if an earlier release shared it."""
-        before = () if service.opened == service.revision else self._each_had(service)
-        return data - data.intersection(*before)
+    def gained(self, service: Service, data: frozenset[str], giver: SpecKey) -> frozenset[str]:
+        """The part of this data of a *giver* that a service only gets when its newest revision
+        opens: not each of its present versions has it, or it has it in another role. It moves
+        there, even if an earlier release shared it."""
+        if service.opened == service.revision or not data:
+            return frozenset()
+        specs = self._state.specs
+        had = specs.get((service.key, service.opened))
+        taken = taken_over(service.spec.task, had, specs[giver]) if had else []
+        if is_outgoing(self._state, giver[0]):
+            taken = []  # it stays until the release is done
+        kept = data.intersection(*self._each_had(service))
+        return data - (kept - _names(taken))
 
     def _in_use_at(self, app: AppKey, release: int) -> Mapping[str, frozenset[str]]:
         """The data of each service that had replicas in a release."""
@@ -153,11 +213,15 @@ class DataMoves:
     def _gives(self, other: Service, service: Service, data: frozenset[str]) -> bool:
         """Whether *other* has any of this data of the service, and no longer in its newest
         revision. Data that they share does not move, if the service has it already."""
-        if other.opened in {0, other.revision}:
+        if other.opened == other.revision:
+            return False
+        if service.key in {*self.present_heirs(other), *self.heirs((other.key, other.opened))}:
+            return True
+        if not other.opened:
             return False
         left = data & self._had(other) - self.data(other.key, other.revision)
         shared = self.shared_since(service, (other.key, other.opened), left)
-        return left != shared or bool(self.gained(service, left))
+        return left != shared or bool(self.gained(service, left, (other.key, other.opened)))
 
     def _had(self, service: Service) -> frozenset[str]:
         """The data of the open revision, and of older ones that it has not replaced everywhere."""
@@ -257,6 +321,11 @@ def leaving(
         has = _with_own_name(state.spec_of(task))
         if has and (is_removed or not has <= used):
             yield task
+
+
+def _names(mounts: Iterable[Mount]) -> frozenset[str]:
+    """The mounts by the names that `data_of` has for them."""
+    return frozenset(own_name(mount) or mount.source for mount in mounts)
 
 
 def _in_reach(spec: TaskSpec, other: TaskSpec) -> frozenset[str]:

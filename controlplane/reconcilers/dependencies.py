@@ -14,6 +14,7 @@ from controlplane.reconcilers.data_in_use import (
     has_lost_data,
     has_released_data,
     is_kept_outside,
+    keeps_down,
     takes_back,
     waits_for_givers,
     waits_for_other_apps,
@@ -86,8 +87,9 @@ def _loses_data(survey: Survey, service: Service, revision: int) -> bool:
     """Whether another service has got, or gets in this pass, data of an older revision."""
     left = survey.left_data(service, revision)
     others = survey.data_moves.rivals(service, revision, left)
+    old = survey.state.specs.get((service.key, revision))
     return any(
-        (survey.takes(other, left) or takes_back(survey, other, service, revision))
+        (survey.takes(other, left, old) or takes_back(survey, other, service, revision))
         and (other.opened == other.revision or is_opening(survey, other))
         for other in others
         if other.key != service.key
@@ -134,9 +136,13 @@ def _returns_to(survey: Survey, service: Service) -> int:
 
 def must_release_data(survey: Survey, service: Service) -> bool:
     """Whether the old tasks must end before the newest revision opens: the service exchanges data
-    with others, and none of these waits for anything else."""
+    with others, and none of these waits for anything else. Or its dependency needs the data."""
     if service.opened == service.revision or survey.is_held(service):
         return False
+    revisions = survey.state.revisions_of_service[service.key]
+    gives = any(survey.left_data(service, one) for one in revisions)
+    if gives and any(keeps_down(survey, service, one) for one in _needed(survey, service)):
+        return True
     moves = survey.data_moves
     ring = moves.exchanging(service)
     if not any(service.key in moves.former_users(one) for one in ring.values()):
@@ -147,6 +153,17 @@ def must_release_data(survey: Survey, service: Service) -> bool:
         waits = waits or why_exchange_waits(survey, ring) is not None
         survey.exchange_waits[first] = waits
     return not survey.exchange_waits[first]
+
+
+def _needed(survey: Survey, service: Service) -> Iterator[Service]:
+    """The services for which it waits, also through others that wait."""
+    seen, waiting = {service.key}, [service]
+    while waiting:
+        for key, _ in unmet(survey, waiting.pop()):
+            if key not in seen and (other := survey.state.services.get(key)):
+                seen.add(key)
+                waiting += () if other.is_open else (other,)
+                yield other
 
 
 def _waits_for_others(survey: Survey, service: Service, ring: Services) -> bool:

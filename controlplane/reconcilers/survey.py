@@ -6,7 +6,7 @@ from functools import cache, cached_property, partial
 from itertools import chain
 from typing import Final
 
-from controlplane.reconcilers.data_moves import DataMoves, given_up, leaving
+from controlplane.reconcilers.data_moves import given_up, leaving
 from controlplane.reconcilers.paused_exchange import exchanges
 from controlplane.reconcilers.replica_tasks import Place, needs_no_more, place
 from controlplane.reconcilers.returning import has_finished_with, replaces_beside_old, returns_to
@@ -23,6 +23,7 @@ from controlplane.state.former_revisions import (
     PROVEN_FIRST_RULES,
     data_of,
     good_revisions,
+    own_name,
     retained_revision,
     spec_before,
     status_for,
@@ -35,6 +36,7 @@ from orb.colocation import joined_by
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
 from orb.spec import Condition, TaskSpec
+from orb.volume_users import taken_over
 
 NO_NODE_MS: Final = Millis(10_000)
 """How long a task may wait for a node before releases no longer wait for its replica."""
@@ -78,11 +80,6 @@ class Survey(TaskSurvey):
     def copies(self) -> Copies:
         """The nodes where the replicas of a service have their own copies of a folder."""
         return cache(partial(nodes_with_copies, self.state))
-
-    @cached_property
-    def data_moves(self) -> DataMoves:
-        """The data that releases give from one service to another."""
-        return DataMoves(self.state, self.data_users)
 
     @cached_property
     def named_homes(self) -> NamedHomes:
@@ -169,15 +166,19 @@ class Survey(TaskSurvey):
         }
 
     # --- what is true of a service and its replicas -------------------------------------------
-    def takes(self, service: Service, data: Collection[str]) -> bool:
+    def takes(self, service: Service, data: Collection[str], giver: TaskSpec | None = None) -> bool:
         """Whether the newest revision of the service has any of this data, and the version before
-        had not: that of the last good release, else the running one."""
+        had not: that of the last good release, else the running one. Or it has shared the data
+        with the *giver* in another role."""
         mine = set(data_of(service.spec.task)).intersection(data)
         release = self.release_of(service) if mine else None
         if release is None:
             return False
         before = spec_before(self.state, service, release.number)
-        return before is None or not mine.issubset(data_of(before))
+        if before is None or not mine.issubset(data_of(before)):
+            return True
+        taken = taken_over(service.spec.task, before, giver) if giver else ()
+        return any((own_name(mount) or mount.source) in mine for mount in taken)
 
     def keeps(self, service: Service, replica: Replica) -> bool:
         """Whether the service wants this replica."""
@@ -295,8 +296,10 @@ class Survey(TaskSurvey):
         if self.after_exchange(service) == service.revision:
             return None  # another service may have the data of the older one
         left = self.left_data(service, found)
-        users = self.data_moves.rivals(service, found, left)
-        if any(each.opened == each.revision and self.takes(each, left) for each in users):
+        rivals = self.data_moves.rivals(service, found, left)
+        users = (each for each in rivals if each.key != service.key)
+        old = self.state.specs[service.key, found]
+        if any(each.opened == each.revision and self.takes(each, left, old) for each in users):
             return None
         if service.opened != service.revision:  # replacements get the open revision, if it was good
             is_known = self.state.rules < PROVEN_FIRST_RULES

@@ -2,8 +2,10 @@
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from functools import cached_property
 from itertools import chain
 
+from controlplane.reconcilers.data_moves import DataMoves
 from controlplane.reconcilers.replica_tasks import is_asked_for_health
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.scheduler.data_nodes import home_of_group
@@ -104,8 +106,16 @@ class TaskSurvey:
         users = (self._data_users[app].get(each, ()) for each in data)
         yield from (self.state.services[key] for key in dict.fromkeys(chain.from_iterable(users)))
 
+    @cached_property
+    def data_moves(self) -> DataMoves:
+        """The data that releases give from one service to another."""
+        return DataMoves(self.state, self.data_users)
+
     def left_data(self, service: Service, revision: int) -> frozenset[str]:
-        """The data of an older revision that the service no longer has."""
+        """The data of an older revision that the service no longer has, or has in another role."""
         spec = self.state.specs.get((service.key, revision))
         had = () if spec is None or revision == service.revision else data_of(spec)
-        return frozenset(had).difference(data_of(service.spec.task)) if had else frozenset()
+        if not had:
+            return frozenset()
+        handed = self.data_moves.heirs((service.key, revision)).values()
+        return frozenset(had).difference(data_of(service.spec.task)).union(*handed)

@@ -11,6 +11,7 @@ from typing import Final
 from controlplane.state import diffs, externals
 from controlplane.state.choices import is_as_declared
 from controlplane.state.failed_rollbacks import has_started, spec_before_rollback
+from controlplane.state.new_roles import still_sharing
 from controlplane.state.records import Rollout
 from controlplane.state.shares import is_in_steps, withdrawn_with
 from controlplane.state.suitability import without_newly_placed
@@ -274,7 +275,8 @@ def outgoing(state: State, app: AppKey, number: int, spec: AppSpec) -> Mapping[s
         if state.rules >= CHECKS_RUNNING_SPEC_RULES:
             runs.append((now[name], sharing))
         runs += _running(state, key) if state.rules >= CHECKS_RUNNING_TASKS_RULES else ()
-        if not any(_must_leave_first(state, one, beside, spec) for one, beside in runs):
+        runs = [(one, still_sharing(state, app, one, by, was_good, wanted)) for one, by in runs]
+        if not any(any(successors(state, one, beside, spec)) for one, beside in runs):
             found[name] = old
     return found
 
@@ -341,14 +343,6 @@ def app_spec_of(state: State, key: ServiceKey) -> AppSpec | None:
     )
     newest = max(had, default=None)
     return None if newest is None else releases[newest].spec
-
-
-def _must_leave_first(
-    state: State, old: ServiceSpec, beside: Mapping[str, ServiceSpec], spec: AppSpec
-) -> bool:
-    """Whether a service of *spec* needs an exclusive resource of *old* that it did not share when
-    it was *beside* it."""
-    return any(True for _ in successors(state, old, beside, spec))
 
 
 def successors(
