@@ -6,6 +6,7 @@ from typing import Final
 
 from controlplane.reconcilers.braked import serves_without_engine
 from controlplane.reconcilers.dependencies import starts_no_tasks
+from controlplane.reconcilers.drain_plan import DrainPlan
 from controlplane.reconcilers.fitting import why_it_fits_nowhere, why_no_node_takes
 from controlplane.reconcilers.replica_tasks import (
     Place,
@@ -64,6 +65,7 @@ _AT_WORK: Final = frozenset({TaskState.STARTING, TaskState.RUNNING})
 
 
 def _chosen(survey: Survey) -> Iterator[Place]:
+    plan = DrainPlan(survey, lambda: _stopped(survey))
     for key, kept in survey.kept.items():
         service = survey.state.services[key]
         if service.spec.is_global or not _may_have_to_move(survey, service):
@@ -71,7 +73,18 @@ def _chosen(survey: Survey) -> Iterator[Place]:
         places = [part for place in kept for part in lasting_parts(survey, place)]
         leaving = [p for p in places if any(survey.is_leaving(task) for task in p.wanted)]
         if leaving and not starts_no_tasks(survey, service):
-            yield from islice(_to_move(survey, leaving), _room(survey, places, service))
+            yield from islice(_to_move(survey, leaving, plan), _room(survey, places, service))
+
+
+def _stopped(survey: Survey) -> Iterator[Place]:
+    """The replicas that have stopped for a move, and will soon get a new node."""
+    for place in (place for places in survey.kept.values() for place in places):
+        if any(task.node or _holds_nobody_up(survey, task) for task in place.wanted):
+            continue
+        placed = [task for task in survey.state.tasks_in(place.replica.key) if task.node]
+        has_stopped = placed and placed[-1].stop_reason == reason_for(placed[-1])
+        if has_stopped and not is_over(place, survey.now):
+            yield place
 
 
 def _may_have_to_move(survey: Survey, service: Service) -> bool:
@@ -104,7 +117,7 @@ def _must_stop_first(survey: Survey, place: Place) -> bool:
     return stops_first(survey.state, place) or repeats_work(place.service)
 
 
-def _to_move(survey: Survey, leaving: Sequence[Place]) -> Iterator[Place]:
+def _to_move(survey: Survey, leaving: Sequence[Place], plan: DrainPlan) -> Iterator[Place]:
     """The replicas whose tasks must all leave, can leave, and may be replaced now."""
     for place in leaving:
         has_to_stop_first = _must_stop_first(survey, place)
@@ -116,7 +129,9 @@ def _to_move(survey: Survey, leaving: Sequence[Place]) -> Iterator[Place]:
             continue
         if serves_without_engine(survey, place):
             continue
-        if not (has_to_stop_first and why_it_fits_nowhere(survey, place, place.revision)):
+        if has_to_stop_first and why_it_fits_nowhere(survey, place, place.revision):
+            continue
+        if not has_to_stop_first or plan.add(place):
             yield place
 
 

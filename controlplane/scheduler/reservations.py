@@ -16,6 +16,7 @@ from controlplane.scheduler.affinity import (
     request_of_next_task,
 )
 from controlplane.scheduler.data_nodes import closest_data_node, data_node, may_come_beside
+from controlplane.scheduler.drained import is_on_its_way, room_for
 from controlplane.scheduler.filters import admitted, meets_placement
 from controlplane.scheduler.named_homes import arrivals
 from controlplane.scheduler.own_data import is_spared
@@ -162,6 +163,8 @@ def _elsewhere(room: Room, key: ReplicaKey) -> list[Reservation]:
     take the new version. It was stopped because there was such room. Replicas that are down may
     use it: it may be theirs."""
     state, service = room.state, room.state.services[key.owner]
+    if is_on_its_way(state, key):
+        return [Reservation(key, *kept) for kept in room_for(room, key)]
     if not service.stops_first or service.spec.is_global or homes.has_local_data(state, service):
         return []
     tasks = state.tasks_in(key)
@@ -213,6 +216,7 @@ def coming(state: State, demands: Demands) -> Coming:
     between = list(_between_tasks(state))
     returning = ((key, _node_of_next_task(state, key)) for key in between)
     found = {key: _kept_on(state, demands, key, [node]) for key, node in returning if node}
+    found |= {key: {} for key in between if key not in found and is_on_its_way(state, key)}
     of_units = _Homes({}, {})
     for app, ties in state.ties.items():
         for name, count in ties.counts.items():
