@@ -2,12 +2,13 @@
 
 import re
 from collections.abc import Iterator
+from functools import lru_cache
 from posixpath import splitext
 from typing import Final
 
 from orb.host_paths import is_a_file, is_everywhere
 from orb.images import repository_of
-from orb.spec import Mount, MountKind, TaskSpec
+from orb.spec import Mount, MountKind, ServiceSpec, TaskSpec, UpdateOrder
 from orb.volumes import DATABASE, binds_data, is_for_database, keeps_data
 
 _OF_PACKAGES: Final = ("/bitnami/", "/usr/share/", "/var/lib/", "/var/opt/")
@@ -15,6 +16,16 @@ _OF_PACKAGES: Final = ("/bitnami/", "/usr/share/", "/var/lib/", "/var/opt/")
 _USUAL: Final = frozenset({"/data", "/data/db"})
 """Where other images have them."""
 _OF_ONE_TASK: Final = re.compile(r"\.Task\.(ID|Name)\b")
+_OF_POSTGRES: Final = re.compile(r"/var/lib/(postgresql|pgsql)(/\d+(/\w+)?)?(/data)?|.*/pgdata")
+"""Where packages and images of PostgreSQL have its files."""
+_OF_CLIENTS: Final = frozenset(
+    {
+        *("api", "app", "backend", "code", "consumer", "exporter", "frontend", "html"),
+        *("postgrest", "producer", "proxy", "src", "ui", "web", "worker", "www"),
+    }
+)
+"""Last words in the names of their images, and names of their folders."""
+_BINDS_CACHED: Final = 16_384
 
 
 def written_folders(task: TaskSpec) -> set[str]:
@@ -36,27 +47,57 @@ def main_folders(task: TaskSpec) -> set[str]:
     return {one.source for one in [*named] or [*usual] or mounts}
 
 
+def runs_alone(service: ServiceSpec) -> bool:
+    """Whether its old task stops first by its `order`, or as a database with a bound folder."""
+    return service.update.order is UpdateOrder.STOP_FIRST or runs_database(service.task)
+
+
 def runs_database(task: TaskSpec) -> bool:
-    """Whether it surely is a database whose next task gets the same bound folder. A client may
-    have a folder such as `/certs/kafka`."""
-    lasting = (one for one in _written(task) if not _OF_ONE_TASK.search(one.source))
+    """Whether it surely is a database whose next task gets the same bound folder. The lock of
+    PostgreSQL holds only inside of one container, so two would run on its files."""
+    container = task.container
+    pgdata = container.environment.get("PGDATA", "")
     return any(
-        has_database(task, one.source, one.target)
-        and (_has_known_image(task) or one.target.startswith(_OF_PACKAGES))
-        for one in lasting
+        _is_of_server(container.image, one.source, one.target, pgdata)
+        for one in container.mounts
+        if one.kind is MountKind.BIND and not one.read_only
     )
 
 
-def _has_known_image(task: TaskSpec) -> bool:
-    return bool(DATABASE.search(repository_of(task.container.image).rpartition("/")[2]))
+@lru_cache(maxsize=_BINDS_CACHED)  # reconcilers ask for each replica
+def _is_of_server(image: str, folder: str, target: str, pgdata: str) -> bool:
+    """Whether a bind is that of a database itself. A client may have `/certs/kafka`, and an image
+    that is built has the name of its project, as `fastapi-postgres-api`."""
+    is_of_system = is_everywhere(folder) and not folder.startswith("/run/media/")
+    if is_of_system or _OF_ONE_TASK.search(folder) or is_a_file(folder):
+        return False
+    parts = target.split("/")
+    is_client = re.split("[-_/]", repository_of(image))[-1] in _OF_CLIENTS
+    has_pgdata = not is_client and f"{pgdata}/".startswith(f"{target}/")
+    if has_pgdata or "mnesia" in parts or _OF_POSTGRES.fullmatch(target):
+        return True
+    if not _may_have_database(folder, target):
+        return False
+    is_named = bool(DATABASE.search(target))
+    if is_named and target.startswith(_OF_PACKAGES):
+        return True
+    return _is_known(image) and not is_client and (is_named or _OF_CLIENTS.isdisjoint(parts))
+
+
+def _is_known(image: str) -> bool:
+    return bool(DATABASE.search(repository_of(image).rpartition("/")[2]))
+
+
+def _may_have_database(folder: str, target: str) -> bool:
+    if splitext(target)[1][1:].isalpha():
+        return False  # a file such as `elasticsearch.yml` or `mongo-init.js`
+    return binds_data(folder, target) and is_for_database(target)
 
 
 def has_database(task: TaskSpec, folder: str, target: str) -> bool:
     """Whether a known database has its files in the *folder*, which it has at *target*."""
-    if splitext(target)[1][1:].isalpha():
-        return False  # a file such as `elasticsearch.yml` or `mongo-init.js`
-    is_known = _has_known_image(task) or DATABASE.search(target)
-    return bool(is_known) and binds_data(folder, target) and is_for_database(target)
+    is_known = _is_known(task.container.image) or DATABASE.search(target)
+    return bool(is_known) and _may_have_database(folder, target)
 
 
 def writes_mnesia(task: TaskSpec) -> bool:

@@ -7,9 +7,10 @@ from controlplane.state import homes
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State
 from orb.colocation import joined_by
+from orb.data_folders import runs_alone
 from orb.ids import NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import Availability, NodeStatus
-from orb.spec import AppSpec, FailureAction, ServiceSpec, TaskSpec, UpdateOrder
+from orb.spec import AppSpec, FailureAction, ServiceSpec, TaskSpec
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +99,7 @@ def _groups(spec: AppSpec) -> list[list[ServiceSpec]]:
 
 def _stops_first(service: Service | None, new: ServiceSpec) -> bool:
     is_stateful = new.is_stateful or (service is not None and service.is_stateful)
-    return is_stateful or new.update.order is UpdateOrder.STOP_FIRST
+    return is_stateful or runs_alone(new)
 
 
 def _staying(

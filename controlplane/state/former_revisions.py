@@ -16,9 +16,10 @@ from controlplane.state.records import Rollout
 from controlplane.state.shares import is_in_steps, withdrawn_with
 from controlplane.state.suitability import without_newly_placed
 from controlplane.state.tables import RELEASES_PER_APP_MAX, Release, Service, State, Task
+from orb.data_folders import runs_alone
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Desired, ReleaseStatus
-from orb.spec import AppSpec, Mount, MountKind, PublishMode, ServiceSpec, TaskSpec, UpdateOrder
+from orb.spec import AppSpec, Mount, MountKind, PublishMode, ServiceSpec, TaskSpec
 from orb.work import written_paths
 
 HELD: Final = frozenset({ReleaseStatus.FAILED, ReleaseStatus.PAUSED})
@@ -372,9 +373,8 @@ def _exclusive(state: State, spec: ServiceSpec) -> frozenset[Hashable]:
 
 
 def folders_of(spec: ServiceSpec) -> tuple[str, ...]:
-    """The node paths that only one task may write to. Services whose new tasks start before the old
-    ones stop share them on purpose."""
-    return written_paths(spec.task) if spec.update.order is UpdateOrder.STOP_FIRST else ()
+    """The node paths that only one task may write to. Tasks that overlap share them on purpose."""
+    return written_paths(spec.task) if runs_alone(spec) else ()
 
 
 def data_of(spec: TaskSpec) -> tuple[str, ...]:

@@ -5,9 +5,10 @@ from dataclasses import dataclass, field
 
 from controlplane.state.choices import Choice
 from controlplane.state.records import Rollout, UnusedFolder, Use
+from orb.data_folders import runs_alone
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus
-from orb.spec import AppSpec, ServiceSpec, UpdateOrder
+from orb.spec import AppSpec, ServiceSpec
 from orb.work import NodeFacts
 
 
@@ -130,8 +131,7 @@ class Service:
     @property
     def stops_first(self) -> bool:
         """Whether the old task of a replica must end before a new one starts."""
-        order = self.spec.update.order
-        return self.is_stateful or self.spec.is_job or order is UpdateOrder.STOP_FIRST
+        return self.is_stateful or self.spec.is_job or runs_alone(self.spec)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,9 +14,10 @@ from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, Service, State
 from orb.autoscale import Lag
+from orb.data_folders import runs_alone
 from orb.ids import AppKey, ServiceKey
 from orb.sidecars import inside_of, outnumbered_by, owners_of
-from orb.spec import AppSpec, Mode, Protocol, PublishMode, ServiceSpec, UpdateOrder
+from orb.spec import AppSpec, Mode, Protocol, PublishMode, ServiceSpec
 
 FEWER_THAN_MIN_RULES: Final = 3
 """Since these rules, there may be fewer replicas than `min` if more would be idle."""
@@ -142,7 +143,7 @@ def _moved_sidecars(earlier: AppSpec, spec: AppSpec) -> Iterator[str]:
     before, after = ({one.name: one for one in app.services} for app in (earlier, spec))
     joined = {each for one in spec.services for each, _ in inside_of(one)}
     for name, sidecar in after.items():
-        stops_first = sidecar.is_stateful or sidecar.update.order is UpdateOrder.STOP_FIRST
+        stops_first = sidecar.is_stateful or runs_alone(sidecar)
         moves = stops_first or name in joined
         if moves and name in before and sidecar.replicas and not sidecar.is_job:
             old = next((each for each, _ in inside_of(before[name]) if each not in after), None)

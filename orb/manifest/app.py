@@ -10,6 +10,7 @@ from typing import Final
 from orb.errors import InvalidInput
 from orb.manifest import x_orb_shapes
 from orb.manifest.context import Context
+from orb.manifest.deploy import with_safe_order
 from orb.manifest.diagnostics import Place, Problems, did_you_mean, excerpt
 from orb.manifest.grants import read_declared
 from orb.manifest.interpolate import Substitution
@@ -112,7 +113,8 @@ def _services(
         remedy = "Enable a profile with --profile, or remove `profiles`."
         context.problems.error(root.place, "no service is left to run", remedy)
     services = with_own_volumes(sorted(found, key=lambda service: service.name), context)
-    return with_others(with_links(services, context.links, context), context)
+    services = with_others(with_links(services, context.links, context), context)
+    return tuple(with_safe_order(service, context) for service in services)
 
 
 def _service_entries(root: Node, entries: Entries, context: Context) -> Entries | None:

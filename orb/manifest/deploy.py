@@ -5,11 +5,11 @@ from dataclasses import replace
 from typing import Final
 
 from orb.constraints import ATTRIBUTES, LABEL_PREFIX, canonical_arch, parse
-from orb.data_folders import runs_database, writes_mnesia
+from orb.data_folders import runs_database
 from orb.errors import InvalidInput
 from orb.ids import Millis
 from orb.manifest.context import Context
-from orb.manifest.diagnostics import Place, did_you_mean, excerpt
+from orb.manifest.diagnostics import did_you_mean, excerpt
 from orb.manifest.nodes import Entry, Node
 from orb.manifest.other_keys import PLACEMENT, PREFERENCE, RESTART_POLICY, UPDATE_CONFIG
 from orb.spec import (
@@ -182,14 +182,14 @@ def read_update(deploy: Entries, context: Context, *, alone: bool) -> UpdateConf
     )
 
 
-def with_safe_order(service: ServiceSpec, place: Place, context: Context) -> ServiceSpec:
+def with_safe_order(service: ServiceSpec, context: Context) -> ServiceSpec:
     """The service, which stops first if it is a database with a bound folder. All services often
-    share one `update_config`, and the lock of a database holds only inside of one container."""
-    is_database = runs_database(service.task) or writes_mnesia(service.task)
-    if service.update.order is UpdateOrder.STOP_FIRST or not is_database:
+    share one `update_config`, and `volumes_from` may bring the folder. Servers do the same, but not
+    those of the first release."""
+    if service.update.order is UpdateOrder.STOP_FIRST or not runs_database(service.task):
         return service
     context.problems.warn(
-        place,
+        context.place(("services", service.name, "deploy", "update_config")),
         f"{service.name} stops first: two databases at once would damage the files in its folder",
         "Write `order: stop-first`. If it only reads the folder, bind that with `:ro`.",
     )

@@ -14,14 +14,7 @@ from orb.ids import Millis
 from orb.manifest.build import image_name, read_build
 from orb.manifest.commands import HealthSettings, read_health, read_hooks, read_user
 from orb.manifest.context import Context
-from orb.manifest.deploy import (
-    read_mode,
-    read_placement,
-    read_replicas,
-    read_restart,
-    read_update,
-    with_safe_order,
-)
+from orb.manifest.deploy import read_mode, read_placement, read_replicas, read_restart, read_update
 from orb.manifest.diagnostics import did_you_mean, excerpt
 from orb.manifest.grants import read_grants
 from orb.manifest.kernel import read_kernel
@@ -107,8 +100,6 @@ def read_service(name: str, node: Node, context: Context) -> ServiceSpec:
         autoscale=x_orb.autoscale,
     )
     _warn_of_blind_gate(service, entries, context)
-    if "update_config" in deploy:
-        service = with_safe_order(service, deploy["update_config"].key_place, context)
     service = _with_own_values(replace(service, may_finish=_may_finish(service, entries, deploy)))
     if not x_orb.autoscale:
         return service
