@@ -55,13 +55,21 @@ def runs_alone(service: ServiceSpec) -> bool:
 def runs_database(task: TaskSpec) -> bool:
     """Whether it surely is a database whose next task gets the same bound folder. The lock of
     PostgreSQL holds only inside of one container, so two would run on its files."""
+    return any(_own_folders(task))
+
+
+def share_database(one: TaskSpec, other: TaskSpec) -> bool:
+    """Whether both surely are databases with the same bound folder."""
+    return not {*_own_folders(one)}.isdisjoint(_own_folders(other))
+
+
+def _own_folders(task: TaskSpec) -> Iterator[str]:
     container = task.container
     pgdata = container.environment.get("PGDATA", "")
-    return any(
-        _is_of_server(container.image, one.source, one.target, pgdata)
-        for one in container.mounts
-        if one.kind is MountKind.BIND and not one.read_only
-    )
+    for one in container.mounts:
+        is_written = one.kind is MountKind.BIND and not one.read_only
+        if is_written and _is_of_server(container.image, one.source, one.target, pgdata):
+            yield one.source
 
 
 @lru_cache(maxsize=_BINDS_CACHED)  # reconcilers ask for each replica

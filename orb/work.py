@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from orb.data_folders import share_database
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.resources import Resources
@@ -88,6 +89,9 @@ def must_end_before(
     So it is with the volumes of the spec that it *had* there: a web server waits for no worker.
     """
     volumes, is_to_go = younger.spec.named_volumes, wanted is not Desired.RUN
+    is_of_one_service = older.replica.owner == younger.replica.owner
+    if is_to_go and is_of_one_service and share_database(older.spec, younger.spec):
+        return True  # a change of the mode can give the folder to another replica
     if wanted is None:
         paths = {*written_paths(older.spec)} & {*written_paths(younger.spec)}
         if paths if older.replica == younger.replica else paths.difference(shared):

@@ -12,7 +12,7 @@ from agent.runtime.containers.body import LABEL_REPLICA
 from agent.runtime.containers.observed import running_as_listed
 from agent.runtime.fake import FakeRuntime, FakeTimes
 from orb.ids import TaskId
-from orb.lifecycle import TaskState
+from orb.lifecycle import Desired, TaskState
 from orb.spec import Mount, MountKind, VolumeSpec
 from orb.volumes import nameless
 from orb.work import Assignment
@@ -377,3 +377,21 @@ def test_a_task_that_has_started_before_is_never_created_again(*, has_container:
 
     kept, gone = ([(1, True)], TaskState.RUNNING, False), ([], TaskState.FAILED, True)
     assert run(story()) == (kept if has_container else gone)
+
+
+@pytest.mark.parametrize(
+    ("target", "replica", "at_first"),
+    [
+        ("/var/lib/postgresql/data", "db/2", [1]),
+        ("/uploads", "db/2", [1, 2]),
+        ("/var/lib/postgresql/data", "backup/1", [1, 2]),
+    ],
+)
+def test_a_database_waits_for_a_stopping_replica_with_its_folder(
+    target: str, replica: str, at_first: list[int]
+) -> None:
+    """As when its service becomes global, and the node gets another number."""
+    mount = replace(BIND, target=target)
+    old = a_task(1, mount)
+    then = [replace(old, desired=Desired.STOP), a_task(2, mount, replica)]
+    assert running(old, then) == [at_first, [2]]
