@@ -109,12 +109,32 @@ def _prepares_data(state: State, service: Service, task: Task, failing_ms: Milli
 
 
 def _has_foreign_check(state: State, service: Service, task: Task) -> bool:
-    """Whether work that is meant to end has never passed a check that only its image has. That of a
-    migration is often meant for the web service with the same image."""
+    """Whether work that is meant to end has never passed a check that may not be meant for it. A
+    migration often has that of the web service, by their image, a YAML anchor or `extends`."""
     spec = state.spec_of(task)
-    if task.served_since is not None or spec.healthcheck or spec.healthcheck_times:
+    if task.served_since is not None:
         return False
-    return service.spec.is_job or is_awaited(state, service) or _may_be_one_time(state, service)
+    if spec.healthcheck or spec.healthcheck_times:
+        return _is_known_to_end(state, service) and _is_shared(state, service, spec)
+    return _is_known_to_end(state, service) or _may_be_one_time(state, service)
+
+
+def _is_known_to_end(state: State, service: Service) -> bool:
+    return service.spec.is_job or is_awaited(state, service)
+
+
+def _is_shared(state: State, service: Service, spec: TaskSpec) -> bool:
+    """Whether a service of its app that keeps running declares the same check."""
+    app = service.key.owner
+    others = (state.services[ServiceKey(*app, name)] for name in state.services_of_app.get(app, ()))
+    return any(
+        _check(one.spec.task) == _check(spec) and not _is_known_to_end(state, one) for one in others
+    )
+
+
+def _check(spec: TaskSpec) -> tuple[str, ...] | Healthcheck | None:
+    """The test, or the times for that of the image."""
+    return spec.healthcheck.test if spec.healthcheck else spec.healthcheck_times
 
 
 def _may_be_one_time(state: State, service: Service) -> bool:
