@@ -196,6 +196,16 @@ def with_safe_order(service: ServiceSpec, context: Context) -> ServiceSpec:
     return replace(service, update=replace(service.update, order=UpdateOrder.STOP_FIRST))
 
 
+def warn_of_parallel_work(service: ServiceSpec, context: Context) -> None:
+    """Warn of several replicas of a migration, which it often has from the web service."""
+    if service.name in context.awaited and service.replicas > 1 and not service.is_job:
+        context.problems.warn(
+            context.place(("services", service.name)),
+            f"{service.name} does its work {service.replicas} times, once in each replica",
+            "Give a migration `replicas: 1`. If that is intended, write `mode: replicated-job`.",
+        )
+
+
 def read_placement(service: Entries, deploy: Entries, context: Context) -> Placement:
     """`deploy.placement` and `platform`."""
     values = context.values

@@ -14,7 +14,14 @@ from orb.ids import Millis
 from orb.manifest.build import image_name, read_build
 from orb.manifest.commands import HealthSettings, read_health, read_hooks, read_user
 from orb.manifest.context import Context
-from orb.manifest.deploy import read_mode, read_placement, read_replicas, read_restart, read_update
+from orb.manifest.deploy import (
+    read_mode,
+    read_placement,
+    read_replicas,
+    read_restart,
+    read_update,
+    warn_of_parallel_work,
+)
 from orb.manifest.diagnostics import did_you_mean, excerpt
 from orb.manifest.grants import read_grants
 from orb.manifest.kernel import read_kernel
@@ -100,6 +107,7 @@ def read_service(name: str, node: Node, context: Context) -> ServiceSpec:
         autoscale=x_orb.autoscale,
     )
     _warn_of_blind_gate(service, entries, context)
+    warn_of_parallel_work(service, context)
     service = _with_own_values(replace(service, may_finish=_may_finish(service, entries, deploy)))
     if not x_orb.autoscale:
         return service

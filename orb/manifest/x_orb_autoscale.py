@@ -58,6 +58,10 @@ def fitted(service: ServiceSpec, place: Place, context: Context) -> ServiceSpec:
         what = service.mode.name.lower().replace("_", " ")
         context.problems.warn(place, f"`autoscale` has no effect: the service is {what}")
         return replace(service, autoscale=None)
+    if service.name in context.awaited:  # a busy migration would get copies that repeat its work
+        why = f"others wait for {service.name} to complete"
+        context.problems.warn(place, f"`autoscale` has no effect: {why}")
+        return replace(service, autoscale=None)
     is_known = bool(service.task.ports) or any(rule.port for rule in service.ingress)
     if autoscale.least or autoscale.lag is not None or is_known:
         return service

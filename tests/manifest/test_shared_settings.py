@@ -1,0 +1,42 @@
+"""Settings of a web service that an anchor also gives to a migration or a database."""
+
+from pathlib import Path
+
+import pytest
+
+from orb.manifest import Loaded
+from tests.manifest.loading import loaded
+
+
+def with_migration(folder: Path, shared: str) -> Loaded:
+    text = f"""x-app: &app {{image: app, {shared}}}
+services:
+  migrate: *app
+  web: {{<<: *app, depends_on: {{migrate: {{condition: service_completed_successfully}}}}}}
+"""
+    return loaded(folder, text)
+
+
+def test_a_migration_does_not_autoscale(tmp_path: Path) -> None:
+    found = with_migration(tmp_path, "x-orb: {autoscale: {min: 2, max: 5}}")
+    assert [(one.name, one.replicas) for one in found.app.services if not one.autoscale] == [
+        ("migrate", 1)
+    ]
+    assert [one.message for one in found.warnings] == [
+        "`autoscale` has no effect: others wait for migrate to complete"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("deploy", "expected"),
+    [
+        ("replicas: 3", ["migrate does its work 3 times, once in each replica"]),
+        ("replicas: 1", []),
+        ("replicas: 3, mode: replicated-job", []),
+    ],
+)
+def test_several_replicas_of_a_migration_are_warned_of(
+    tmp_path: Path, deploy: str, expected: list[str]
+) -> None:
+    found = with_migration(tmp_path, f"deploy: {{{deploy}}}")
+    assert [one.message for one in found.warnings] == expected
