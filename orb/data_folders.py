@@ -58,23 +58,35 @@ def runs_database(task: TaskSpec) -> bool:
     return any(_own_folders(task))
 
 
+def database_volumes(task: TaskSpec) -> Iterator[Mount]:
+    """The named volumes in which it surely has a database, unless each replica gets another."""
+    for one in _of_server(task, MountKind.VOLUME):
+        options = one.volume.driver_opts.values() if one.volume else ()
+        if not any(".Task." in text for text in (one.own_name, one.subpath, *options)):
+            yield one
+
+
 def share_database(one: TaskSpec, other: TaskSpec) -> bool:
     """Whether both surely are databases with the same bound folder."""
     return not {*_own_folders(one)}.isdisjoint(_own_folders(other))
 
 
 def _own_folders(task: TaskSpec) -> Iterator[str]:
+    return (one.source for one in _of_server(task, MountKind.BIND))
+
+
+def _of_server(task: TaskSpec, kind: MountKind) -> Iterator[Mount]:
     container = task.container
     pgdata = container.environment.get("PGDATA", "")
     for one in container.mounts:
-        is_written = one.kind is MountKind.BIND and not one.read_only
+        is_written = one.kind is kind and not one.read_only
         if is_written and _is_of_server(container.image, one.source, one.target, pgdata):
-            yield one.source
+            yield one
 
 
 @lru_cache(maxsize=_BINDS_CACHED)  # reconcilers ask for each replica
 def _is_of_server(image: str, folder: str, target: str, pgdata: str) -> bool:
-    """Whether a bind is that of a database itself. A client may have `/certs/kafka`, and an image
+    """Whether a mount is that of a database itself. A client may have `/certs/kafka`, and an image
     that is built has the name of its project, as `fastapi-postgres-api`."""
     is_of_system = is_everywhere(folder) and not folder.startswith("/run/media/")
     if is_of_system or _OF_ONE_TASK.search(folder) or is_a_file(folder):

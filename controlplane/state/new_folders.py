@@ -7,7 +7,7 @@ from controlplane.state import bound_paths, diffs, left_folders
 from controlplane.state.left_data import copies_of_app
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Replica, State
-from orb.data_folders import database_folders
+from orb.data_folders import database_folders, database_volumes
 from orb.host_paths import is_a_file, is_everywhere
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.spec import AppSpec, ServiceSpec
@@ -31,6 +31,12 @@ def told(state: State, app: AppKey, spec: AppSpec, earlier: AppSpec | None) -> I
                 "which destroys a database: set `max_replicas_per_node: 1` in `placement`, or put "
                 "{{.Task.Slot}} into the path"
             )
+        for volume in sorted(_shared_volumes(service) - _shared_volumes(old)):
+            yield (
+                f"warning: replicas of {service.name} can write to the volume {volume} at the same "
+                "time, which destroys a database: run a single replica, or give each one a service "
+                "and a volume of its own"
+            )
         new = _folders(service) - _folders(old)
         if not new or service.is_global:
             continue
@@ -47,12 +53,32 @@ def told(state: State, app: AppKey, spec: AppSpec, earlier: AppSpec | None) -> I
 
 def _shared_by_replicas(service: ServiceSpec | None) -> set[str]:
     """The folders of a database that several of its replicas may have on one node."""
-    if service is None or service.is_global or service.is_job:
+    if service is None or not _may_meet(service):
         return set()
-    task, most = service.task, service.autoscale.most if service.autoscale else service.replicas
-    if most <= 1 or task.placement.max_replicas_per_node == 1 or bound_paths.host_ports(task):
+    return {folder for folder in database_folders(service.task) if ".Task." not in folder}
+
+
+def _shared_volumes(service: ServiceSpec | None) -> set[str]:
+    """The same for volumes. All nodes reach that of a file server."""
+    if service is None or not _has_several(service):
         return set()
-    return {folder for folder in database_folders(task) if ".Task." not in folder}
+    return {
+        one.source
+        for one in database_volumes(service.task)
+        if _may_meet(service) or not (one.is_local or one.is_of_plugin)
+    }
+
+
+def _has_several(service: ServiceSpec) -> bool:
+    most = service.autoscale.most if service.autoscale else service.replicas
+    return not service.is_job and (service.is_global or most > 1)
+
+
+def _may_meet(service: ServiceSpec) -> bool:
+    """Whether two of its replicas can run on one node."""
+    task = service.task
+    is_apart = task.placement.max_replicas_per_node == 1 or bound_paths.host_ports(task)
+    return _has_several(service) and not (service.is_global or is_apart)
 
 
 def _folders(service: ServiceSpec | None) -> frozenset[str]:

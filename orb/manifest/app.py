@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from orb.data_folders import database_volumes, runs_database
 from orb.errors import InvalidInput
 from orb.manifest import x_orb_shapes
 from orb.manifest.context import Context
@@ -213,10 +214,20 @@ def _refuse_missing_dependency(service: str, other: str, names: set[str], contex
 
 
 def note_own_data(app: AppSpec, context: Context) -> None:
-    """Note where replicas of a service write to different volumes of one name."""
-    for service in app.services:
-        if _most_replicas(service) > 1 and not service.is_job and (said := own_data(service)):
-            context.problems.note(context.place(("services", service.name)), said)
+    """Note where replicas of a service write to different volumes or folders of one name."""
+    for service in (one for one in app.services if not one.is_job):
+        place, are_several = context.place(("services", service.name)), _most_replicas(service) > 1
+        if are_several and (said := own_data(service)):
+            context.problems.note(place, said)
+        elif (are_several or service.is_global) and _has_local_database(service):
+            said = f"{service.name} has other data on each node, and its name leads to any of them"
+            remedy = "Run a single replica, unless the database replicates its data itself."
+            context.problems.note(place, said, remedy)
+
+
+def _has_local_database(service: ServiceSpec) -> bool:
+    task = service.task
+    return runs_database(task) or any(one.is_local for one in database_volumes(task))
 
 
 def _most_replicas(service: ServiceSpec) -> int:

@@ -40,3 +40,22 @@ def test_several_replicas_of_a_migration_are_warned_of(
 ) -> None:
     found = with_migration(tmp_path, f"deploy: {{{deploy}}}")
     assert [one.message for one in found.warnings] == expected
+
+
+@pytest.mark.parametrize(
+    ("image", "source", "deploy", "count"),
+    [
+        ("redis", "data", "mode: global", 1),
+        ("redis", "/srv/data", "mode: global", 1),
+        ("redis", "/srv/data", "replicas: 2, placement: {max_replicas_per_node: 1}", 1),
+        ("redis", "/srv/data", "replicas: 1", 0),
+        ("collector", "data", "mode: global", 0),
+    ],
+)
+def test_a_database_with_other_data_on_each_node_is_noted(
+    tmp_path: Path, image: str, source: str, deploy: str, count: int
+) -> None:
+    db = f"{{image: {image}, volumes: ['{source}:/data'], deploy: {{{deploy}}}}}"
+    notes = loaded(tmp_path, f"services: {{db: {db}}}\nvolumes: {{data: {{}}}}").notes
+    said = "db has other data on each node, and its name leads to any of them"
+    assert [one.message for one in notes].count(said) == count

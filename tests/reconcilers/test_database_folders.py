@@ -2,11 +2,12 @@
 after a script has prepared all machines alike."""
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from controlplane.dispatcher.assignments import assignment
-from controlplane.state.commands import RemoveNode
+from controlplane.state.commands import Applied, ApplyApp, RemoveNode
 from controlplane.state.own_commands import SetRules
 from controlplane.state.tables import RULES, Task
 from orb.autoscale import Autoscale
@@ -15,6 +16,7 @@ from orb.lifecycle import Availability, Desired, TaskState
 from orb.spec import Mode, Mount, MountKind, Placement, ServiceSpec, UpdateConfig
 from orb.work import Report
 from tests.factories import a_service_spec, a_task_spec
+from tests.manifest import loading
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_left_folders import DONE, down, on, warnings_of
 from tests.reconcilers.test_several_folders import release
@@ -209,6 +211,39 @@ def test_apply_warns_once_if_replicas_may_meet_on_one_folder() -> None:
 def test_it_also_warns_of_autoscaling_and_of_one_folder_for_each_node(spec: ServiceSpec) -> None:
     told = warnings_of(Real(nodes=1), spec)
     assert [line.partition(" on one node")[0] for line in told] == ["warning: replicas of db"]
+
+
+APART = "replicas: 2, placement: {max_replicas_per_node: 1}"
+NFS = "driver_opts: {type: nfs, o: addr=nas, device: ':/pg'}"
+
+
+@pytest.mark.parametrize(
+    ("image", "deploy", "volume", "count"),
+    [
+        ("redis", "replicas: 2", "", 1),
+        ("redis", APART, NFS, 1),
+        ("redis", "mode: global", NFS, 1),
+        ("redis", "replicas: 1", NFS, 0),
+        ("redis", APART, "", 0),
+        ("redis", "replicas: 2", "name: 'db-{{.Task.Slot}}'", 0),
+        ("shop", "replicas: 2", "", 0),
+    ],
+)
+def test_apply_warns_once_if_replicas_may_meet_on_one_volume(
+    tmp_path: Path, image: str, deploy: str, volume: str, count: int
+) -> None:
+    toy, told = Real(nodes=1), list[str]()
+    for tag in (1, 2):
+        service = f"{{image: '{image}:{tag}', volumes: ['data:/data'], deploy: {{{deploy}}}}}"
+        text = f"name: shop\nservices: {{db: {service}}}\nvolumes: {{data: {{{volume}}}}}"
+        answer = toy.do(ApplyApp(environment="default", spec=loading.loaded(tmp_path, text).app))
+        assert isinstance(answer, Applied)
+        told += [line for line in answer.details if line.startswith("warning: ")]
+    warning = (
+        "warning: replicas of db can write to the volume data at the same time, which destroys a "
+        "database: run a single replica, or give each one a service and a volume of its own"
+    )
+    assert told == [warning] * count
 
 
 def own_folders(toy: Real) -> set[str]:
