@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
+from functools import partial
 from typing import Final, Self
 
 from agent import verdict
@@ -167,7 +168,7 @@ class Runner:
         self, other: Assignment, shared: Sequence[str], own: Sequence[Self], seen: Running | None
     ) -> bool:
         """Whether this task, last listed as *seen*, blocks volumes that the other may not share.
-        The other's service has its *own* tasks on this node, the newest first."""
+        The other's service has its *own* tasks on this node."""
         is_first = self.task < other.task or self._wanted is None  # servers may be restored
         keeps = with_facts(self._report, self._container).keeps
         may_keep = may_inherit(other, seen.keeps) if seen else not self._failures  # being created
@@ -175,9 +176,9 @@ class Runner:
         if self._is_half_started and may_keep and not is_back and self.replica == other.replica:
             return is_first  # the servers learn of its anonymous volumes only after the start
         stops = self._wanted is Desired.STOP and self.is_up
-        had = next((one.spec for one in own if self._ran_beside(one)), None) if stops else None
-        mine = self._assignment
-        return is_first and must_end_before(mine, self._wanted, other, keeps, shared, had)
+        had = [one.spec for one in own if self._ran_beside(one)] if stops else []
+        waits = partial(must_end_before, self._assignment, self._wanted, other, keeps, shared)
+        return is_first and (all(map(waits, had)) if had else waits())
 
     def _ran_beside(self, other: Self) -> bool:
         """Whether a task of another replica has run since this one began."""

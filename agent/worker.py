@@ -180,7 +180,6 @@ class Worker:
         service = assignment.replica.owner
         shared = {task: paths.get(service, ()) for task, paths in self._shared.items()}
         own = [one for one in self._runners.values() if one.replica.owner == service]
-        own.sort(key=lambda one: one.task, reverse=True)
         older = [
             runner
             for task, runner in self._runners.items()

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from itertools import takewhile
 from typing import Final
 
+from orb.data_folders import has_database
 from orb.images import repository_of
 from orb.spec import Mount, MountKind, TaskSpec
 from orb.volumes import binds_data, keeps_data
@@ -18,15 +19,22 @@ _SCRIPT: Final = re.compile(r"(?<=sh) -\w*c ")
 
 
 def changes_role(now: TaskSpec, had: TaskSpec, other: TaskSpec) -> bool:
-    """Whether a service is a new user of the data that it *had* beside an *other* task: it runs
-    another program, or it has the command of the other and becomes more like it."""
-    if _program(now) != _program(had):
+    """Whether a service is a new user of the data that it *had* beside an *other* task: it gets
+    another image, or what may be the program of the other, or the variables of the other.
+
+    A wrong yes keeps a web server down while its worker stops. So only for a known database is any
+    other program enough, or one of the variables."""
+    if repository_of(now.container.image) != repository_of(had.container.image):
         return True
+    is_database = any(has_database(now, one.source, one.target) for one in now.container.mounts)
+    if _program(now) != _program(had):
+        return is_database or _may_run_the_same(now, other)
     if _command(now) != _command(other):
         return False
     new, old, its = (one.container.environment for one in (now, had, other))
     gets_variable = any(old.get(name) != its.get(name) == new.get(name) for name in {*old, *its})
-    return gets_variable or _command(had) != _command(other)
+    is_alike = is_database or its.items() <= new.items()
+    return (gets_variable and is_alike) or _command(had) != _command(other)
 
 
 def taken_over(now: TaskSpec, had: TaskSpec, other: TaskSpec) -> list[Mount]:
@@ -57,11 +65,22 @@ def written_by_both(spec: TaskSpec, other: TaskSpec) -> list[Mount]:
     return [mount for mount in _written(spec) if _data(mount) in its]
 
 
+def _may_run_the_same(spec: TaskSpec, other: TaskSpec) -> bool:
+    """Whether their commands are alike up to the first flag: a built image has the name of its
+    service. The default command of a common image, from any registry, can be anything."""
+    mine, its = _words(spec), _words(other)
+    names = {repository_of(one.container.image).rpartition("/")[2] for one in (spec, other)}
+    return mine == its or (len(names) == 1 and not (mine and its))
+
+
 def _program(spec: TaskSpec) -> tuple[object, ...]:
-    """The image without its tag, the entrypoint, and the command up to its first flag."""
-    image, entrypoint, command = _command(spec)
-    words = _SCRIPT.sub(" ", " ".join(command or ())).split()
-    return image, entrypoint, *takewhile(lambda word: not word.startswith("-"), words)
+    return repository_of(spec.container.image), spec.container.entrypoint, _words(spec)
+
+
+def _words(spec: TaskSpec) -> tuple[str, ...]:
+    """The command up to its first flag."""
+    words = _SCRIPT.sub(" ", " ".join(spec.container.command or ())).split()
+    return tuple(takewhile(lambda word: not word.startswith("-"), words))
 
 
 def _command(spec: TaskSpec) -> tuple[str, tuple[str, ...] | None, tuple[str, ...] | None]:

@@ -318,8 +318,9 @@ def test_a_shared_volume_does_not_free_the_successor_or_a_new_writer_from_waitin
     ],
 )
 def test_another_program_is_a_new_user(change: dict[str, Any], expected: list[int]) -> None:
-    old = of_app(2, a_volume(), "spare/1", command=("serve",))
-    new = of_app(3, a_volume(), "spare/1", **{"command": ("serve",), **change})
+    had = {"image": "mirror/stubborn", "command": ("serve",)}
+    old = of_app(2, a_volume(), "spare/1", **had)
+    new = of_app(3, a_volume(), "spare/1", **{**had, **change})
     assert while_a_worker_stops(a_volume(), old, new) == expected
 
 
@@ -342,6 +343,23 @@ def test_a_task_that_ended_earlier_counts_if_it_ran_beside_the_worker(
             return sorted(task for task, runs in await bench.here() if runs)
 
     assert run(story()) == expected
+
+
+def test_a_rollback_does_not_wait_for_the_worker_beside_which_that_version_has_run() -> None:
+    good, back = (of_app(number, a_volume(), "web/1") for number in (1, 4))
+    slow, bad = a_task(2, a_volume(), "worker/1"), of_app(3, a_volume(), "web/1", image="new:1")
+
+    async def story() -> list[int]:
+        bench = Bench()
+        async with bench.working() as worker:
+            worker.take([good, slow])
+            for each in (stopped(good), bad, stopped(slow), stopped(bad), back):
+                await asyncio.sleep(1)
+                worker.change([each], [])
+            await asyncio.sleep(4)
+            return sorted(task for task, runs in await bench.here() if runs)
+
+    assert run(story()) == [2, 4]
 
 
 def test_a_service_that_has_only_waited_for_a_volume_has_not_shared_it() -> None:

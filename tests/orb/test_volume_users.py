@@ -1,6 +1,7 @@
 """Which changes make a service a new user of data that it has shared."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -15,6 +16,9 @@ def runs(*command: str, image: str = "app:1", **variables: str) -> TaskSpec:
     return replace(spec, container=container)
 
 
+redis = partial(runs, image="redis:7")
+
+
 @pytest.mark.parametrize(
     ("had", "now", "other", "expected"),
     [
@@ -26,7 +30,14 @@ def runs(*command: str, image: str = "app:1", **variables: str) -> TaskSpec:
         (runs("sleep", "9"), runs("store", "--new"), runs(), True),
         (runs("sh", "-ec", "sleep 9"), runs("sh", "-ec", "store"), runs(), True),
         (runs("store", "--idle"), runs("store"), runs("store"), True),
-        (runs(IDLE="1", ID="2"), runs(ID="2"), runs(ID="1"), True),
+        (runs(IDLE="1", ID="2"), runs(ID="2"), runs(), True),
+        (redis(IDLE="1", ID="2"), redis(ID="2"), redis(ID="1"), True),
+        (redis("sleep", "9"), redis("/bin/redis-server"), redis("redis-server"), True),
+        (runs("sleep", "9"), runs("store"), runs("store", "--new", image="built:1"), True),
+        (runs("gunicorn"), runs("uvicorn"), runs("celery"), False),
+        (runs("gunicorn"), runs("uvicorn"), runs(image="nginx:1"), False),
+        (runs(AS="web", DEBUG="1"), runs(AS="web"), runs(AS="work"), False),
+        (runs(AS="web"), runs(AS="web", QUEUE="q"), runs(AS="work", QUEUE="q"), False),
         (runs(), runs(AS="primary"), runs(AS="primary"), True),
     ],
 )

@@ -95,7 +95,9 @@ def test_a_service_stops_to_give_the_volume_back_to_its_dependency(
         assert cluster.outcome(services) == SAFE
 
 
-@pytest.mark.parametrize("change", [{"image": "store:2"}, {"command": "web --workers 4"}])
+@pytest.mark.parametrize(
+    "change", [{"image": "store:2"}, {"command": "web --workers 4"}, {"command": "uvicorn"}]
+)
 def test_a_removed_worker_serves_on_while_the_web_server_is_updated(
     tmp_path: Path, change: dict[str, Any]
 ) -> None:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from orb.ids import Millis
@@ -56,15 +57,15 @@ class Container:
 
     def blocks(self, younger: Assignment, others: Iterable["Container"]) -> bool:
         """Whether it must end before that task starts."""
-        beside = {
-            one.assignment.task: one.assignment.spec
+        beside = [
+            one.assignment.spec
             for one in (others if self.desired is Desired.STOP and self.running else ())
             if one.assignment.replica.owner == younger.replica.owner
             if one.assignment.replica != self.assignment.replica
             if one.running or (one.finished_at or 0) > (self.started_at or 0)
-        }
-        had = beside[max(beside)] if beside else None
-        return must_end_before(self.assignment, self.desired, younger, self.keeps, had=had)
+        ]
+        waits = partial(must_end_before, self.assignment, self.desired, younger, self.keeps, ())
+        return all(map(waits, beside)) if beside else waits()
 
     def end(self, code: int, now: Millis) -> None:
         """End its process with an exit code."""
