@@ -114,22 +114,27 @@ def _has_foreign_check(state: State, service: Service, task: Task) -> bool:
     spec = state.spec_of(task)
     if task.served_since is not None:
         return False
-    if spec.healthcheck or spec.healthcheck_times:
-        return _is_known_to_end(state, service) and _is_shared(state, service, spec)
-    return _is_known_to_end(state, service) or _may_be_one_time(state, service)
+    is_known = _is_known_to_end(state, service)
+    if not (is_known or _may_be_one_time(state, service)):
+        return False
+    if _check(spec) is None:
+        return True
+    sharers = _sharers(state, service, spec)
+    # Workers that only share a check among themselves look like one-time tasks at first.
+    return any(is_known or not _may_be_one_time(state, one) for one in sharers)
 
 
 def _is_known_to_end(state: State, service: Service) -> bool:
     return service.spec.is_job or is_awaited(state, service)
 
 
-def _is_shared(state: State, service: Service, spec: TaskSpec) -> bool:
-    """Whether a service of its app that keeps running declares the same check."""
-    app = service.key.owner
-    others = (state.services[ServiceKey(*app, name)] for name in state.services_of_app.get(app, ()))
-    return any(
-        _check(one.spec.task) == _check(spec) and not _is_known_to_end(state, one) for one in others
-    )
+def _sharers(state: State, service: Service, spec: TaskSpec) -> Iterator[Service]:
+    """The services of its app that declare the same check and are not known to end."""
+    app, check = service.key.owner, _check(spec)
+    for name in state.services_of_app.get(app, ()):
+        one = state.services[ServiceKey(*app, name)]
+        if _check(one.spec.task) == check and not _is_known_to_end(state, one):
+            yield one
 
 
 def _check(spec: TaskSpec) -> tuple[str, ...] | Healthcheck | None:

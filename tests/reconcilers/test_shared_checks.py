@@ -10,6 +10,7 @@ from tests.reconcilers.test_unhealthy import a_state, ended, replacement
 
 CHECK, TIMES = "healthcheck: {test: curl localhost}", "healthcheck: {interval: 5s}"
 JOB = "deploy: {mode: replicated-job}"
+ONCE = "restart: on-failure"
 WAITS = "depends_on: {web: {condition: service_completed_successfully}}"
 
 
@@ -22,6 +23,12 @@ WAITS = "depends_on: {web: {condition: service_completed_successfully}}"
         (CHECK, f"healthcheck: {{test: other}}, {WAITS}", [1]),
         (f"{CHECK}, {JOB}", f"{CHECK}, {JOB}", [1]),
         (CHECK, CHECK, [1]),
+        (f"{CHECK}, {ONCE}", CHECK, []),
+        (f"{CHECK}, {ONCE}", f"{CHECK}, {ONCE}, expose: [80]", []),
+        (f"{CHECK}, {ONCE}", f"{CHECK}, {ONCE}", [1]),
+        (f"{CHECK}, {ONCE}, expose: [80]", CHECK, [1]),
+        (f"{CHECK}, {ONCE}", "restart: always", [1]),
+        (f"{CHECK}, {ONCE}", f"{CHECK}, {ONCE}, {WAITS}", []),
     ],
 )
 def test_work_that_ends_is_not_stopped_for_the_check_of_a_server(
