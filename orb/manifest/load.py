@@ -58,6 +58,7 @@ from orb.manifest.nodes import MapNode, Node
 from orb.manifest.ports import warn_of_mail_ports
 from orb.manifest.pre_start import with_jobs
 from orb.manifest.proxy_suggestions import Suggestion, note_proxied
+from orb.manifest.schedulers import warn_of_schedulers
 from orb.spec import DEFAULT_ENVIRONMENT, AppSpec
 from orb.validate import findings
 
@@ -389,6 +390,7 @@ def _checked(app: AppSpec, context: Context) -> AppSpec:
     warn_of_ports_without_bridge(app, context)
     warn_of_mail_ports(app, context)
     warn_of_lasting_containers(app, context)
+    warn_of_schedulers(app, context)
     before = context.problems.of(Severity.NOTE)
     note_defaults(app, context)
     notes = context.problems.of(Severity.NOTE)
