@@ -20,6 +20,7 @@ from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_CLUSTER, Owner
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images, OfImage
+from agent.runtime.containers.postgres_folders import PostgresFolders, subpath_of
 from agent.runtime.containers.tasks import has_labels_of_image
 from agent.runtime.lookups import Lookups
 from orb.images import full_name
@@ -44,6 +45,8 @@ class OtherWriters:
         self._images = images
         self._links: Lookups[str] = Lookups()
         self._files: Lookups[bool] = Lookups()
+        self.postgres = PostgresFolders(engine)
+        """A narrower check that includes the tasks of this cluster."""
 
     async def refuse(self, assignment: Assignment, declared: Collection[str]) -> None:
         """Raise RuntimeFailure if one runs the task's program on its data. *declared* are the
@@ -67,7 +70,7 @@ class OtherWriters:
                     continue
                 with contextlib.suppress(docker.errors.NotFound):  # it has just been removed
                     other = await self._engine.read(api.inspect_container, listed["Id"])
-                    is_same = _subpath(other, mount.target) == normal(mount.subpath)
+                    is_same = subpath_of(other, mount.target) == normal(mount.subpath)
                     is_data = mount.target in declared or _may_be_data(other, mount, assignment)
                     if is_same and is_data and await self._runs_the_same(other, assignment):
                         raise _refusal(other, theirs.get("Name") or normal(theirs["Source"]))
@@ -168,12 +171,6 @@ def _program(image: OfImage, entrypoint: Sequence[str], command: Sequence[str]) 
     usual = [*image.program[0][:1], *image.program[1][:1]]
     words = (basename(word) for word in (*entrypoint[:1], *command[:1]) if word[:1] != "-")
     return next((word for word in words if word and word not in map(basename, usual)), "")
-
-
-def _subpath(other: Container, target: str) -> str:
-    """The folder within the volume that an inspected container has at *target*."""
-    asked = (one for one in other["HostConfig"].get("Mounts") or () if one["Target"] == target)
-    return normal(next(((one.get("VolumeOptions") or {}).get("Subpath", "") for one in asked), ""))
 
 
 def _refusal(other: Container, place: str) -> RuntimeFailure:

@@ -95,8 +95,7 @@ class DockerRuntime:
         self._openings = Openings(owner, address, opened, routes=has.routes) if opened else None
         checked = (self._networks, self._openings, OtherFirewalls(resolving))
         self._rules = Rules(firewall, *checked) if firewall else None
-        self._route_of = has.routes
-        self._images = Images(self._engine)
+        self._route_of, self._images = has.routes, Images(self._engine)
         self.images: ImageStore = self._images
         self._volumes = Volumes(self._engine, owner, places.volumes if places else None)
         self._reach, self._writers = HiddenReach(), OtherWriters(self._engine, owner, self._images)
@@ -155,7 +154,8 @@ class DockerRuntime:
                 declared = await self._images.volumes(assignment.spec.container)
                 await self._writers.refuse(assignment, declared)
                 await define_slice(self._engine)  # the machine may have rebooted, too
-            async with self._or_removed(identity, assignment, was_left=found is not None):
+            alone = self._writers.postgres.alone(identity, assignment)
+            async with self._or_removed(identity, assignment, was_left=found is not None), alone:
                 await self._networks.connect(identity, networks)
                 run = self._engine.mount if may_need_server(assignment) else self._engine.change
                 await run(api.start, identity)
