@@ -62,7 +62,8 @@ def database_volumes(task: TaskSpec) -> Iterator[Mount]:
     """The named volumes in which it surely has a database, unless each replica gets another."""
     for one in _of_server(task, MountKind.VOLUME):
         options = one.volume.driver_opts.values() if one.volume else ()
-        if not any(".Task." in text for text in (one.own_name, one.subpath, *options)):
+        pgdata = task.container.environment.get("PGDATA", "")
+        if not any(".Task." in text for text in (one.own_name, one.subpath, pgdata, *options)):
             yield one
 
 

@@ -10,7 +10,7 @@ from controlplane.state.tables import Replica, State
 from orb.data_folders import database_folders, database_volumes
 from orb.host_paths import is_a_file, is_everywhere
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
-from orb.spec import AppSpec, ServiceSpec
+from orb.spec import AppSpec, Mount, ServiceSpec
 
 NAMED_MAX: Final = 3
 """Replicas that one warning names."""
@@ -65,8 +65,14 @@ def _shared_volumes(service: ServiceSpec | None) -> set[str]:
     return {
         one.source
         for one in database_volumes(service.task)
-        if _may_meet(service) or not (one.is_local or one.is_of_plugin)
+        if _may_meet(service) or _is_one_for_all_nodes(one)
     }
+
+
+def _is_one_for_all_nodes(mount: Mount) -> bool:
+    options = mount.volume.driver_opts.values() if mount.volume else ()
+    is_of_one_node = any(".Node." in text for text in (mount.subpath, *options))
+    return not (mount.is_local or mount.is_of_plugin or is_of_one_node)
 
 
 def _has_several(service: ServiceSpec) -> bool:

@@ -198,9 +198,18 @@ def with_safe_order(service: ServiceSpec, context: Context) -> ServiceSpec:
 
 def warn_of_parallel_work(service: ServiceSpec, context: Context) -> None:
     """Warn of several replicas of a migration, which it often has from the web service."""
-    if service.name in context.awaited and service.replicas > 1 and not service.is_job:
+    if service.name not in context.awaited or service.is_job:
+        return
+    place = context.place(("services", service.name))
+    if service.is_global:
         context.problems.warn(
-            context.place(("services", service.name)),
+            place,
+            f"{service.name} does its work once on each node",
+            "Give a migration `mode: replicated`. If that is intended, write `mode: global-job`.",
+        )
+    elif service.replicas > 1:
+        context.problems.warn(
+            place,
             f"{service.name} does its work {service.replicas} times, once in each replica",
             "Give a migration `replicas: 1`. If that is intended, write `mode: replicated-job`.",
         )

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from orb.data_folders import database_volumes
 from orb.manifest import Loaded
 from tests.manifest.loading import loaded
 
@@ -30,6 +31,7 @@ def test_a_migration_does_not_autoscale(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("deploy", "expected"),
     [
+        ("mode: global", ["migrate does its work once on each node"]),
         ("replicas: 3", ["migrate does its work 3 times, once in each replica"]),
         ("replicas: 1", []),
         ("replicas: 3, mode: replicated-job", []),
@@ -59,3 +61,12 @@ def test_a_database_with_other_data_on_each_node_is_noted(
     notes = loaded(tmp_path, f"services: {{db: {db}}}\nvolumes: {{data: {{}}}}").notes
     said = "db has other data on each node, and its name leads to any of them"
     assert [one.message for one in notes].count(said) == count
+
+
+@pytest.mark.parametrize(("folder", "shared"), [("pg", ["data"]), ("{{.Task.Slot}}", [])])
+def test_replicas_with_a_pgdata_of_their_own_share_no_database(
+    tmp_path: Path, folder: str, shared: list[str]
+) -> None:
+    service = f"image: postgres, volumes: ['data:/db'], environment: {{PGDATA: '/db/{folder}'}}"
+    found = loaded(tmp_path, f"services: {{db: {{{service}}}}}\nvolumes: {{data: }}")
+    assert [one.source for one in database_volumes(found.app.services[0].task)] == shared

@@ -223,6 +223,7 @@ NFS = "driver_opts: {type: nfs, o: addr=nas, device: ':/pg'}"
         ("redis", "replicas: 2", "", 1),
         ("redis", APART, NFS, 1),
         ("redis", "mode: global", NFS, 1),
+        ("redis", "mode: global", NFS.replace("/pg", "/{{.Node.Hostname}}"), 0),
         ("redis", "replicas: 1", NFS, 0),
         ("redis", APART, "", 0),
         ("redis", "replicas: 2", "name: 'db-{{.Task.Slot}}'", 0),
