@@ -1,12 +1,13 @@
 """Moves tasks off nodes that are drained or no longer suit them; the new task starts first."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from itertools import islice
 from typing import Final
 
 from controlplane.reconcilers.braked import serves_without_engine
 from controlplane.reconcilers.dependencies import starts_no_tasks
-from controlplane.reconcilers.drain_plan import DrainPlan
+from controlplane.reconcilers.drain_plan import DrainPlan, Move
 from controlplane.reconcilers.fitting import why_it_fits_nowhere, why_no_node_takes
 from controlplane.reconcilers.replica_tasks import (
     Place,
@@ -65,7 +66,7 @@ _AT_WORK: Final = frozenset({TaskState.STARTING, TaskState.RUNNING})
 
 
 def _chosen(survey: Survey) -> Iterator[Place]:
-    plan = DrainPlan(survey, lambda: _stopped(survey))
+    plan = DrainPlan(survey, lambda: _under_way(survey))
     for key, kept in survey.kept.items():
         service = survey.state.services[key]
         if service.spec.is_global or not _may_have_to_move(survey, service):
@@ -76,15 +77,32 @@ def _chosen(survey: Survey) -> Iterator[Place]:
             yield from islice(_to_move(survey, leaving, plan), _room(survey, places, service))
 
 
-def _stopped(survey: Survey) -> Iterator[Place]:
-    """The replicas that have stopped for a move, and will soon get a new node."""
+def _under_way(survey: Survey) -> Iterator[Move]:
+    """The replicas that are moving, and will soon take room on another node."""
     for place in (place for places in survey.kept.values() for place in places):
-        if any(task.node or _holds_nobody_up(survey, task) for task in place.wanted):
-            continue
         placed = [task for task in survey.state.tasks_in(place.replica.key) if task.node]
-        has_stopped = placed and placed[-1].stop_reason == reason_for(placed[-1])
-        if has_stopped and not is_over(place, survey.now):
-            yield place
+        if not placed or not survey.is_leaving(last := placed[-1]) or is_bound(survey, last):
+            continue
+        if place.service.spec.is_global or not _is_expected(survey, place, last):
+            continue
+        is_sidecar = bool(colocation.leaders_of(survey.state, last))
+        yield Move(replace(place, wanted=(last,)), not (last.wanted or is_sidecar))
+
+
+def _is_expected(survey: Survey, place: Place, last: Task) -> bool:
+    """Whether the *last* placed task is about to get a successor. A sidecar is part of the move of
+    the container that it joins, until that has a node."""
+    if not place.wanted and is_over(place, survey.now):
+        return False
+    if leaders := colocation.firsts(survey.state, last.replica):
+        joined = (task for key in leaders for task in survey.state.tasks_in(key) if task.wanted)
+        arrived = (task for task in joined if task.node and not survey.is_leaving(task))
+        return any(not _holds_nobody_up(survey, task) for task in arrived)
+    if place.wanted:
+        return any(
+            task.node is None and not _holds_nobody_up(survey, task) for task in place.wanted
+        )
+    return not last.ended or survey.now - last.since <= WAITS_IN_VAIN_MS
 
 
 def _may_have_to_move(survey: Survey, service: Service) -> bool:
@@ -125,13 +143,14 @@ def _to_move(survey: Survey, leaving: Sequence[Place], plan: DrainPlan) -> Itera
         can_move = not any(is_bound(survey, t) or is_awaited(survey, t) for t in place.wanted)
         if not (must_move and can_move and survey.now >= next_try_at(place)):
             continue
-        if has_to_stop_first and _follows_later(survey, place):
+        if has_to_stop_first and (plan.is_full or _follows_later(survey, place)):
             continue
         if serves_without_engine(survey, place):
             continue
         if has_to_stop_first and why_it_fits_nowhere(survey, place, place.revision):
             continue
-        if not has_to_stop_first or plan.add(place):
+        is_sidecar = bool(colocation.leaders_of(survey.state, place.wanted[-1]))
+        if is_sidecar or plan.add(Move(place, has_to_stop_first)):
             yield place
 
 

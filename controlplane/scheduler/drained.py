@@ -1,39 +1,61 @@
-"""Finds room for replicas that a drain has stopped before their next task exists.
+"""Finds room for replicas that a drain or new labels have stopped, before their next task exists.
 
 They were stopped because another node had room. Other tasks must not take that meanwhile.
 """
 
 from dataclasses import replace
 
-from controlplane.scheduler.affinity import is_tied, request_of_next_task
+from controlplane.scheduler.affinity import request_of_next_task
 from controlplane.scheduler.filters import admitted
 from controlplane.scheduler.placement_request import PlacementRequest
 from controlplane.scheduler.room import Room
 from controlplane.scheduler.scores import best
-from controlplane.state import homes
+from controlplane.state import colocation, homes
 from controlplane.state.last_tasks import gets_no_next_task
-from controlplane.state.tables import State
+from controlplane.state.suitability import Suitability
+from controlplane.state.tables import Service, State, Task
 from orb.ids import ReplicaKey
 from orb.lifecycle import RUN, Availability
 
 
 def is_on_its_way(state: State, key: ReplicaKey) -> bool:
-    """Whether the replica has stopped on a draining node, and its next task may go to any node."""
+    """Whether the replica has stopped to leave its node, and its next task may go to any node."""
     service, tasks = state.services.get(key.owner), state.tasks_in(key)
-    if service is None or not tasks or (last := tasks[-1]).node not in state.nodes:
-        return False
-    if state.nodes[last.node].availability is not Availability.DRAINING:
-        return False
-    if last.desired is RUN or any(task.wanted for task in tasks) or is_tied(state, last):
+    if service is None or not tasks or (last := tasks[-1]).desired is RUN:
         return False
     if service.spec.is_global or key.number > service.spec.replicas or not service.is_open:
         return False
-    is_bound = homes.has_local_data(state, service) and homes.data_home(state, key) is not None
-    return not (is_bound or gets_no_next_task(state, service, key))
+    if any(task.wanted for task in tasks) or not _had_to_leave(state, service, last):
+        return False
+    if colocation.leaders(state, key) or gets_no_next_task(state, service, key):
+        return False
+    return not any(_is_bound(state, each) for each in (key, *colocation.group(state, key)))
+
+
+def _had_to_leave(state: State, service: Service, task: Task) -> bool:
+    """Whether its node is being drained, or its labels no longer suit the service."""
+    node = None if task.node is None else state.nodes.get(task.node)
+    if node is None or node.availability is Availability.DRAINING:
+        return node is not None
+    is_newest = task.revision == service.revision
+    return is_newest and not Suitability(state.nodes).suits(service.spec.task.placement, node.name)
+
+
+def _is_bound(state: State, key: ReplicaKey) -> bool:
+    has_data = homes.has_local_data(state, state.services[key.owner])
+    return has_data and homes.data_home(state, key) is not None
 
 
 def room_for(room: Room, key: ReplicaKey) -> list[tuple[int, PlacementRequest]]:
-    """The row to keep for such a replica, if there is one. Replicas that are down may use it."""
-    request = request_of_next_task(room.state, room.demands, key)
+    """The row to keep for such a replica and its sidecars, if there is one. Replicas that are down
+    may use it."""
+    state, demands = room.state, room.demands
+    request = request_of_next_task(state, demands, key)
+    if sidecars := [
+        request_of_next_task(state, demands, each).demand
+        for each in colocation.all_followers(state, [key])
+        if not gets_no_next_task(state, state.services[each.owner], each)
+    ]:
+        request.demand = demands.sum((request.demand, *sidecars))
     row = best(room, request, admitted(room, request, room.all), room.all)
     return [] if row is None else [(row, replace(request, returns=False))]

@@ -1,6 +1,6 @@
 """Which nodes a task may use, by its constraints and platform; ignores free resources."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
 from itertools import islice
@@ -38,9 +38,12 @@ class Suitability:
         """How many nodes suit, up to *most*. It avoids checking every node for every placement."""
         key = (placement.constraints, placement.platform, most)
         if key not in self._counts:
-            suiting = (name for name in self._candidates(placement) if self.suits(placement, name))
-            self._counts[key] = len([*islice(suiting, most)])
+            self._counts[key] = len([*islice(self.suiting(placement), most)])
         return self._counts[key]
+
+    def suiting(self, placement: Placement) -> Iterator[NodeName]:
+        """The nodes that suit, in no certain order."""
+        return (name for name in self._candidates(placement) if self.suits(placement, name))
 
     def _candidates(self, placement: Placement) -> Collection[NodeName]:
         """The nodes with a value that the narrowest `==` or `in` names; else all."""

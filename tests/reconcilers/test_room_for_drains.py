@@ -4,10 +4,18 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import RegisterNode
+from controlplane.state.commands import ApplyApp, RegisterNode, SetLabels
+from orb.ids import NodeName
 from orb.lifecycle import Availability
-from orb.spec import Port, PublishMode, ServiceSpec, UpdateConfig, UpdateOrder
-from tests.factories import a_service_spec, a_task_spec, some_facts, some_resources
+from orb.spec import Placement, Port, PublishMode, ServiceSpec, UpdateConfig, UpdateOrder
+from tests.factories import (
+    a_service_spec,
+    a_task_spec,
+    an_app_spec,
+    joining,
+    some_facts,
+    some_resources,
+)
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_several_folders import release
 
@@ -55,13 +63,79 @@ def test_with_room_for_both_they_stop_together() -> None:
     assert at_the_end(cluster) == [("api/1", "spare"), ("web/1", "spare")]
 
 
-@pytest.mark.parametrize("name", ["admin", "web"])
-def test_a_replica_that_starts_first_does_not_take_the_room(name: str) -> None:
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("admin", [("admin/1", "spare"), ("api/1", "n1")]),
+        ("web", [("api/1", "spare"), ("web/1", "n1")]),
+    ],
+)
+def test_a_replica_that_starts_first_does_not_take_the_room(
+    name: str, expected: list[tuple[str, str]]
+) -> None:
     cluster = drained(API, replace(API, name=name, update=UpdateConfig()))
-    assert at_the_end(cluster) == sorted([("api/1", "spare"), (f"{name}/1", "n1")])
+    assert at_the_end(cluster) == expected
 
 
 def test_two_replicas_do_not_count_on_one_port() -> None:
     task = a_task_spec(ports=(Port(target=80, published=80, mode=PublishMode.HOST),))
     cluster = drained(replace(API, task=task), replace(WEB, task=task), nodes=2)
     assert at_the_end(cluster) == [("api/1", "spare"), ("web/1", "n2")]
+
+
+def needing(spec: ServiceSpec, cpus: int, *constraints: str) -> ServiceSpec:
+    placement = Placement(constraints=constraints)
+    return replace(spec, task=a_task_spec(needs=some_resources(cpus=cpus), placement=placement))
+
+
+SIDE = joining("side", "api", replicas=1, needs=some_resources(cpus=15))
+LABELLED = "node.labels.retired!=yes"
+
+
+@pytest.mark.parametrize("update", [API.update, UpdateConfig()])
+@pytest.mark.parametrize("name", ["admin", "web"])
+def test_no_other_replica_takes_the_only_node_of_one_that_has_stopped(
+    name: str, update: UpdateConfig
+) -> None:
+    cluster = Real(nodes=1)
+    other = replace(API, name=name, update=update)
+    release(cluster, needing(API, 30, "node.hostname!=wide"), other)
+    for node, cpus in (("spare", 40), ("wide", 48)):
+        cluster.do(RegisterNode(facts=some_facts(node, cpus=cpus, memory_gib=64)))
+    cluster.set_availability("n1", Availability.DRAINING)
+    expected = {
+        "admin": [("admin/1", "spare"), ("api/1", "n1")],
+        "web": [("api/1", "spare"), ("web/1", "wide")],
+    }
+    assert at_the_end(cluster) == expected[name]
+
+
+def test_sidecars_count_as_part_of_a_move() -> None:
+    cluster = drained(needing(API, 15), SIDE, needing(WEB, 15))
+    assert serving(cluster) == [("side/1", "n1"), ("web/1", "n1")]
+    assert at_the_end(cluster) == [("api/1", "spare"), ("side/1", "spare"), ("web/1", "n1")]
+
+
+def relabelled(*services: ServiceSpec) -> Real:
+    """Like `drained`, but a new label moves the replicas."""
+    cluster = Real(nodes=1)
+    release(cluster, *services)
+    cluster.do(RegisterNode(facts=some_facts("spare", cpus=40, memory_gib=64)))
+    cluster.stops_slowly = True
+    cluster.do(SetLabels(node=NodeName("n1"), labels={"retired": "yes"}))
+    cluster.run(2, step_ms=1_000)
+    return cluster
+
+
+def test_a_replica_that_starts_first_does_not_take_the_room_after_a_new_label() -> None:
+    web = replace(WEB, update=UpdateConfig())
+    cluster = relabelled(needing(API, 30, LABELLED), needing(web, 30, LABELLED))
+    assert at_the_end(cluster) == [("api/1", "spare"), ("web/1", "n1")]
+
+
+@pytest.mark.parametrize("is_drained", [True, False])
+def test_a_new_app_does_not_take_the_room_of_a_replica_and_its_sidecar(*, is_drained: bool) -> None:
+    cluster = (drained if is_drained else relabelled)(needing(API, 15, LABELLED), SIDE)
+    blog = replace(an_app_spec(needing(WEB, 15, LABELLED)), name="blog")
+    cluster.do(ApplyApp(environment="default", spec=blog))
+    assert at_the_end(cluster) == [("api/1", "spare"), ("side/1", "spare")]
