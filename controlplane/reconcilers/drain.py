@@ -1,6 +1,6 @@
 """Moves tasks off nodes that are drained or no longer suit them; the new task starts first."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import islice
 from typing import Final
@@ -25,7 +25,7 @@ from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.last_tasks import runs_once
 from controlplane.state.records import Cause
 from controlplane.state.tables import Service, Task
-from orb.ids import Millis
+from orb.ids import Millis, ReplicaKey
 from orb.lifecycle import Availability, TaskState
 
 MOVES_DIVISOR: Final = 4
@@ -38,7 +38,7 @@ WAITS_IN_VAIN_MS: Final = Millis(15_000)
 
 def drain(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     """Move the replicas of every service off the nodes that they must leave, a few at a time."""
-    chosen = [(place, reason_for(place.wanted[0])) for place in _chosen(survey)]
+    chosen = [(place, reason_for(place.wanted[0])) for place in _chosen(survey, _plan(survey))]
     movable = (each for each in chosen if not repeats_work(each[0].service))
     yield from replacements(survey.state, Cause.DRAIN, movable)
     for place, reason in chosen:
@@ -65,8 +65,36 @@ def is_awaited(survey: Survey, task: Task) -> bool:
 _AT_WORK: Final = frozenset({TaskState.STARTING, TaskState.RUNNING})
 
 
-def _chosen(survey: Survey) -> Iterator[Place]:
-    plan = DrainPlan(survey, lambda: _under_way(survey))
+def beside_moves(survey: Survey, updates: Iterable[Place]) -> Iterator[Place]:
+    """The *updates* without those that leave their nodes and have to wait for other moves. The old
+    version could not return there."""
+    plan: DrainPlan | None = None
+    moved: set[ReplicaKey] = set()
+    for place in updates:
+        if not all(map(survey.is_leaving, place.wanted)):
+            yield place
+            continue
+        joins_other = colocation.joins_as_before(survey.state, place.wanted[-1])
+        if not joins_other and stops_first(survey.state, place) and _follows_later(survey, place):
+            continue
+        if plan is None:
+            plan = _plan(survey)
+            moved = {each.replica.key for each in _chosen(survey, plan)}
+        if place.replica.key in moved or _joins_plan(survey, place, plan):
+            yield place
+
+
+def _plan(survey: Survey) -> DrainPlan:
+    return DrainPlan(survey, lambda: _under_way(survey))
+
+
+def _joins_plan(survey: Survey, place: Place, plan: DrainPlan) -> bool:
+    """Whether the replica may move beside the others. A sidecar is part of another move."""
+    is_sidecar = bool(colocation.leaders_of(survey.state, place.wanted[-1]))
+    return is_sidecar or plan.add(Move(place, _must_stop_first(survey, place)))
+
+
+def _chosen(survey: Survey, plan: DrainPlan) -> Iterator[Place]:
     for key, kept in survey.kept.items():
         service = survey.state.services[key]
         if service.spec.is_global or not _may_have_to_move(survey, service):
@@ -78,31 +106,40 @@ def _chosen(survey: Survey) -> Iterator[Place]:
 
 
 def _under_way(survey: Survey) -> Iterator[Move]:
-    """The replicas that are moving, and will soon take room on another node."""
+    """The replicas that will soon take room: on another node, or again on their own."""
     for place in (place for places in survey.kept.values() for place in places):
         placed = [task for task in survey.state.tasks_in(place.replica.key) if task.node]
-        if not placed or not survey.is_leaving(last := placed[-1]) or is_bound(survey, last):
-            continue
-        if place.service.spec.is_global or not _is_expected(survey, place, last):
-            continue
-        is_sidecar = bool(colocation.leaders_of(survey.state, last))
-        yield Move(replace(place, wanted=(last,)), not (last.wanted or is_sidecar))
+        if placed and (place.wanted or not is_over(place, survey.now)):
+            yield from filter(None, [_move_of(survey, place, placed[-1])])
+
+
+def _move_of(survey: Survey, place: Place, last: Task) -> Move | None:
+    """What follows the *last* placed task of the replica; None if nothing does soon."""
+    before = replace(place, wanted=(last,))
+    if not survey.is_leaving(last):
+        returns = _is_expected(survey, place, last) and not any(t.node for t in place.wanted)
+        return Move(before, stops_first=False, returns_to=last.node) if returns else None
+    if place.service.spec.is_global or is_bound(survey, last):
+        return None
+    if colocation.leaders_of(survey.state, last):
+        return Move(before, stops_first=False) if _follows_soon(survey, last) else None
+    return Move(before, stops_first=not last.wanted) if _is_expected(survey, place, last) else None
 
 
 def _is_expected(survey: Survey, place: Place, last: Task) -> bool:
-    """Whether the *last* placed task is about to get a successor. A sidecar is part of the move of
-    the container that it joins, until that has a node."""
-    if not place.wanted and is_over(place, survey.now):
-        return False
-    if leaders := colocation.firsts(survey.state, last.replica):
-        joined = (task for key in leaders for task in survey.state.tasks_in(key) if task.wanted)
-        arrived = (task for task in joined if task.node and not survey.is_leaving(task))
-        return any(not _holds_nobody_up(survey, task) for task in arrived)
+    """Whether the *last* placed task is about to get a successor."""
     if place.wanted:
-        return any(
-            task.node is None and not _holds_nobody_up(survey, task) for task in place.wanted
-        )
+        return any(not (task.node or _holds_nobody_up(survey, task)) for task in place.wanted)
     return not last.ended or survey.now - last.since <= WAITS_IN_VAIN_MS
+
+
+def _follows_soon(survey: Survey, sidecar: Task) -> bool:
+    """Whether the container that it joins has just got a new node. Until then it is part of that
+    move."""
+    leaders = colocation.firsts(survey.state, sidecar.replica)
+    joined = (task for key in leaders for task in survey.state.tasks_in(key) if task.wanted)
+    arrived = (task for task in joined if task.node and not survey.is_leaving(task))
+    return any(not _holds_nobody_up(survey, task) for task in arrived)
 
 
 def _may_have_to_move(survey: Survey, service: Service) -> bool:
@@ -149,8 +186,7 @@ def _to_move(survey: Survey, leaving: Sequence[Place], plan: DrainPlan) -> Itera
             continue
         if has_to_stop_first and why_it_fits_nowhere(survey, place, place.revision):
             continue
-        is_sidecar = bool(colocation.leaders_of(survey.state, place.wanted[-1]))
-        if is_sidecar or plan.add(Move(place, has_to_stop_first)):
+        if _joins_plan(survey, place, plan):
             yield place
 
 

@@ -28,6 +28,8 @@ class Move(NamedTuple):
 
     place: Place
     stops_first: bool
+    returns_to: NodeName | None = None
+    """Its own node, if it is only between two tasks there: that room just looks free."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +83,7 @@ class DrainPlan:
         self._under_way: Callable[[], Iterable[Move]] | None = under_way
         """Called for the first replica that is added: most passes have none."""
         self._refusals = 0
-        self._moves: list[tuple[Placement, _Load]] = []
+        self._moves: list[tuple[Placement | NodeName, _Load]] = []
         self._scarce: list[_Scarce] = []
         self._planned: dict[NodeName, _Load] = {}
         self._nodes: dict[Placement, deque[NodeName]] = {}
@@ -105,10 +107,10 @@ class DrainPlan:
 
     def _add(self, move: Move, *, has_begun: bool) -> bool:
         new = Successor(self._survey, move.place, move.place.revision, tasks_of([move.place]))
-        load, placement = _load_of(new), new.spec.placement
+        load, goal = _load_of(new), move.returns_to or new.spec.placement
         if load == _NOTHING:
             return True
-        others = (self._with_rival(each, placement, load) for each in self._scarce)
+        others = (self._with_rival(each, goal, load) for each in self._scarce)
         scarce: list[_Scarce] = []
         for before, after in zip(self._scarce, others, strict=True):
             if not (has_begun or after is before or after.is_safe):
@@ -126,13 +128,17 @@ class DrainPlan:
         if free:
             self._planned[free[0]] = self._planned.get(free[0], _NOTHING) + load
         self._scarce = scarce
-        self._moves.append((placement, load))
+        self._moves.append((goal, load))
         return True
 
-    def _with_rival(self, scarce: _Scarce, placement: Placement, load: _Load) -> _Scarce:
+    def _with_rival(self, scarce: _Scarce, goal: Placement | NodeName, load: _Load) -> _Scarce:
         """*scarce* with another move, if that could take anything from it."""
         suits = self._survey.suitability.suits
-        if not any(suits(placement, name) for name in scarce.nodes):
+        if isinstance(goal, Placement):
+            meets = any(suits(goal, name) for name in scarce.nodes)
+        else:
+            meets = goal in scarce.nodes
+        if not meets:
             return scarce
         is_harmless = load.needs == _NOTHING.needs and not scarce.load.clashes_with(load)
         return scarce if is_harmless else scarce.beside(load)

@@ -139,3 +139,35 @@ def test_a_new_app_does_not_take_the_room_of_a_replica_and_its_sidecar(*, is_dra
     blog = replace(an_app_spec(needing(WEB, 15, LABELLED)), name="blog")
     cluster.do(ApplyApp(environment="default", spec=blog))
     assert at_the_end(cluster) == [("api/1", "spare"), ("side/1", "spare")]
+
+
+def test_a_release_does_not_stop_a_replica_whose_room_a_drain_has_given_away() -> None:
+    cluster = drained(API, WEB)
+    cluster.apply_app(API, needing(WEB, 29))
+    assert at_the_end(cluster) == [("api/1", "spare"), ("web/1", "n1")]
+
+
+def test_a_release_on_a_drained_node_does_not_count_on_the_same_room_twice() -> None:
+    cluster = drained(API, WEB, cpus=24)
+    cluster.apply_app(needing(API, 20), needing(WEB, 20))
+    assert at_the_end(cluster) == [("api/1", "spare"), ("web/1", "n1")]
+
+
+def test_a_drain_does_not_count_on_the_room_of_a_replica_that_stops_for_its_update() -> None:
+    cluster = Real(nodes=1)
+    cluster.do(RegisterNode(facts=some_facts("spare", cpus=40, memory_gib=64)))
+    web = needing(WEB, 30, "node.hostname==spare")
+    release(cluster, web)
+    release(cluster, API, web)
+    cluster.stops_slowly = True
+    cluster.apply_app(API, needing(web, 29, "node.hostname==spare"))
+    cluster.run(1, step_ms=1_000)
+    cluster.set_availability("n1", Availability.DRAINING)
+    assert at_the_end(cluster) == [("api/1", "n1"), ("web/1", "spare")]
+
+
+def test_a_release_does_not_stop_a_sidecar_whose_service_cannot_leave() -> None:
+    api, side = replace(API, update=UpdateConfig()), replace(SIDE, update=API.update)
+    cluster = drained(api, side, cpus=24)
+    cluster.apply_app(api, joining("side", "api", replicas=1, update=API.update))
+    assert at_the_end(cluster) == [("api/1", "n1"), ("side/1", "n1")]
