@@ -19,6 +19,8 @@ from orb.spec import Placement
 
 ENOUGH_NODES: Final = 8
 """A replica for which the others leave this many nodes does not hold them up."""
+SCARCE_MAX: Final = 128
+"""Replicas with fewer nodes that are down at the same time. Each is compared with every move."""
 REFUSALS_MAX: Final = 16
 """After this many replicas that stop first and have to wait, a pass tries no further ones."""
 
@@ -122,7 +124,7 @@ class DrainPlan:
             own = _Scarce(load, [node.name for node in nodes], spare)
             for rival in self._moves:
                 own = self._with_rival(own, *rival)
-            if not (has_begun or own.is_safe):
+            if not (has_begun or (own.is_safe and len(scarce) < SCARCE_MAX)):
                 return False
             scarce.append(own)
         if free:

@@ -57,6 +57,15 @@ def test_of_two_replicas_with_room_for_one_the_other_serves_on() -> None:
     assert at_the_end(cluster) == [("api/1", "spare"), ("web/1", "n1")]
 
 
+def test_only_a_limited_number_with_few_nodes_stop_together(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("controlplane.reconcilers.drain_plan.SCARCE_MAX", 1)
+    cluster = drained(API, WEB, cpus=64)
+    assert serving(cluster) == [("web/1", "n1")]
+    assert at_the_end(cluster) == [("api/1", "spare"), ("web/1", "spare")]
+
+
 def test_with_room_for_both_they_stop_together() -> None:
     cluster = drained(API, WEB, cpus=64)
     assert serving(cluster) == []
