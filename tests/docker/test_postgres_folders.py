@@ -1,12 +1,13 @@
 """A second server of PostgreSQL does not start in the folder of a running one."""
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import docker
+import docker.errors
 import pytest
 
 from agent.runtime.base import RuntimeFailure
@@ -77,6 +78,8 @@ def test_every_way_to_the_folder_waits(cluster: str, image: str, tmp_path: Path)
         a_task(5, image, bind(data, "/db"), command=("postgres", "-D", "/db/")),
         a_task(6, image, bind(data), command=("-c", "fsync=on")),
         a_task(7, image, bind(data), command=("sh", "-c", "prepare -D /x; exec postgres")),
+        a_task(8, image, bind(data), command=("postgres", "-c", "config_file=/etc/pg.conf")),
+        a_task(9, image, bind(data), command=("postgres", "-D", "/etc/postgresql")),
     ]
 
     async def steps(runtime: DockerRuntime) -> None:
@@ -103,6 +106,8 @@ def test_other_programs_and_folders_keep_no_server_down(
     cluster: str, image: str, tmp_path: Path
 ) -> None:
     mount, own = bind(tmp_path), f"exec postgres -D {DATA}/$HOSTNAME"
+    (tmp_path / "settings").mkdir()
+    settings = bind(tmp_path / "settings", "/etc/postgresql")
     tasks = [
         a_task(1, image, mount, command=("pg_basebackup", "-U", "postgres")),
         a_task(2, image, mount, command=("sh", "-c", "until alone; do :; done; exec postgres")),
@@ -113,9 +118,65 @@ def test_other_programs_and_folders_keep_no_server_down(
         a_task(7, image, mount, command=("sh", "-c", own)),
         a_task(8, image, bind(tmp_path, "/pg"), tmpfs={DATA: ""}),
         a_task(9, image, bind(tmp_path, "/pg"), tmpfs={DATA: ""}),
+        a_task(10, image, settings, command=("postgres", "-D", "/etc/postgresql")),
+        a_task(11, image, settings, command=("postgres", "-D", "/etc/postgresql")),
+        a_task(12, image, mount, command=("-D", f"{DATA}/other", "-c", "config_file=/pg.conf")),
     ]
 
     async def steps(runtime: DockerRuntime) -> None:
         assert [await outcome(runtime, one) for one in tasks] == ["starts"] * len(tasks)
+
+    on(cluster, steps)
+
+
+@pytest.mark.parametrize(
+    "command", [("postgres",), ("-c", "fsync=on"), ("sh", "-c", "prepare\nexec postgres")]
+)
+def test_a_server_in_a_volume_is_found(cluster: str, image: str, command: tuple[str, ...]) -> None:
+    volume = Mount(kind=MountKind.VOLUME, source="data", target=DATA)
+    first = a_task(1, image, volume, command=command)
+    second = replace(first, task=TaskId(2), replica=first.replica._replace(number=2))
+
+    async def steps(runtime: DockerRuntime) -> None:
+        await runtime.start(first)
+        said = await outcome(runtime, second)
+        assert said.partition(" in /")[0] == "default/app1/db/1 runs PostgreSQL"
+
+    on(cluster, steps)
+
+
+@pytest.mark.parametrize("error", [docker.errors.APIError("broken"), TimeoutError("broken")])
+def test_only_a_broken_server_with_the_folder_keeps_one_down(
+    cluster: str, image: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: Exception
+) -> None:
+    for name in ("ours", "theirs"):
+        (tmp_path / name).mkdir()
+    ours, theirs = bind(tmp_path / "ours"), bind(tmp_path / "theirs")
+    others = [
+        a_task(1, image, theirs),
+        a_task(2, image, ours, command=("pg_basebackup", "-U", "postgres")),
+        a_task(3, image, Mount(kind=MountKind.VOLUME, source="remote", target=DATA)),
+    ]
+
+    def break_for(call: str, is_broken: Callable[[str], bool]) -> None:
+        real = getattr(docker.APIClient, call)
+
+        def ask(api: docker.APIClient, name: str) -> Any:
+            if is_broken(name):
+                raise error
+            return real(api, name)
+
+        monkeypatch.setattr(docker.APIClient, call, ask)
+
+    async def steps(runtime: DockerRuntime) -> None:
+        broken = [(await runtime.start(one)).container_id for one in others]
+        break_for("inspect_container", broken.__contains__)
+        break_for("inspect_volume", lambda name: "remote" in name)
+        said = [await outcome(runtime, a_task(n, image, m)) for n, m in ((4, ours), (5, theirs))]
+        monkeypatch.undo()
+        assert [one.partition(":")[0] for one in said] == [
+            "starts",
+            f"the container {broken[0][:12]} may run PostgreSQL in {theirs.source}",
+        ]
 
     on(cluster, steps)

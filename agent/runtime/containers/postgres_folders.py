@@ -7,9 +7,10 @@ A wrong guess would keep a database down for its backup. So only containers coun
 plainly starts the server, and only the folder that they name.
 """
 
+import asyncio
 import contextlib
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from os.path import realpath
 from posixpath import basename
 from typing import Final
@@ -20,7 +21,7 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_REPLICA
 from agent.runtime.containers.engine import Engine
-from agent.runtime.lookups import Lookups
+from agent.runtime.lookups import SECONDS_MAX, Lookups
 from orb.trust import normal
 from orb.work import Assignment
 
@@ -28,8 +29,11 @@ _ENTRYPOINT: Final = "docker-entrypoint.sh"
 """That of the official image. It starts the server if its arguments are options."""
 _SHELLS: Final = frozenset({"sh", "bash"})
 _IN_SCRIPT: Final = re.compile(rf"(exec|{re.escape(_ENTRYPOINT)}) +postgres(?!\S)")
-_UNCLEAR: Final = re.compile(r"PGDATA=|data.directory|config.file|\b(flock|if|until|while)\b")
+_UNCLEAR: Final = re.compile(r"PGDATA=|data.directory|\b(flock|if|until|while)\b")
 """The data may be elsewhere, or the script may wait for its turn."""
+_OWN_SETTINGS: Final = re.compile(r"config.file")
+_SETTINGS: Final = "/etc"
+"""A folder of `-D` there has only the settings, which servers may share."""
 _OPTION: Final = re.compile(r"\s-D\s*([^\s;]+)")
 _PLAIN_PATH: Final = re.compile(r"/[\w./-]+")
 """Variables in a script may give each container another one."""
@@ -63,13 +67,26 @@ class PostgresFolders:
             del self._starting[folder]
 
     async def _refuse(self, identity: str, folder: str) -> None:
+        """The listing rules out most containers: the engine may hang or fail for a single one."""
         api = await self._engine.connect()
-        for listed in await self._engine.read(api.containers):
-            if listed["Id"] != identity and any(one["RW"] for one in listed.get("Mounts") or ()):
-                with contextlib.suppress(docker.errors.NotFound):  # it has just been removed
-                    theirs = await self._server(listed["Id"])
-                    if theirs and theirs[0] == folder:
-                        raise _refusal(theirs[1], folder)
+        servers = [
+            one
+            for one in await self._engine.read(api.containers)
+            if one["Id"] != identity and _is_server(one["Command"].replace("'", " ").split())
+        ]
+        mounts = [(one["Id"], m) for one in servers for m in one.get("Mounts") or () if m["RW"]]
+        places = await asyncio.gather(*(self._likely_place(mount) for _, mount in mounts))
+        near = {key for (key, _), at in zip(mounts, places, strict=True) if _is_in(folder, at)}
+        for listed in (one for one in servers if one["Id"] in near):
+            try:
+                theirs = await self._server(listed["Id"])
+            except docker.errors.NotFound:  # it has just been removed
+                continue
+            except RuntimeFailure as failure:
+                why = f"the container {listed['Id'][:12]} may run PostgreSQL in {folder}: {failure}"
+                raise RuntimeFailure(why, temporary=True) from failure
+            if theirs and theirs[0] == folder:
+                raise _refusal(theirs[1], folder)
 
     async def _server(self, identity: str) -> tuple[str, Container] | None:
         """The folder on the node and the inspected container, if that is a server with a mount."""
@@ -80,40 +97,64 @@ class PostgresFolders:
         data = normal(named)
         mounts = {normal(one["Destination"]): one for one in found.get("Mounts") or ()}
         targets = (*mounts, *map(normal, found["HostConfig"].get("Tmpfs") or ()))
-        target = max((t for t in targets if f"{data}/".startswith(f"{t}/")), key=len, default="")
+        target = max((t for t in targets if _is_in(data, t)), key=len, default="")
         mount = mounts.get(target)
         if mount is None or not mount["RW"] or mount["Type"] not in {"bind", "volume"}:
             return None
         below = f"{subpath_of(found, target)}/{data.removeprefix(target)}"
         return normal(f"{await self._place(mount)}/{below}"), found
 
+    async def _likely_place(self, mount: Container) -> str:
+        """The place of another container's mount, whose file server may be away."""
+        with contextlib.suppress(TimeoutError, RuntimeFailure, docker.errors.NotFound):
+            async with asyncio.timeout(SECONDS_MAX):
+                return await self._place(mount)
+        return normal(mount.get("Source") or "")
+
     async def _place(self, mount: Container) -> str:
         """The path of a mount without links; for a volume of a plugin, its name."""
-        path = str(mount["Source"])
+        path = str(mount.get("Source") or "/")
         if mount["Type"] == "volume":
-            if mount["Driver"] != "local":  # a plugin may not answer
-                return str(mount["Name"])
+            if mount.get("Driver") not in {None, "", "local"}:  # a plugin may not answer
+                return normal(mount["Name"])
             api = await self._engine.connect()
-            options = (await self._engine.read(api.inspect_volume, mount["Name"]))["Options"] or {}
-            if not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(",")):
-                path = options["device"]
+            volume = await self._engine.read(api.inspect_volume, mount["Name"])
+            options = volume.get("Options") or {}
+            is_bound = not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(","))
+            path = (is_bound and options.get("device")) or volume["Mountpoint"]
         with contextlib.suppress(TimeoutError, OSError):
             return await self._links.result(path, lambda: realpath(path))
-        return path
+        return normal(path)
+
+
+def _is_in(path: str, folder: str) -> bool:
+    return f"{path}/".startswith(f"{folder}/")
+
+
+def _is_server(words: Sequence[str]) -> bool:
+    """Whether the entrypoint and the command of a container plainly start the server."""
+    first, second, *_ = (*words, "", "")
+    is_wrapped, line = basename(first) == _ENTRYPOINT, " ".join(words)
+    program = basename(second if is_wrapped else first)
+    if _UNCLEAR.search(line):
+        return False
+    if program in _SHELLS:
+        return bool(_IN_SCRIPT.search(line))
+    return program == "postgres" or (is_wrapped and second.startswith("-"))
 
 
 def _data_folder(config: Container) -> str:
     """Where the server has its files in a container; empty: it is no server, or that is unclear."""
     words = [*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())]
-    first, second, *_ = (*words, "", "")
-    is_wrapped, line = basename(first) == _ENTRYPOINT, " ".join(words)
-    program = basename(second if is_wrapped else first)
-    is_implied = is_wrapped and second.startswith("-")
-    call = _IN_SCRIPT.search(line) if program in _SHELLS else None
-    if not (program == "postgres" or is_implied or call) or _UNCLEAR.search(line):
+    if not _is_server(words):
         return ""
-    if option := _OPTION.search(line, call.end() if call else 0):
-        return option[1]
+    line = " ".join(words)
+    call = _IN_SCRIPT.search(line)
+    option = _OPTION.search(line, call.end() if call else 0)
+    if option and not _is_in(option[1], _SETTINGS):
+        return "" if _OWN_SETTINGS.search(line) else option[1]
+    if (option or _OWN_SETTINGS.search(line)) and _ENTRYPOINT not in line:
+        return ""  # only the entrypoint needs the data in PGDATA, whatever the settings say
     variables = (str(one).partition("=") for one in config.get("Env") or ())
     return next((value for name, _, value in variables if name == "PGDATA"), "")
 
