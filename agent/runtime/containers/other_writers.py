@@ -20,7 +20,7 @@ from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_CLUSTER, Owner
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images, OfImage
-from agent.runtime.containers.postgres_folders import PostgresFolders, subpath_of
+from agent.runtime.containers.postgres_folders import subpath_of
 from agent.runtime.containers.tasks import has_labels_of_image
 from agent.runtime.lookups import Lookups
 from orb.images import full_name
@@ -45,8 +45,6 @@ class OtherWriters:
         self._images = images
         self._links: Lookups[str] = Lookups()
         self._files: Lookups[bool] = Lookups()
-        self.postgres = PostgresFolders(engine)
-        """A narrower check that includes the tasks of this cluster."""
 
     async def refuse(self, assignment: Assignment, declared: Collection[str]) -> None:
         """Raise RuntimeFailure if one runs the task's program on its data. *declared* are the

@@ -23,7 +23,7 @@ from agent.runtime.containers.firewall_rules import Rules
 from agent.runtime.containers.former_networks import FormerNetworks
 from agent.runtime.containers.health import ask, check_runs, listens, of_engine
 from agent.runtime.containers.hidden_reach import HiddenReach
-from agent.runtime.containers.hooks import CONFLICT, after_start, check_ended
+from agent.runtime.containers.hooks import after_start, check_ended
 from agent.runtime.containers.host_config import (
     at_all_addresses,
     by_engine,
@@ -42,14 +42,16 @@ from agent.runtime.containers.mounts import (
     with_files,
 )
 from agent.runtime.containers.networks import Networks
-from agent.runtime.containers.observed import end_orphans, running_as_listed, seen_of
+from agent.runtime.containers.observed import running_as_listed, seen_of
 from agent.runtime.containers.open_ports import Openings
 from agent.runtime.containers.other_firewalls import OtherFirewalls
 from agent.runtime.containers.other_writers import OtherWriters
 from agent.runtime.containers.outside_volumes import outside_volumes
 from agent.runtime.containers.past_the_node import DefaultRoutes
 from agent.runtime.containers.pauses import pauses_of
+from agent.runtime.containers.postgres_folders import PostgresFolders
 from agent.runtime.containers.remapped_users import remap_owners
+from agent.runtime.containers.removals import Removals
 from agent.runtime.containers.split_networks import split_of
 from agent.runtime.containers.streams import Relayed
 from agent.runtime.containers.taken_ports import Adjust, past_taken_ports
@@ -95,11 +97,14 @@ class DockerRuntime:
         self._openings = Openings(owner, address, opened, routes=has.routes) if opened else None
         checked = (self._networks, self._openings, OtherFirewalls(resolving))
         self._rules = Rules(firewall, *checked) if firewall else None
-        self._route_of, self._images = has.routes, Images(self._engine)
+        self._route_of = has.routes
+        self._images = Images(self._engine)
         self.images: ImageStore = self._images
         self._volumes = Volumes(self._engine, owner, places.volumes if places else None)
         self._reach, self._writers = HiddenReach(), OtherWriters(self._engine, owner, self._images)
+        self._postgres = PostgresFolders(self._engine)
         self._containers = TaskContainers(self._engine, owner, self._images)
+        self._removals = Removals(self._engine, self._containers)
         self.callers = Callers(self._engine, owner, self._images, has.blocks.zones, resolving)
         self._inspections, self._former = Inspections(), FormerNetworks(resolving, places)
         self._routes = DefaultRoutes(self._engine, owner.cluster, resolving, has.blocks.zones)
@@ -147,15 +152,16 @@ class DockerRuntime:
                 assignment = asking(assignment, resolver, await asyncio.to_thread(inherited_dns))
             identity = found["Id"] if found else await self._create(assignment, networks, adjust)
             if why := await self._containers.objection(identity, assignment):
-                await self._remove(identity)
-                self._containers.forget(assignment.task)
+                await self._removals.discard(identity, assignment.task)
                 raise RuntimeFailure(why, temporary=True)
             if found:  # another writer may have started since it was created
                 declared = await self._images.volumes(assignment.spec.container)
                 await self._writers.refuse(assignment, declared)
                 await define_slice(self._engine)  # the machine may have rebooted, too
-            alone = self._writers.postgres.alone(identity, assignment)
-            async with self._or_removed(identity, assignment, was_left=found is not None), alone:
+            async with (
+                self._removals.on_failure(identity, assignment, was_left=found is not None),
+                self._postgres.alone(identity, assignment),
+            ):
                 await self._networks.connect(identity, networks)
                 run = self._engine.mount if may_need_server(assignment) else self._engine.change
                 await run(api.start, identity)
@@ -176,28 +182,6 @@ class DockerRuntime:
                     failure.ended = await self._inspect(identity, assignment.task)
             raise
 
-    @contextlib.asynccontextmanager
-    async def _or_removed(
-        self, identity: str, assignment: Assignment, *, was_left: bool
-    ) -> AsyncIterator[None]:
-        """If the start fails, stop the container, which may be writing data, and remove it. If it
-        *was_left* by an earlier attempt, it may be the cause, and is created anew."""
-        try:
-            yield
-        except docker.errors.NotFound as error:  # a network was deleted while the container waited
-            await self._remove(identity)
-            self._containers.forget(assignment.task)
-            raise RuntimeFailure(str(error.explanation), temporary=True) from error
-        except RuntimeFailure as failure:
-            if failure.temporary:
-                raise
-            await self.stop(assignment.task, "", assignment.spec.container.stop_grace_period_ms)
-            await self._remove(identity)
-            self._containers.forget(assignment.task)
-            if was_left:
-                raise RuntimeFailure(str(failure), temporary=True) from failure
-            raise
-
     async def stop(self, task: TaskId, signal: str, grace_ms: Millis) -> None:
         """Send the signal, wait up to the grace period, then kill the container."""
         await self._containers.stop(task, signal, grace_ms)
@@ -208,7 +192,7 @@ class DockerRuntime:
         found = await self._containers.find(task)
         if found is not None:
             await self._volumes.rescue(found)
-            await self._remove(found["Id"], found["State"])
+            await self._removals.remove(found["Id"], found["State"])
             await self._networks.remove([one["NetworkID"] for one in networks_of(found).values()])
         await self._networks.forget(task)
         self._containers.forget(task)
@@ -352,17 +336,6 @@ class DockerRuntime:
             log.warning("the Docker Engine warns", task=assignment.task, warning=warning)
         self._containers.know(assignment.task, str(made["Id"]))
         return str(made["Id"])
-
-    async def _remove(self, identity: str, state: str = "created") -> None:
-        api = await self._engine.connect()
-        with contextlib.suppress(docker.errors.NotFound):
-            try:
-                await self._engine.remove(api.remove_container, identity, v=True, force=True)
-            except RuntimeFailure as failure:
-                if failure.status != CONFLICT:  # on a conflict its removal is already in progress
-                    raise
-        if state == "created":
-            await asyncio.to_thread(end_orphans, identity)
 
     async def _look(self, task: TaskId, listed: Mapping[str, Any]) -> Running | None:
         identity = listed["Id"]
