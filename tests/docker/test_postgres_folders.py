@@ -66,6 +66,10 @@ def refusal(folder: Path, number: int = 1) -> str:
     )
 
 
+def pause(folder: Path) -> str:
+    return f"waiting a moment: the PostgreSQL that ran in {folder} may be restarting"
+
+
 def test_every_way_to_the_folder_waits(cluster: str, image: str, tmp_path: Path) -> None:
     (data := tmp_path / "data").mkdir()
     (link := tmp_path / "link").symlink_to(data)
@@ -86,7 +90,20 @@ def test_every_way_to_the_folder_waits(cluster: str, image: str, tmp_path: Path)
         await runtime.start(a_task(1, image, bind(data)))
         assert [await outcome(runtime, one) for one in others] == [refusal(data)] * len(others)
         await runtime.stop(TaskId(1), "SIGKILL", 0)
-        assert await outcome(runtime, others[0]) == "starts"
+        assert [await outcome(runtime, others[0]) for _ in range(2)] == [pause(data), "starts"]
+
+    on(cluster, steps)
+
+
+def test_a_server_that_restarts_keeps_its_folder(cluster: str, image: str, tmp_path: Path) -> None:
+    first, waiting = a_task(1, image, bind(tmp_path)), a_task(2, image, bind(tmp_path))
+
+    async def steps(runtime: DockerRuntime) -> None:
+        for task in map(TaskId, (3, 4)):
+            assert await outcome(runtime, replace(first, task=task)) == "starts"
+            assert await outcome(runtime, waiting) == refusal(tmp_path)
+            await runtime.stop(task, "SIGKILL", 0)
+            assert await outcome(runtime, waiting) == pause(tmp_path)
 
     on(cluster, steps)
 

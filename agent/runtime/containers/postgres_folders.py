@@ -25,6 +25,9 @@ from agent.runtime.lookups import SECONDS_MAX, Lookups
 from orb.trust import normal
 from orb.work import Assignment
 
+REFUSED_MAX: Final = 1_000
+"""Waiting containers that are remembered; the oldest is dropped first."""
+
 _ENTRYPOINT: Final = "docker-entrypoint.sh"
 """That of the official image. It starts the server if its arguments are options."""
 _SHELLS: Final = frozenset({"sh", "bash"})
@@ -47,6 +50,8 @@ class PostgresFolders:
         self._links: Lookups[str] = Lookups()
         self._starting: dict[str, Container] = {}
         """By folder. The engine does not list them as running yet."""
+        self._refused: dict[str, str] = {}
+        """The folders of containers that met a running server at their last attempt."""
 
     @contextlib.asynccontextmanager
     async def alone(self, identity: str, assignment: Assignment) -> AsyncIterator[None]:
@@ -62,6 +67,9 @@ class PostgresFolders:
         self._starting[folder] = inspected
         try:
             await self._refuse(identity, folder)
+            if self._refused.pop(identity, None):  # it would keep the one that returns down
+                why = f"waiting a moment: the PostgreSQL that ran in {folder} may be restarting"
+                raise RuntimeFailure(why, temporary=True)
             yield
         finally:
             del self._starting[folder]
@@ -86,6 +94,9 @@ class PostgresFolders:
                 why = f"the container {listed['Id'][:12]} may run PostgreSQL in {folder}: {failure}"
                 raise RuntimeFailure(why, temporary=True) from failure
             if theirs and theirs[0] == folder:
+                self._refused[identity] = folder
+                if len(self._refused) > REFUSED_MAX:
+                    del self._refused[next(iter(self._refused))]
                 raise _refusal(theirs[1], folder)
 
     async def _server(self, identity: str) -> tuple[str, Container] | None:
