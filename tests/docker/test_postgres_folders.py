@@ -61,8 +61,8 @@ async def outcome(runtime: DockerRuntime, task: Assignment) -> str:
 def refusal(folder: Path, number: int = 1) -> str:
     return (
         f"default/app{number}/db/1 runs PostgreSQL in {folder} on this node, and two would damage "
-        "the data: give each its own folder, or stop that one first (a service: apply it with "
-        "`replicas: 0`)"
+        "the data: run one replica in each folder, or stop that one first (a service: apply it "
+        "with `replicas: 0`)"
     )
 
 

@@ -180,7 +180,8 @@ def _refusal(other: Container, folder: str) -> RuntimeFailure:
     replica = (other["Config"].get("Labels") or {}).get(LABEL_REPLICA)
     name = replica or f"the container {other['Name'].removeprefix('/')}"
     return RuntimeFailure(
-        f"{name} runs PostgreSQL in {folder} on this node, and two would damage the data: give "
-        "each its own folder, or stop that one first (a service: apply it with `replicas: 0`)",
+        f"{name} runs PostgreSQL in {folder} on this node, and two would damage the data: run "
+        "one replica in each folder, or stop that one first (a service: apply it with "
+        "`replicas: 0`)",
         temporary=True,
     )
