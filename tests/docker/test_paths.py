@@ -9,6 +9,7 @@ import pytest
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import Owner
 from agent.runtime.containers.runtime import DockerRuntime
+from orb.container import Device, Security
 from orb.ids import ReplicaKey, TaskId
 from orb.lifecycle import Desired
 from orb.spec import ContainerSpec, Mount, MountKind, TaskSpec
@@ -52,6 +53,31 @@ def test_a_path_is_made_only_if_it_may_be_and_no_other_node_has_it(
             await runtime.close()
 
     asyncio.run(steps())
+
+
+@pytest.mark.parametrize("has_files", [False, True])
+def test_a_missing_device_sends_a_task_without_files_to_other_nodes(
+    cluster: str, tmp_path: Path, *, has_files: bool
+) -> None:
+    stick = Device(source="/dev/serial/by-id/usb-none", target="/dev/radio")
+    one = assignment(tmp_path, may_make=False)
+    mounts = one.spec.container.mounts if has_files else ()
+    container = replace(one.spec.container, mounts=mounts, security=Security(devices=(stick,)))
+
+    async def start() -> None:
+        runtime = DockerRuntime(HOST, Owner(cluster, "n1"), "127.0.0.1")
+        try:
+            await runtime.start(replace(one, spec=TaskSpec(container=container)))
+        finally:
+            await runtime.close()
+
+    with pytest.raises(RuntimeFailure) as caught:
+        asyncio.run(start())
+    assert (str(caught.value), caught.value.path_missing, caught.value.temporary) == (
+        f"the device {stick.source} is not on this node",
+        not has_files,
+        False,
+    )
 
 
 def test_a_path_with_a_label_is_bound_if_it_is_there(cluster: str, tmp_path: Path) -> None:

@@ -9,6 +9,7 @@ import docker.errors
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.hooks import CONFLICT
+from agent.runtime.containers.mounts import explain_missing_device
 from agent.runtime.containers.observed import end_orphans
 from agent.runtime.containers.tasks import TaskContainers
 from orb.ids import TaskId
@@ -58,4 +59,4 @@ class Removals:
             await self.discard(identity, assignment.task)
             if was_left:
                 raise RuntimeFailure(str(failure), temporary=True) from failure
-            raise
+            raise explain_missing_device(failure, assignment) from failure.__cause__

@@ -187,8 +187,7 @@ class DockerRuntime:
         await self._containers.stop(task, signal, grace_ms)
 
     async def remove(self, task: TaskId) -> None:
-        """Remove the container, its anonymous volumes, and the app's network if it is unused
-        now."""
+        """Remove the container, its anonymous volumes, and the app's network if now unused."""
         found = await self._containers.find(task)
         if found is not None:
             await self._volumes.rescue(found)
