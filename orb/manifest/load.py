@@ -51,6 +51,7 @@ from orb.manifest.files import (
     overrides_of_others,
 )
 from orb.manifest.fixed_addresses import warn_of_fixed_addresses, warn_of_ports_without_bridge
+from orb.manifest.hardware import warn_of_hardware
 from orb.manifest.lasting_containers import warn_of_lasting_containers
 from orb.manifest.listed_files import listed_in, why_partial
 from orb.manifest.merge import once, without_directives
@@ -391,6 +392,7 @@ def _checked(app: AppSpec, context: Context) -> AppSpec:
     warn_of_mail_ports(app, context)
     warn_of_lasting_containers(app, context)
     warn_of_schedulers(app, context)
+    warn_of_hardware(app, context)
     before = context.problems.of(Severity.NOTE)
     note_defaults(app, context)
     notes = context.problems.of(Severity.NOTE)
