@@ -106,9 +106,9 @@ UPDATE_CONFIG: Final[Table] = table(
     honoured("monitor", "how long new replicas must stay ready; default 30s"),
     honoured(
         "order",
-        "default `start-first`; with volumes, binds, host ports or the host's network "
-        "`stop-first`, also if others wait for the service to complete. A service with a named "
-        "volume and a known database with a bound folder always stop first",
+        "default `start-first`; with volumes, binds, host ports, fixed addresses or the host's "
+        "network `stop-first`, also if others wait for the service to complete. A service with a "
+        "named volume and a known database with a bound folder always stop first",
     ),
     honoured("parallelism", "the number of replicas that change at once; 0: all; default 1"),
 )
