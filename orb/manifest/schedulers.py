@@ -40,4 +40,5 @@ def _is_scheduler(service: ServiceSpec) -> bool:
     words = _WORD.findall(" ".join((*(container.entrypoint or ()), *(container.command or ()))))
     programs = (word.rpartition("/")[2] for word in (repository_of(container.image), *words))
     is_run = any(_SCHEDULER.fullmatch(one.removeprefix("--")) for one in programs)
+    is_run = is_run or {"celery", "-B"} <= {word.rpartition("/")[2] for word in words}
     return is_run or bool(_SCHEDULER.search(service.name.lower()))

@@ -21,6 +21,7 @@ def said(folder: Path, services: str) -> list[str]:
         ("celery_beat", "image: app"),
         ("cron", "image: app, restart: always"),
         ("jobs", "image: app, command: celery -A shop worker --beat"),
+        ("jobs", "image: app, command: celery -A shop worker -B"),
         ("jobs", "image: app, command: [sh, -c, 'env > /etc/environment;/usr/sbin/crond -f']"),
         ("jobs", "image: app, entrypoint: php artisan schedule:work"),
         ("jobs", "image: 'mcuadros/ofelia:v3'"),
