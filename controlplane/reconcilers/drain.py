@@ -8,7 +8,11 @@ from typing import Final
 from controlplane.reconcilers.braked import serves_without_engine
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.drain_plan import DrainPlan, Move
-from controlplane.reconcilers.fitting import why_it_fits_nowhere, why_no_node_takes
+from controlplane.reconcilers.fitting import (
+    updates_in_place,
+    why_it_fits_nowhere,
+    why_no_node_takes,
+)
 from controlplane.reconcilers.replica_tasks import (
     Place,
     is_over,
@@ -71,7 +75,7 @@ def beside_moves(survey: Survey, updates: Iterable[Place]) -> Iterator[Place]:
     plan: DrainPlan | None = None
     moved: set[ReplicaKey] = set()
     for place in updates:
-        if not all(map(survey.is_leaving, place.wanted)):
+        if not all(map(survey.is_leaving, place.wanted)) or updates_in_place(survey, place):
             yield place
             continue
         joins_other = colocation.joins_as_before(survey.state, place.wanted[-1])

@@ -39,6 +39,13 @@ def why_no_node_takes(survey: Survey, place: Place) -> str:
     return (node and successor.of_node(node)) or successor.objection
 
 
+def updates_in_place(survey: Survey, place: Place) -> bool:
+    """Whether its own node takes the newest revision. A drained one does if it has the data."""
+    successor = Successor(survey, place, place.service.revision, tasks_of([place]))
+    node = survey.node_of(place.wanted[-1])
+    return node is not None and not successor.of_node(node)
+
+
 def finds_data(survey: Survey, place: Place) -> bool:
     """Whether one node has the data of all volumes of the newest revision."""
     return not why_it_finds_no_data(survey, place)

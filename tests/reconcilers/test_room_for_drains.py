@@ -6,11 +6,19 @@ import pytest
 
 from controlplane.state.commands import ApplyApp, RegisterNode, SetLabels
 from orb.ids import NodeName
-from orb.lifecycle import Availability
-from orb.spec import Placement, Port, PublishMode, ServiceSpec, UpdateConfig, UpdateOrder
+from orb.lifecycle import Availability, ReleaseStatus
+from orb.spec import (
+    Placement,
+    Port,
+    PublishMode,
+    ServiceSpec,
+    UpdateConfig,
+    UpdateOrder,
+)
 from tests.factories import (
     a_service_spec,
     a_task_spec,
+    a_volume,
     an_app_spec,
     joining,
     some_facts,
@@ -180,3 +188,11 @@ def test_a_release_does_not_stop_a_sidecar_whose_service_cannot_leave() -> None:
     cluster = drained(api, side, cpus=24)
     cluster.apply_app(api, joining("side", "api", replicas=1, update=API.update))
     assert at_the_end(cluster) == [("api/1", "n1"), ("side/1", "n1")]
+
+
+def test_a_sidecar_is_updated_on_a_drained_node_that_has_the_data() -> None:
+    api = replace(API, task=a_task_spec(mounts=(a_volume(),)))
+    cluster = drained(api, replace(SIDE, update=API.update))
+    side = joining("side", "api", replicas=1, update=API.update)
+    assert release(cluster, api, side) is ReleaseStatus.DONE
+    assert cluster.living() == ["api/1@n1 r1 RUNNING", "side/1@n1 r2 RUNNING"]
