@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.successor import Successor, host_ports, tasks_of
 from controlplane.reconcilers.survey import Survey
+from controlplane.scheduler.drained import is_on_its_way
 from controlplane.state.tables import Node
 from orb.ids import NodeName, ServiceKey
 from orb.resources import Resources
@@ -59,14 +60,16 @@ class _Scarce(NamedTuple):
     nodes: Sequence[NodeName]
     spare: Sequence[Resources]
     """The room that it would leave on each node."""
+    kept_from: int
+    """Once it stops, the scheduler keeps its room from replicas that serve, up to this priority."""
     rivals: int = 0
     needs_of_rivals: Resources = Resources()
     has_clash: bool = False
 
     def beside(self, load: _Load) -> "_Scarce":
         clashes, needs = self.has_clash or self.load.clashes_with(load), self.needs_of_rivals
-        return _Scarce(
-            self.load, self.nodes, self.spare, self.rivals + 1, needs + load.needs, clashes
+        return self._replace(
+            rivals=self.rivals + 1, needs_of_rivals=needs + load.needs, has_clash=clashes
         )
 
     @property
@@ -109,19 +112,22 @@ class DrainPlan:
 
     def _add(self, move: Move, *, has_begun: bool) -> bool:
         new = Successor(self._survey, move.place, move.place.revision, tasks_of([move.place]))
-        load, goal = _load_of(new), move.returns_to or new.spec.placement
-        if load == _NOTHING:
+        if not new.revision or (load := _load_of(new)) == _NOTHING:  # 0: none is open yet
             return True
+        goal = move.returns_to or new.spec.placement
+        priority = max(task.priority for task in move.place.wanted)
         others = (self._with_rival(each, goal, load) for each in self._scarce)
         scarce: list[_Scarce] = []
         for before, after in zip(self._scarce, others, strict=True):
-            if not (has_begun or after is before or after.is_safe):
+            is_kept = not move.stops_first and priority <= before.kept_from
+            if not (has_begun or is_kept or after is before or after.is_safe):
                 return False
             scarce.append(after)
-        nodes, free = self._search(new, load) if move.stops_first else ([], [])
+        nodes, free = self._search(new, load, priority) if move.stops_first else ([], [])
         if nodes and len(free) < ENOUGH_NODES:
             spare = [new.room_on(node) - new.spec.reservations for node in nodes]
-            own = _Scarce(load, [node.name for node in nodes], spare)
+            kept_from = priority if is_on_its_way(self._survey.state, new.key) else -1
+            own = _Scarce(load, [node.name for node in nodes], spare, kept_from)
             for rival in self._moves:
                 own = self._with_rival(own, *rival)
             if not (has_begun or (own.is_safe and len(scarce) < SCARCE_MAX)):
@@ -145,14 +151,15 @@ class DrainPlan:
         is_harmless = load.needs == _NOTHING.needs and not scarce.load.clashes_with(load)
         return scarce if is_harmless else scarce.beside(load)
 
-    def _search(self, new: Successor, load: _Load) -> tuple[list[Node], list[NodeName]]:
+    def _search(
+        self, new: Successor, load: _Load, priority: int
+    ) -> tuple[list[Node], list[NodeName]]:
         """The nodes that take the task, until enough of them also do beside the planned ones; and
         the names of these."""
         state, placement = self._survey.state, new.spec.placement
         if placement not in self._nodes:
             self._nodes[placement] = deque(sorted(self._survey.suitability.suiting(placement)))
         names = deque(node.name for node in new.nodes) if new.only_node else self._nodes[placement]
-        priority = max(task.priority for task in new.place.wanted)
         nodes: list[Node] = []
         free: list[NodeName] = []
         for _ in range(len(names)):

@@ -37,8 +37,8 @@ def _had_to_leave(state: State, service: Service, task: Task) -> bool:
     node = None if task.node is None else state.nodes.get(task.node)
     if node is None or node.availability is Availability.DRAINING:
         return node is not None
-    is_newest = task.revision == service.revision
-    return is_newest and not Suitability(state.nodes).suits(service.spec.task.placement, node.name)
+    suits, specs = Suitability(state.nodes).suits, (state.spec_of(task), service.spec.task)
+    return not any(suits(spec.placement, node.name) for spec in specs)
 
 
 def _is_bound(state: State, key: ReplicaKey) -> bool:

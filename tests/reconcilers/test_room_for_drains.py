@@ -8,8 +8,10 @@ from controlplane.state.commands import ApplyApp, RegisterNode, SetLabels
 from orb.ids import NodeName
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import (
+    Dependency,
     Placement,
     Port,
+    Priority,
     PublishMode,
     ServiceSpec,
     UpdateConfig,
@@ -196,3 +198,51 @@ def test_a_sidecar_is_updated_on_a_drained_node_that_has_the_data() -> None:
     side = joining("side", "api", replicas=1, update=API.update)
     assert release(cluster, api, side) is ReleaseStatus.DONE
     assert cluster.living() == ["api/1@n1 r1 RUNNING", "side/1@n1 r2 RUNNING"]
+
+
+def stopping_for_long(*services: ServiceSpec, cpus: tuple[int, ...]) -> Real:
+    """The services ran on `n1`, which is drained towards further nodes and ends no task."""
+    cluster = Real(nodes=1)
+    release(cluster, *services)
+    for number, size in enumerate(cpus, 2):
+        cluster.do(RegisterNode(facts=some_facts(f"n{number}", cpus=size, memory_gib=64)))
+    cluster.deaf = ["n1"]
+    cluster.set_availability("n1", Availability.DRAINING)
+    return cluster
+
+
+def test_a_replica_that_starts_first_does_not_wait_for_others_to_end() -> None:
+    web = replace(needing(WEB, 1), update=UpdateConfig())
+    cluster = stopping_for_long(API, replace(API, name="jobs"), web, cpus=(40, 40))
+    assert [name for name, node in at_the_end(cluster) if node != "n1"] == ["web/1"]
+    cluster.deaf = []
+    moved = [name for name, node in at_the_end(cluster) if node != "n1"]
+    assert moved == ["api/1", "jobs/1", "web/1"]
+
+
+def test_a_higher_priority_does_not_move_into_the_room_of_a_replica_that_stops() -> None:
+    web = replace(WEB, update=UpdateConfig(), priority=Priority.HIGH)
+    cluster = stopping_for_long(API, web, cpus=(40,))
+    assert at_the_end(cluster) == [("web/1", "n1")]
+
+
+def test_a_drain_goes_on_beside_a_stopping_task_whose_service_waits_to_start_again() -> None:
+    cluster = Real(nodes=1)
+    release(cluster, API, WEB)
+    cluster.deaf = ["n1"]
+    cluster.apply_app(replace(API, replicas=0), WEB)
+    cluster.run(2)
+    api = replace(needing(API, 1), depends_on=(Dependency(service="huge"),))
+    cluster.apply_app(api, needing(replace(API, name="huge"), 100), WEB)
+    cluster.do(RegisterNode(facts=some_facts("spare", cpus=40, memory_gib=64)))
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(2)
+    cluster.deaf = []
+    assert at_the_end(cluster) == [("web/1", "spare")]
+
+
+def test_the_room_is_still_kept_if_a_release_follows_the_new_label() -> None:
+    web = replace(needing(WEB, 15, LABELLED), update=UpdateConfig())
+    cluster = relabelled(needing(API, 15, LABELLED), SIDE, web)
+    cluster.apply_app(needing(API, 14, LABELLED), SIDE, web)
+    assert at_the_end(cluster) == [("api/1", "spare"), ("side/1", "spare"), ("web/1", "n1")]
