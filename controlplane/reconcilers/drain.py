@@ -120,7 +120,7 @@ def _under_way(survey: Survey) -> Iterator[Move]:
 def _move_of(survey: Survey, place: Place, last: Task) -> Move | None:
     """What follows the *last* placed task of the replica; None if nothing does soon."""
     before = replace(place, wanted=(last,))
-    if not survey.is_leaving(last):
+    if not (survey.is_leaving(last) or _follows_soon(survey, last)):
         returns = _is_expected(survey, place, last) and not any(t.node for t in place.wanted)
         return Move(before, stops_first=False, returns_to=last.node) if returns else None
     if place.service.spec.is_global or is_bound(survey, last):
@@ -142,8 +142,8 @@ def _follows_soon(survey: Survey, sidecar: Task) -> bool:
     move."""
     leaders = colocation.firsts(survey.state, sidecar.replica)
     joined = (task for key in leaders for task in survey.state.tasks_in(key) if task.wanted)
-    arrived = (task for task in joined if task.node and not survey.is_leaving(task))
-    return any(not _holds_nobody_up(survey, task) for task in arrived)
+    arrived = (task for task in joined if task.node not in {None, sidecar.node})
+    return any(not (survey.is_leaving(task) or _holds_nobody_up(survey, task)) for task in arrived)
 
 
 def _may_have_to_move(survey: Survey, service: Service) -> bool:

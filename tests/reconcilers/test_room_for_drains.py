@@ -246,3 +246,8 @@ def test_the_room_is_still_kept_if_a_release_follows_the_new_label() -> None:
     cluster = relabelled(needing(API, 15, LABELLED), SIDE, web)
     cluster.apply_app(needing(API, 14, LABELLED), SIDE, web)
     assert at_the_end(cluster) == [("api/1", "spare"), ("side/1", "spare"), ("web/1", "n1")]
+
+
+def test_a_sidecar_without_constraints_counts_while_it_follows_after_a_new_label() -> None:
+    cluster = relabelled(needing(API, 10, LABELLED), SIDE, needing(WEB, 20, LABELLED))
+    assert at_the_end(cluster) == [("api/1", "spare"), ("side/1", "spare"), ("web/1", "n1")]
