@@ -1,6 +1,7 @@
 """Warns of schedulers that can run twice, which they never do under Compose."""
 
 import re
+from itertools import dropwhile
 from typing import Final
 
 from orb.images import repository_of
@@ -40,5 +41,6 @@ def _is_scheduler(service: ServiceSpec) -> bool:
     words = _WORD.findall(" ".join((*(container.entrypoint or ()), *(container.command or ()))))
     programs = (word.rpartition("/")[2] for word in (repository_of(container.image), *words))
     is_run = any(_SCHEDULER.fullmatch(one.removeprefix("--")) for one in programs)
-    is_run = is_run or {"celery", "-B"} <= {word.rpartition("/")[2] for word in words}
+    of_celery = dropwhile(lambda word: word.rpartition("/")[2] != "celery", words)
+    is_run = is_run or "-B" in of_celery  # an earlier one is Python's
     return is_run or bool(_SCHEDULER.search(service.name.lower()))

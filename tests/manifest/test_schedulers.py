@@ -47,6 +47,7 @@ def test_one_that_autoscales_is_warned_of(tmp_path: Path) -> None:
         "web: {image: app, expose: [80], command: [sh, -c, 'cron && nginx']}",
         "filebeat: {image: filebeat}",
         "worker: {image: app, command: celery worker --without-heartbeat -Q cron-jobs}",
+        "worker: {image: app, command: python -B -m celery -A shop worker}",
     ],
 )
 def test_others_are_not_warned_of(tmp_path: Path, services: str) -> None:
