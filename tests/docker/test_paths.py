@@ -10,7 +10,7 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import Owner
 from agent.runtime.containers.runtime import DockerRuntime
 from orb.container import Device, Security
-from orb.ids import ReplicaKey, TaskId
+from orb.ids import Millis, ReplicaKey, TaskId
 from orb.lifecycle import Desired
 from orb.spec import ContainerSpec, Mount, MountKind, TaskSpec
 from orb.work import Assignment
@@ -78,6 +78,36 @@ def test_a_missing_device_sends_a_task_without_files_to_other_nodes(
         not has_files,
         False,
     )
+
+
+@pytest.mark.parametrize("had_it", [False, True])
+def test_a_replica_stays_for_a_device_that_it_has_just_had(
+    cluster: str, tmp_path: Path, *, had_it: bool
+) -> None:
+    plug = tmp_path / "stick"
+    plug.symlink_to("/dev/null")
+    stick = Security(devices=(Device(source=str(plug), target="/dev/radio"),))
+    container = ContainerSpec(image="orb-example:1", security=stick)
+    before = container if had_it else replace(container, security=Security())
+    one, leaves = assignment(tmp_path, may_make=False), list[bool]()
+
+    async def steps() -> None:
+        runtime = DockerRuntime(HOST, Owner(cluster, "n1"), "127.0.0.1")
+        try:
+            await runtime.start(replace(one, spec=TaskSpec(container=before)))
+            await runtime.stop(one.task, "SIGKILL", Millis(0))
+            plug.unlink()
+            for task, release in ((2, 1), (3, 1), (4, 2)):
+                later = replace(one, task=TaskId(task), release=release)
+                with pytest.raises(RuntimeFailure, match="stick is not on this node") as caught:
+                    await runtime.start(replace(later, spec=TaskSpec(container=container)))
+                leaves.append(caught.value.path_missing)
+                await runtime.remove(one.task)
+        finally:
+            await runtime.close()
+
+    asyncio.run(steps())
+    assert leaves == [not had_it, not had_it, True]
 
 
 def test_a_path_with_a_label_is_bound_if_it_is_there(cluster: str, tmp_path: Path) -> None:

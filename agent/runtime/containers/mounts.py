@@ -4,7 +4,6 @@ Configs and secrets already exist as files on this machine. Each is bound read-o
 engine knows only its path.
 """
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from shlex import quote
@@ -22,14 +21,13 @@ from agent.runtime.containers.engine import (
 )
 from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
 from agent.runtime.task_files import Places, is_needless
-from orb.host_paths import is_a_file, is_everywhere
+from orb.host_paths import is_a_file
 from orb.spec import Mount, MountKind, VolumeSpec
 from orb.volumes import is_on_one_node
 from orb.work import Assignment
 
 _NO_SOURCE: Final = "bind source path does not exist:"
 """The engine's message before the missing path."""
-_NO_DEVICE: Final = re.compile(r'adding custom device "(.+)": (?:no such file|not a device node)')
 _NO_IMAGE: Final = f"sha256:{'0' * 64}"
 _RECURSIVE: Final[Mapping[str, str]] = {
     "disabled": "NonRecursive",
@@ -82,20 +80,6 @@ def explain_missing_path(failure: RuntimeFailure) -> RuntimeFailure:
     if not path:
         return failure
     return missing_path(path)
-
-
-def explain_missing_device(failure: RuntimeFailure, assignment: Assignment) -> RuntimeFailure:
-    """The same failure, with a clear message if a device is missing. The replica then tries other
-    nodes at once, unless it has files: these must not count as missing for a pulled plug."""
-    found, container = _NO_DEVICE.search(str(failure)), assignment.spec.container
-    if found is None:
-        return failure
-    has_files = bool(container.volumes_from) or any(
-        one.kind is MountKind.VOLUME
-        or (one.kind is MountKind.BIND and not is_everywhere(one.source))
-        for one in container.mounts
-    )
-    return RuntimeFailure(f"the device {found[1]} is not on this node", path_missing=not has_files)
 
 
 async def check_paths(engine: Engine, mounts: tuple[Mount, ...], places: Places | None) -> None:

@@ -9,7 +9,7 @@ import docker.errors
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.hooks import CONFLICT
-from agent.runtime.containers.mounts import explain_missing_device
+from agent.runtime.containers.missing_devices import MissingDevices
 from agent.runtime.containers.observed import end_orphans
 from agent.runtime.containers.tasks import TaskContainers
 from orb.ids import TaskId
@@ -22,6 +22,7 @@ class Removals:
     def __init__(self, engine: Engine, containers: TaskContainers) -> None:
         self._engine = engine
         self._containers = containers
+        self._devices = MissingDevices(engine, containers)
 
     async def remove(self, identity: str, state: str) -> None:
         """Remove a container in this *state* with its anonymous volumes. Raises RuntimeFailure."""
@@ -59,4 +60,4 @@ class Removals:
             await self.discard(identity, assignment.task)
             if was_left:
                 raise RuntimeFailure(str(failure), temporary=True) from failure
-            raise explain_missing_device(failure, assignment) from failure.__cause__
+            raise await self._devices.explained(failure, assignment) from failure.__cause__

@@ -85,6 +85,11 @@ class TaskContainers:
         """The container of each task. Raises RuntimeFailure."""
         return (await self._sorted(await self._listed()))[0]
 
+    async def of_replica(self, replica: ReplicaKey) -> Sequence[Mapping[str, Any]]:
+        """Its containers, also ended ones and copies. Raises RuntimeFailure."""
+        name = f"{replica.environment}/{replica.app}/{replica.name}"
+        return await self._listed(f"{LABEL_REPLICA}={name}")
+
     async def all(self) -> Mapping[TaskId, Mapping[str, Any]]:
         """The container of each task. Running second copies are ended, and so are commands whose
         start a pause has frozen. Raises RuntimeFailure."""
@@ -107,8 +112,7 @@ class TaskContainers:
     async def copy_with_data(self, replica: ReplicaKey) -> str:
         """Why the next task of a replica must wait: a second copy of one of its tasks still runs,
         and may write to its mounts. Empty: none does. Raises RuntimeFailure."""
-        label = f"{LABEL_REPLICA}={replica.environment}/{replica.app}/{replica.name}"
-        _, copies = await self._sorted(await self._listed(label))
+        _, copies = await self._sorted(await self.of_replica(replica))
         for copy in copies:
             writes = any(mount.get("RW") for mount in copy.get("Mounts") or ())
             if writes and copy["State"] not in {*ENDED, "created"}:
