@@ -5,7 +5,7 @@ from typing import Final
 
 EVERYWHERE: Final = ("/", "/etc", "/etc/localtime", "/etc/timezone", "/var/run", "/run")
 """Paths that exist on all nodes, which need no warning."""
-EVERYWHERE_BELOW: Final = ("/proc", "/sys", "/dev", "/run/", "/var/run/", "/lib/modules")
+EVERYWHERE_BELOW: Final = ("/proc/", "/sys/", "/dev/", "/run/", "/var/run/", "/lib/modules/")
 _FILES: Final = frozenset(
     {
         *("/etc/group", "/etc/gshadow", "/etc/hostname", "/etc/hosts", "/etc/localtime"),
@@ -23,7 +23,7 @@ _ENDINGS: Final = frozenset(
 
 def is_everywhere(path: str) -> bool:
     """Whether all nodes have the path."""
-    return path in EVERYWHERE or path.startswith(EVERYWHERE_BELOW)
+    return path in EVERYWHERE or f"{path}/".startswith(EVERYWHERE_BELOW)
 
 
 def is_a_file(path: str) -> bool:

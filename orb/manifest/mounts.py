@@ -8,7 +8,7 @@ from typing import Final
 
 from orb.contents import FOLDER_OPTIONS, Grant
 from orb.errors import InvalidInput
-from orb.host_paths import EVERYWHERE, EVERYWHERE_BELOW
+from orb.host_paths import is_everywhere
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place, Problems, did_you_mean, excerpt
 from orb.manifest.grants import carried, content_of
@@ -168,7 +168,7 @@ def _written_source(item: Node) -> str:
 
 def _warn_of_path_on_node(source: str, mount: Mount, place: Place, context: Context) -> None:
     """Warn that a path belongs to one node: its content is missing on others."""
-    if mount.source in EVERYWHERE or mount.source.startswith(EVERYWHERE_BELOW):
+    if is_everywhere(mount.source):
         return
     is_made = mount.create_host_path and not _is_file_or_socket(mount.source)
     made = "; if none has it, Orb creates it" if is_made else ""
