@@ -369,7 +369,7 @@ def _by_code(code: grpc.StatusCode, details: str) -> OrbError:
             f"no answer within {ANSWER_S:.0f} s: the change may or may not have been made",
             remedy="check with `orbctl status`; it is safe to run the same command again",
         )
-    if code is grpc.StatusCode.UNAVAILABLE:
+    if code in {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED}:  # by a server that stops
         return Unavailable(f"the connection to the server broke: {details}", remedy="try again")
     if code is grpc.StatusCode.RESOURCE_EXHAUSTED:
         return errors.TooLarge(details, remedy="ask for less at once, or make the manifest smaller")

@@ -236,6 +236,14 @@ def test_a_refusal_of_the_server_is_told_with_what_to_do(
     assert result.stderr == "error: there is no service 'wbe'\n  → did you mean 'web'?\n"
 
 
+def test_a_call_that_a_stopping_server_cancels_is_repeated(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.refusals.append(Refusal(code=grpc.StatusCode.CANCELLED))
+    result = orbctl("get", "nodes", "-o", "json")
+    assert (result.exit_code, result.stderr, list(cluster.refusals)) == (0, "", [])
+
+
 @pytest.mark.slow
 def test_a_watch_outlives_a_restart_of_all_servers(
     orbctl: Orbctl, cluster: FakeCluster, server: Loopback
