@@ -111,22 +111,34 @@ def _chosen(survey: Survey, plan: DrainPlan) -> Iterator[Place]:
 
 def _under_way(survey: Survey) -> Iterator[Move]:
     """The replicas that will soon take room: on another node, or again on their own."""
-    for place in (place for places in survey.kept.values() for place in places):
+    for place in _with_sidecars(survey):
         placed = [task for task in survey.state.tasks_in(place.replica.key) if task.node]
         if placed and (place.wanted or not is_over(place, survey.now)):
             yield from filter(None, [_move_of(survey, place, placed[-1])])
 
 
+def _with_sidecars(survey: Survey) -> Iterator[Place]:
+    """The unsettled replicas and their sidecars, which look settled until they have to follow."""
+    state = survey.state
+    kept = {place.replica.key: place for places in survey.kept.values() for place in places}
+    yield from kept.values()
+    for key in colocation.all_followers(state, list(kept)):
+        place = None if key in kept else place_of(state, state.services[key.owner], key)
+        if place is not None and survey.keeps(place.service, place.replica):
+            yield place
+
+
 def _move_of(survey: Survey, place: Place, last: Task) -> Move | None:
     """What follows the *last* placed task of the replica; None if nothing does soon."""
     before = replace(place, wanted=(last,))
-    if not (survey.is_leaving(last) or _follows_soon(survey, last)):
+    follows = _follows_soon(survey, place, last)
+    if not (survey.is_leaving(last) or follows):
         returns = _is_expected(survey, place, last) and not any(t.node for t in place.wanted)
         return Move(before, stops_first=False, returns_to=last.node) if returns else None
     if place.service.spec.is_global or is_bound(survey, last):
         return None
     if colocation.leaders_of(survey.state, last):
-        return Move(before, stops_first=False) if _follows_soon(survey, last) else None
+        return Move(before, stops_first=False) if follows else None
     return Move(before, stops_first=not last.wanted) if _is_expected(survey, place, last) else None
 
 
@@ -137,13 +149,17 @@ def _is_expected(survey: Survey, place: Place, last: Task) -> bool:
     return not last.ended or survey.now - last.since <= WAITS_IN_VAIN_MS
 
 
-def _follows_soon(survey: Survey, sidecar: Task) -> bool:
-    """Whether the container that it joins has just got a new node. Until then it is part of that
-    move."""
+def _follows_soon(survey: Survey, place: Place, sidecar: Task) -> bool:
+    """Whether the container that it joins has a new node, and has just got it or is being followed.
+    Until then the sidecar is part of that move."""
     leaders = colocation.firsts(survey.state, sidecar.replica)
     joined = (task for key in leaders for task in survey.state.tasks_in(key) if task.wanted)
     arrived = (task for task in joined if task.node not in {None, sidecar.node})
-    return any(not (survey.is_leaving(task) or _holds_nobody_up(survey, task)) for task in arrived)
+    return any(
+        not _holds_nobody_up(survey, task) or _is_expected(survey, place, sidecar)
+        for task in arrived
+        if not survey.is_leaving(task)
+    )
 
 
 def _may_have_to_move(survey: Survey, service: Service) -> bool:

@@ -251,3 +251,17 @@ def test_the_room_is_still_kept_if_a_release_follows_the_new_label() -> None:
 def test_a_sidecar_without_constraints_counts_while_it_follows_after_a_new_label() -> None:
     cluster = relabelled(needing(API, 10, LABELLED), SIDE, needing(WEB, 20, LABELLED))
     assert at_the_end(cluster) == [("api/1", "spare"), ("side/1", "spare"), ("web/1", "n1")]
+
+
+def test_a_sidecar_counts_while_both_tasks_of_its_service_run_after_a_new_label() -> None:
+    api = needing(replace(API, update=UpdateConfig()), 10, LABELLED)
+    cluster = relabelled(api, SIDE, needing(WEB, 20, LABELLED))
+    assert at_the_end(cluster) == [("api/1", "spare"), ("side/1", "spare"), ("web/1", "n1")]
+
+
+def test_a_sidecar_counts_for_as_long_as_it_stops() -> None:
+    api, side = needing(replace(API, update=UpdateConfig()), 10), replace(SIDE, update=API.update)
+    cluster = stopping_for_long(api, side, needing(WEB, 20), cpus=(40,))
+    cluster.run(30, step_ms=1_000)
+    cluster.deaf = []
+    assert at_the_end(cluster) == [("api/1", "n2"), ("side/1", "n2"), ("web/1", "n1")]
