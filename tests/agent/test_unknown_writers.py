@@ -413,3 +413,9 @@ def test_a_database_waits_for_a_stopping_replica_with_its_folder(
     old = a_task(1, mount)
     then = [replace(old, desired=Desired.STOP), a_task(2, mount, replica)]
     assert running(old, then) == [at_first, [2]]
+
+
+def test_replicas_that_share_a_folder_on_purpose_do_not_wait_for_each_other() -> None:
+    mount = replace(BIND, target="/var/lib/redis")
+    first = a_task(1, mount)
+    assert running(first, [first, a_task(2, mount, "db/2")]) == [[1, 2], [1, 2]]

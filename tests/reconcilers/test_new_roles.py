@@ -1,5 +1,6 @@
 """A spare that has shared the volume of a database takes its place, and gives it back."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -7,7 +8,9 @@ import pytest
 import yaml
 
 from controlplane.state.commands import ApplyApp
+from controlplane.state.new_roles import still_sharing
 from controlplane.state.tables import Task
+from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import Desired, ReleaseStatus, TaskState
 from orb.work import Report
 from tests.manifest.loading import loaded
@@ -121,3 +124,18 @@ def test_one_of_two_equal_services_changes_its_program_without_stopping_the_othe
     cluster.run(30, step_ms=1_000)
     ready = (task for task in cluster.state.tasks.values() if task.wanted and task.ready)
     assert {task.replica.service: task.revision for task in ready} == {"a": 1, "b": 2, "late": 2}
+
+
+@pytest.mark.parametrize(("rules", "expected"), [(2, ["spare"]), (3, [])])
+def test_beside_older_servers_the_spare_still_counts_as_sharing(
+    tmp_path: Path, rules: int, expected: list[str]
+) -> None:
+    """All servers must apply the release alike."""
+    cluster = Slow(tmp_path)
+    cluster.outcome({"db": user(), "spare": user(command="sleep 9")})
+    state, app = cluster.state, AppKey("default", "shop")
+    state.rules = rules
+    db, spare = (state.services[ServiceKey(*app, name)].spec for name in ("db", "spare"))
+    wanted = {"spare": replace(db, name="spare")}
+    beside = still_sharing(state, app, db, {"spare": spare}, {"spare": spare}, wanted)
+    assert list(beside) == expected

@@ -265,3 +265,22 @@ def test_a_sidecar_counts_for_as_long_as_it_stops() -> None:
     cluster.run(30, step_ms=1_000)
     cluster.deaf = []
     assert at_the_end(cluster) == [("api/1", "n2"), ("side/1", "n2"), ("web/1", "n1")]
+
+
+def test_no_room_is_kept_for_a_replica_that_is_scaled_away_while_it_stops() -> None:
+    cluster = stopping_for_long(API, cpus=(40,))
+    cluster.run(2, step_ms=1_000)
+    cluster.apply_app(replace(API, replicas=0), WEB)
+    assert at_the_end(cluster) == [("web/1", "n2")]
+
+
+def test_a_replica_that_is_down_may_use_the_kept_room() -> None:
+    cluster = Real(nodes=1)
+    cluster.do(RegisterNode(facts=some_facts("lost", cpus=40, memory_gib=64)))
+    release(cluster, needing(API, 30, "node.hostname!=lost"), needing(WEB, 30, "node.hostname!=n1"))
+    cluster.do(RegisterNode(facts=some_facts("spare", cpus=40, memory_gib=64)))
+    cluster.deaf = ["n1"]
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(2, step_ms=1_000)
+    cluster.silent = ["lost"]
+    assert at_the_end(cluster) == [("web/1", "spare")]
