@@ -20,8 +20,9 @@ _OF_POSTGRES: Final = re.compile(r"/var/lib/(postgresql|pgsql)(/\d+(/\w+)?)?(/da
 """Where packages and images of PostgreSQL have its files."""
 _OF_CLIENTS: Final = frozenset(
     {
-        *("api", "app", "backend", "code", "consumer", "exporter", "frontend", "html"),
-        *("postgrest", "producer", "proxy", "src", "ui", "web", "worker", "www"),
+        *("api", "app", "backend", "code", "commander", "consumer", "exporter", "express"),
+        *("frontend", "html", "postgrest", "producer", "proxy", "src", "ui", "web", "worker"),
+        "www",
     }
 )
 """Last words in the names of their images, and names of their folders."""

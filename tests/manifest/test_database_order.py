@@ -35,6 +35,8 @@ def manifest(image: str, bind: str, order: str = "start-first") -> str:
         ("postgres:17", "/run/media/disk/pg:/var/lib/postgresql/data", UpdateOrder.STOP_FIRST),
         ("my-app-mongo", "/srv/db:/data/db", UpdateOrder.STOP_FIRST),
         ("fastapi-postgres-api", "/srv/uploads:/data", UpdateOrder.START_FIRST),
+        ("mongo-express", "/srv/exports:/data", UpdateOrder.START_FIRST),
+        ("rediscommander/redis-commander", "/srv/exports:/data", UpdateOrder.START_FIRST),
         ("mongo-shop-store", "/srv/uploads:/app/data", UpdateOrder.START_FIRST),
         ("redis-demo-site", "/srv/site:/usr/share/nginx/html/data", UpdateOrder.START_FIRST),
         ("own:1", "/run/mysqld:/var/lib/mysql", UpdateOrder.START_FIRST),
