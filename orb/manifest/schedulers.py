@@ -18,7 +18,8 @@ def warn_of_schedulers(app: AppSpec, context: Context) -> None:
     """Warn if a release or autoscaling starts a second copy of a scheduler. The order is not
     changed for it, because its name is only a hint."""
     for service in filter(_is_scheduler, app.services):
-        if service.name in context.awaited:
+        is_off = not (service.replicas or service.is_global or service.autoscale)
+        if is_off or service.name in context.awaited:
             continue
         place = context.place(("services", service.name))
         harm = f"{service.name} seems to be a scheduler, and can start its jobs twice"

@@ -45,6 +45,7 @@ def test_one_that_autoscales_is_warned_of(tmp_path: Path) -> None:
         "beat: {image: app, volumes: ['data:/d'], deploy: {update_config: {order: start-first}}}",
         "cron: {image: app, deploy: {mode: replicated-job}}",
         "web: {image: app, expose: [80], command: [sh, -c, 'cron && nginx']}",
+        "cron: {image: app, deploy: {replicas: 0}}",
         "filebeat: {image: filebeat}",
         "worker: {image: app, command: celery worker --without-heartbeat -Q cron-jobs}",
         "worker: {image: app, command: python -B -m celery -A shop worker}",
