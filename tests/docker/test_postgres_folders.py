@@ -11,6 +11,7 @@ import docker.errors
 import pytest
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers import postgres_folders
 from agent.runtime.containers.runtime import DockerRuntime
 from orb.ids import ReplicaKey, TaskId
 from orb.spec import Mount, MountKind, VolumeSpec
@@ -22,8 +23,15 @@ pytestmark = pytest.mark.docker
 DATA = "/pg/data"
 PROGRAMS = (
     "mkdir -p /fake; cd /fake; printf '#!/bin/sh\\nexec sleep 1000\\n' > postgres; "
-    "cp postgres docker-entrypoint.sh; chmod +x *"
+    "cp postgres docker-entrypoint.sh; mkdir real; "
+    "printf '#!/bin/sh\\nmkdir -p $1; cd $1; echo $$ >/tmp/up; sleep 1000; :\\n' > real/postgres; "
+    "chmod -R +x *"
 )
+SCRIPT = (
+    "test -f /settings && . /settings; "
+    'test -n "$BACKUP" || /fake/real/postgres ${FOLDER:-$PGDATA/main}; touch /tmp/up; sleep 1000'
+)
+"""One command for several roles, which does not plainly start the server."""
 
 
 @pytest.fixture
@@ -120,8 +128,9 @@ def test_one_of_two_starts_at_the_same_time(cluster: str, image: str, tmp_path: 
 
 
 def test_other_programs_and_folders_keep_no_server_down(
-    cluster: str, image: str, tmp_path: Path
+    cluster: str, image: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(postgres_folders, "SCRIPT_SECONDS_MAX", 0)  # these never become servers
     mount, own = bind(tmp_path), f"exec postgres -D {DATA}/$HOSTNAME"
     (tmp_path / "settings").mkdir()
     settings = bind(tmp_path / "settings", "/etc/postgresql")
@@ -195,5 +204,91 @@ def test_only_a_broken_server_with_the_folder_keeps_one_down(
             "starts",
             f"the container {broken[0][:12]} may run PostgreSQL in {theirs.source}",
         ]
+
+    on(cluster, steps)
+
+
+def scripted(
+    number: int, image: str, *mounts: Mount, script: str = SCRIPT, **more: Any
+) -> Assignment:
+    return a_task(number, image, *mounts, entrypoint=("sh", "-c", script), user="0", **more)
+
+
+async def run_script(runtime: DockerRuntime, engine: docker.DockerClient, task: Assignment) -> None:
+    container = engine.containers.get((await runtime.start(task)).container_id)
+    container.exec_run(["timeout", "20", "sh", "-c", "until test -f /tmp/up; do sleep 0.05; done"])
+
+
+def test_a_script_waits_for_the_server_of_its_twin(
+    engine: docker.DockerClient, cluster: str, image: str, tmp_path: Path
+) -> None:
+    (data := tmp_path / "data").mkdir()
+    (link := tmp_path / "link").symlink_to(data)
+    for name in "ab":
+        (tmp_path / name).write_text("SAME=1")
+    a, b = (bind(tmp_path / name, "/settings") for name in "ab")
+    first = scripted(1, image, bind(data), a, environment={"PGPASSWORD": "a"})
+    others = [
+        replace(first, task=TaskId(2), replica=first.replica._replace(number=2)),
+        scripted(3, image, bind(link), b, environment={"PGPASSWORD": "b"}),
+        a_task(4, image, bind(data), command=("postgres", "-D", f"{DATA}/main")),
+    ]
+
+    async def steps(runtime: DockerRuntime) -> None:
+        await run_script(runtime, engine, first)
+        assert [await outcome(runtime, one) for one in others] == [refusal(data / "main")] * 3
+        (script,) = (one for one in await runtime.list() if one.running)
+        engine.containers.get(script.container_id).exec_run(["sh", "-c", "kill $(cat /tmp/up)"])
+        assert await outcome(runtime, others[0]) == refusal(data / "main")  # it may return
+        await runtime.stop(TaskId(1), "SIGKILL", 0)
+        said = [await outcome(runtime, others[0]) for _ in range(2)]
+        assert said == [pause(data / "main"), "starts"]
+
+    on(cluster, steps)
+
+
+def test_other_roles_of_a_script_start_beside_its_server(
+    engine: docker.DockerClient, cluster: str, image: str, tmp_path: Path
+) -> None:
+    for name, text in (("a", ""), ("b", "BACKUP=1")):
+        (tmp_path / name).write_text(text)
+    (tmp_path / "own").mkdir()
+    data, (a, b) = bind(tmp_path), (bind(tmp_path / name, "/settings") for name in "ab")
+    namesake = scripted(2, image, data, a, environment={"BACKUP": "1"})
+    renamed = scripted(3, image, data, a, hostname="backup")
+    by_host, by_number = (f"FOLDER=$PGDATA/{x}; {SCRIPT}" for x in ("$HOSTNAME", "${HOSTNAME##*-}"))
+    tasks = [
+        scripted(1, image, data, a),
+        namesake,
+        replace(renamed, replica=renamed.replica._replace(service="backup")),
+        scripted(4, image, data, a, environment={"PGDATA": f"{DATA}/standby"}),
+        scripted(5, image, data, b),
+        scripted(6, image, bind(tmp_path / "own"), a),
+        *(scripted(n, image, data, script=by_host) for n in (7, 8)),
+        *(scripted(n, image, data, script=by_number, hostname=f"db-{n}") for n in (9, 10)),
+        *(scripted(n, image, data, script=f"true flock; {SCRIPT}") for n in (11, 12)),
+        *(scripted(n, image, bind(tmp_path, "/dumps")) for n in (13, 14)),
+    ]
+
+    async def steps(runtime: DockerRuntime) -> None:
+        for task in tasks:
+            await run_script(runtime, engine, task)
+
+    on(cluster, steps)
+
+
+def test_a_script_gives_its_twin_time_to_start_a_server(
+    cluster: str, image: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tasks = [scripted(n, image, bind(tmp_path), environment={"BACKUP": "1"}) for n in (1, 2)]
+
+    async def steps(runtime: DockerRuntime) -> None:
+        said = list(await asyncio.gather(*(outcome(runtime, one) for one in tasks)))
+        first = said.index("starts")
+        name = f"default/app{first + 1}/db/1"
+        waits = f"waiting a moment: {name} may be starting PostgreSQL in {tmp_path}"
+        assert [said[1 - first], await outcome(runtime, tasks[1 - first])] == [waits] * 2
+        monkeypatch.setattr(postgres_folders, "SCRIPT_SECONDS_MAX", 0)
+        assert await outcome(runtime, tasks[1 - first]) == "starts"
 
     on(cluster, steps)

@@ -3,14 +3,15 @@
 Its lock file holds only inside of one container, so both would run and lose committed rows. The
 plan cannot rule that out: only a node knows where links and volumes lead.
 
-A wrong guess would keep a database down for its backup. So only containers count whose command
-plainly starts the server, and only the folder that they name.
+A wrong guess would keep a database down for its backup. So a new container counts only if its
+command plainly starts the server, or if a twin of it runs one (`postgres_twins.py`).
 """
 
 import asyncio
 import contextlib
 import re
 from collections.abc import AsyncIterator, Sequence
+from functools import partial
 from os.path import realpath
 from posixpath import basename
 from typing import Final
@@ -18,15 +19,20 @@ from typing import Final
 import docker.errors
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers import postgres_twins as twins
 from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_REPLICA
 from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.observed import millis_of
 from agent.runtime.lookups import SECONDS_MAX, Lookups
+from orb.clock import SystemClock
 from orb.trust import normal
 from orb.work import Assignment
 
 REFUSED_MAX: Final = 1_000
 """Waiting containers that are remembered; the oldest is dropped first."""
+SCRIPT_SECONDS_MAX: Final = 120
+"""A script that has not started a server by then counts as another program."""
 
 _ENTRYPOINT: Final = "docker-entrypoint.sh"
 """That of the official image. It starts the server if its arguments are options."""
@@ -48,72 +54,160 @@ class PostgresFolders:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._links: Lookups[str] = Lookups()
-        self._starting: dict[str, Container] = {}
-        """By folder. The engine does not list them as running yet."""
+        self._files: Lookups[bool] = Lookups()
+        self._starting: dict[str, tuple[Container, str]] = {}
+        """Containers that the engine does not list as running yet, with their plain folders."""
         self._refused: dict[str, str] = {}
         """The folders of containers that met a running server at their last attempt."""
+        self._served: dict[str, set[str]] = {}
+        """Where running containers last had servers. A script may stop its own for a while."""
 
     @contextlib.asynccontextmanager
     async def alone(self, identity: str, assignment: Assignment) -> AsyncIterator[None]:
         """Surround the start of a container. Raises RuntimeFailure if it is a second server."""
         container = assignment.spec.container
-        ours = await self._server(identity) if container.mounts or container.volumes_from else None
-        if ours is None:
+        ours = await self._inspect(identity) if container.mounts or container.volumes_from else {}
+        folder = await self._folder(ours, _data_folder(ours["Config"])) if ours else ""
+        if not folder and not (ours and _has_script(ours["Config"])):
             yield
             return
-        folder, inspected = ours
-        if folder in self._starting:
-            raise _refusal(self._starting[folder], folder)
-        self._starting[folder] = inspected
+        earlier = list(self._starting.values())
+        self._starting[identity] = ours, folder
         try:
-            await self._refuse(identity, folder)
-            if self._refused.pop(identity, None):  # it would keep the one that returns down
-                why = f"waiting a moment: the PostgreSQL that ran in {folder} may be restarting"
+            for theirs, taken in earlier:
+                if folder and folder == taken:
+                    raise _refusal(theirs, folder)
+            if folder:
+                await self._refuse(identity, folder)
+            else:
+                alike = [theirs for theirs, _ in earlier if twins.are_alike(ours, theirs)]
+                await self._refuse_twin(ours, alike)
+            if left := self._refused.pop(identity, ""):  # it would keep the one that returns down
+                why = f"waiting a moment: the PostgreSQL that ran in {left} may be restarting"
                 raise RuntimeFailure(why, temporary=True)
             yield
         finally:
-            del self._starting[folder]
+            del self._starting[identity]
 
     async def _refuse(self, identity: str, folder: str) -> None:
         """The listing rules out most containers: the engine may hang or fail for a single one."""
-        api = await self._engine.connect()
+        running = await asyncio.to_thread(twins.running_servers)
         servers = [
             one
-            for one in await self._engine.read(api.containers)
-            if one["Id"] != identity and _is_server(one["Command"].replace("'", " ").split())
+            for one in await self._others(identity)
+            if one["Id"] in running or _is_server(one["Command"].replace("'", " ").split())
         ]
-        mounts = [(one["Id"], m) for one in servers for m in one.get("Mounts") or () if m["RW"]]
+        for listed in await self._near(servers, folder):
+            if theirs := await self._inspect_other(listed["Id"], folder):
+                for data in (_data_folder(theirs["Config"]), *running.get(listed["Id"], ())):
+                    if await self._folder(theirs, data) == folder:
+                        raise self._remember(identity, theirs, folder)
+
+    async def _refuse_twin(self, ours: Container, starting: Sequence[Container]) -> None:
+        """Refuse a script whose twin runs a server in a folder of both, or may be about to."""
+        service = twins.service_of(ours["Config"]["Labels"])
+        others = await self._others(ours["Id"])
+        namesakes = [one for one in others if twins.service_of(one.get("Labels")) == service]
+        if not namesakes and not starting:
+            return
+        seen = await asyncio.to_thread(twins.running_servers)
+        alive = {one["Id"] for one in others}
+        self._served = served = {k: v for k, v in {**self._served, **seen}.items() if k in alive}
+        for data in sorted({data for one in namesakes for data in served.get(one["Id"], ())}):
+            folder = await self._folder(ours, data)
+            there = [one for one in namesakes if folder and data in served.get(one["Id"], ())]
+            for listed in await self._near(there, folder):
+                theirs = await self._inspect_other(listed["Id"], folder)
+                if theirs and await self._shares(ours, theirs, data):
+                    raise self._remember(ours["Id"], theirs, folder)
+        undecided = [one for one in namesakes if one["Id"] not in served]
+        for data in _likely_data(ours):
+            if folder := await self._folder(ours, data):
+                near = await self._near(undecided, folder)
+                await self._await_twin(ours, data, near, await self._near(starting, folder))
+
+    async def _await_twin(
+        self, ours: Container, data: str, near: Sequence[Container], starting: Sequence[Container]
+    ) -> None:
+        """Wait while the oldest twin with *data* has only just started. Younger ones have waited
+        for it, so replicas of other programs do not wait one after the other."""
+        first = None
+        for listed in sorted(near, key=lambda one: one["Created"]):
+            with contextlib.suppress(RuntimeFailure, docker.errors.NotFound):  # it is only a guess
+                theirs = await self._inspect(listed["Id"])
+                if await self._shares(ours, theirs, data):
+                    age_ms = SystemClock().now() - (millis_of(theirs["State"]["StartedAt"]) or 0)
+                    if not 0 <= age_ms < SCRIPT_SECONDS_MAX * 1_000:
+                        return
+                    first = first or theirs
+        for theirs in starting:
+            if first is None and await self._shares(ours, theirs, data):
+                first = theirs
+        if first:
+            folder = await self._folder(ours, data)
+            why = f"waiting a moment: {_name(first)} may be starting PostgreSQL in {folder}"
+            raise RuntimeFailure(why, temporary=True)
+
+    async def _shares(self, ours: Container, theirs: Container, data: str) -> bool:
+        """Whether two containers are twins that would use the same folder at *data*."""
+        if not twins.are_alike(ours, theirs):
+            return False
+        target, paths = _target(theirs, data), twins.bound_paths(theirs)
+        if twins.is_personal(data.removeprefix(target), theirs, ours):
+            return False
+        for at, path in twins.bound_paths(ours).items():
+            if at != target and (other := paths.get(at, "")) != path:
+                compare = partial(twins.have_same_content, path, other)
+                try:
+                    if not await self._files.result((path, other), compare):
+                        return False
+                except (TimeoutError, OSError):
+                    return False
+        return await self._folder(ours, data) == await self._folder(theirs, data)
+
+    def _remember(self, identity: str, theirs: Container, folder: str) -> RuntimeFailure:
+        self._refused[identity] = folder
+        if len(self._refused) > REFUSED_MAX:
+            del self._refused[next(iter(self._refused))]
+        return _refusal(theirs, folder)
+
+    async def _others(self, identity: str) -> list[Container]:
+        api = await self._engine.connect()
+        return [one for one in await self._engine.read(api.containers) if one["Id"] != identity]
+
+    async def _near(self, listed: Sequence[Container], folder: str) -> list[Container]:
+        """Those that write to a mount which holds the folder."""
+        mounts = [(one["Id"], m) for one in listed for m in one.get("Mounts") or () if m["RW"]]
         places = await asyncio.gather(*(self._likely_place(mount) for _, mount in mounts))
         near = {key for (key, _), at in zip(mounts, places, strict=True) if _is_in(folder, at)}
-        for listed in (one for one in servers if one["Id"] in near):
-            try:
-                theirs = await self._server(listed["Id"])
-            except docker.errors.NotFound:  # it has just been removed
-                continue
-            except RuntimeFailure as failure:
-                why = f"the container {listed['Id'][:12]} may run PostgreSQL in {folder}: {failure}"
-                raise RuntimeFailure(why, temporary=True) from failure
-            if theirs and theirs[0] == folder:
-                self._refused[identity] = folder
-                if len(self._refused) > REFUSED_MAX:
-                    del self._refused[next(iter(self._refused))]
-                raise _refusal(theirs[1], folder)
+        return [one for one in listed if one["Id"] in near]
 
-    async def _server(self, identity: str) -> tuple[str, Container] | None:
-        """The folder on the node and the inspected container, if that is a server with a mount."""
+    async def _inspect(self, identity: str) -> Container:
         api = await self._engine.connect()
-        found = await self._engine.read(api.inspect_container, identity)
-        if not _PLAIN_PATH.fullmatch(named := _data_folder(found["Config"])):
+        found: Container = await self._engine.read(api.inspect_container, identity)
+        return found
+
+    async def _inspect_other(self, identity: str, folder: str) -> Container | None:
+        """None: it has just been removed."""
+        try:
+            return await self._inspect(identity)
+        except docker.errors.NotFound:
             return None
+        except RuntimeFailure as failure:
+            why = f"the container {identity[:12]} may run PostgreSQL in {folder}: {failure}"
+            raise RuntimeFailure(why, temporary=True) from failure
+
+    async def _folder(self, found: Container, named: str) -> str:
+        """Where a folder of an inspected container is on the node; empty: in no writable mount."""
+        if not named:
+            return ""
         data = normal(named)
-        mounts = {normal(one["Destination"]): one for one in found.get("Mounts") or ()}
-        targets = (*mounts, *map(normal, found["HostConfig"].get("Tmpfs") or ()))
-        target = max((t for t in targets if _is_in(data, t)), key=len, default="")
-        mount = mounts.get(target)
+        target = _target(found, data)
+        mount = {normal(one["Destination"]): one for one in found.get("Mounts") or ()}.get(target)
         if mount is None or not mount["RW"] or mount["Type"] not in {"bind", "volume"}:
-            return None
+            return ""
         below = f"{subpath_of(found, target)}/{data.removeprefix(target)}"
-        return normal(f"{await self._place(mount)}/{below}"), found
+        return normal(f"{await self._place(mount)}/{below}")
 
     async def _likely_place(self, mount: Container) -> str:
         """The place of another container's mount, whose file server may be away."""
@@ -142,6 +236,25 @@ def _is_in(path: str, folder: str) -> bool:
     return f"{path}/".startswith(f"{folder}/")
 
 
+def _target(found: Container, data: str) -> str:
+    """That of the mount which holds a folder of an inspected container; empty: none does."""
+    mounts = (one["Destination"] for one in found.get("Mounts") or ())
+    targets = map(normal, (*mounts, *(found["HostConfig"].get("Tmpfs") or ())))
+    return max((one for one in targets if _is_in(data, one)), key=len, default="")
+
+
+def _has_script(config: Container) -> bool:
+    """Whether only a twin can tell if a container runs a server, and where."""
+    return twins.may_be_server(config) and not _data_folder(config)
+
+
+def _likely_data(found: Container) -> list[str]:
+    """The folders that a container declares for its data, and its mounts below them."""
+    declared = twins.likely_folders(found["Config"])
+    targets = (normal(one["Destination"]) for one in found.get("Mounts") or ())
+    return sorted({*declared, *(t for t in targets if any(_is_in(t, one) for one in declared))})
+
+
 def _is_server(words: Sequence[str]) -> bool:
     """Whether the entrypoint and the command of a container plainly start the server."""
     first, second, *_ = (*words, "", "")
@@ -156,6 +269,11 @@ def _is_server(words: Sequence[str]) -> bool:
 
 def _data_folder(config: Container) -> str:
     """Where the server has its files in a container; empty: it is no server, or that is unclear."""
+    named = _named_folder(config)
+    return named if _PLAIN_PATH.fullmatch(named) else ""
+
+
+def _named_folder(config: Container) -> str:
     words = [*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())]
     if not _is_server(words):
         return ""
@@ -166,8 +284,7 @@ def _data_folder(config: Container) -> str:
         return "" if _OWN_SETTINGS.search(line) else option[1]
     if (option or _OWN_SETTINGS.search(line)) and _ENTRYPOINT not in line:
         return ""  # only the entrypoint needs the data in PGDATA, whatever the settings say
-    variables = (str(one).partition("=") for one in config.get("Env") or ())
-    return next((value for name, _, value in variables if name == "PGDATA"), "")
+    return twins.variables_of(config).get("PGDATA", "")
 
 
 def subpath_of(other: Container, target: str) -> str:
@@ -176,9 +293,13 @@ def subpath_of(other: Container, target: str) -> str:
     return normal(next(((one.get("VolumeOptions") or {}).get("Subpath", "") for one in asked), ""))
 
 
-def _refusal(other: Container, folder: str) -> RuntimeFailure:
+def _name(other: Container) -> str:
     replica = (other["Config"].get("Labels") or {}).get(LABEL_REPLICA)
-    name = replica or f"the container {other['Name'].removeprefix('/')}"
+    return replica or f"the container {other['Name'].removeprefix('/')}"
+
+
+def _refusal(other: Container, folder: str) -> RuntimeFailure:
+    name = _name(other)
     return RuntimeFailure(
         f"{name} runs PostgreSQL in {folder} on this node, and two would damage the data: run "
         "one replica in each folder, or stop that one first (a service: apply it with "
