@@ -11,7 +11,7 @@ import docker.errors
 import pytest
 
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.containers import postgres_folders
+from agent.runtime.containers import postgres_folders, postgres_twins
 from agent.runtime.containers.runtime import DockerRuntime
 from orb.ids import ReplicaKey, TaskId
 from orb.spec import Mount, MountKind, VolumeSpec
@@ -24,7 +24,8 @@ DATA = "/pg/data"
 PROGRAMS = (
     "mkdir -p /fake; cd /fake; printf '#!/bin/sh\\nexec sleep 1000\\n' > postgres; "
     "cp postgres docker-entrypoint.sh; mkdir real; "
-    "printf '#!/bin/sh\\nmkdir -p $1; cd $1; echo $$ >/tmp/up; sleep 1000; :\\n' > real/postgres; "
+    "printf '#!/bin/sh\\nmkdir -p $1; cd $1; "
+    "(echo $$ >/tmp/up; sleep 1000; :); :\\n' > real/postgres; "
     "chmod -R +x *"
 )
 SCRIPT = (
@@ -292,3 +293,12 @@ def test_a_script_gives_its_twin_time_to_start_a_server(
         assert await outcome(runtime, tasks[1 - first]) == "starts"
 
     on(cluster, steps)
+
+
+def test_a_single_process_is_no_server(tmp_path: Path) -> None:
+    for pid, (container, folder) in enumerate([("a", "/"), ("b", "/"), ("b", DATA), ("b", DATA)]):
+        (process := tmp_path / str(pid)).mkdir()
+        (process / "comm").write_text("postgres\n")
+        (process / "cgroup").write_text(f"0::/system.slice/docker-{container * 64}.scope\n")
+        (process / "cwd").symlink_to(folder)
+    assert postgres_twins.running_servers(tmp_path) == {"b" * 64: {DATA}}

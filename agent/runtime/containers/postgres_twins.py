@@ -7,7 +7,7 @@ differs in one of these, also if its image has one command for all roles.
 import contextlib
 import filecmp
 import re
-from collections import defaultdict
+from collections import Counter
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
@@ -27,14 +27,18 @@ _SECRETS: Final = "/run/secrets/"
 
 def running_servers(proc: Path = Path("/proc")) -> Mapping[str, set[str]]:
     """The data folders of the servers that run now, by container and as paths in it. A server
-    always works in that folder. None of these reads waits for the engine or a file server."""
-    found = defaultdict(set)
+    has several processes there; a single one, as of `initdb`, may work anywhere. None of these
+    reads waits for the engine or a file server."""
+    counts: Counter[tuple[str, str]] = Counter()
     for path in proc.glob("[0-9]*"):
         with contextlib.suppress(OSError):
             if (path / "comm").read_bytes() in _PROGRAMS:
                 for identity in _CONTAINER.findall((path / "cgroup").read_bytes())[-1:]:
-                    found[identity.decode()].add(str((path / "cwd").readlink()))
-    return dict(found)
+                    counts[identity.decode(), str((path / "cwd").readlink())] += 1
+    found: dict[str, set[str]] = {}
+    for container, folder in (key for key, count in counts.items() if count > 1):
+        found.setdefault(container, set()).add(folder)
+    return found
 
 
 def variables_of(config: Container) -> Mapping[str, str]:
