@@ -146,7 +146,7 @@ def _is_expected(survey: Survey, place: Place, last: Task) -> bool:
     """Whether the *last* placed task is about to get a successor."""
     if place.wanted:
         return any(not (task.node or _holds_nobody_up(survey, task)) for task in place.wanted)
-    return not last.ended or survey.now - last.since <= WAITS_IN_VAIN_MS
+    return not (last.ended and _is_long_ago(survey, last.since))
 
 
 def _follows_soon(survey: Survey, place: Place, sidecar: Task) -> bool:
@@ -228,8 +228,13 @@ def _holds_nobody_up(survey: Survey, task: Task) -> bool:
     """Whether a task has waited for a node for so long that others must not wait for it, or has
     served for so long that the old one must be staying for another reason."""
     if task.state is TaskState.NEW:
-        return survey.now - task.since > WAITS_IN_VAIN_MS
-    return task.ready and survey.now - (task.ready_since or survey.now) > WAITS_IN_VAIN_MS
+        return _is_long_ago(survey, task.since)
+    return task.ready and _is_long_ago(survey, task.ready_since or survey.now)
+
+
+def _is_long_ago(survey: Survey, at: Millis) -> bool:
+    """Only the time under this leader counts: without one, no move could go on."""
+    return survey.now - max(at, survey.view.leading_since) > WAITS_IN_VAIN_MS
 
 
 def _is_moving(survey: Survey, place: Place) -> bool:
