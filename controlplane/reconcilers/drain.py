@@ -16,6 +16,7 @@ from controlplane.reconcilers.fitting import (
 from controlplane.reconcilers.replica_tasks import (
     Place,
     is_over,
+    needs_no_more,
     next_try_at,
     place_of,
     repeats_work,
@@ -70,22 +71,39 @@ _AT_WORK: Final = frozenset({TaskState.STARTING, TaskState.RUNNING})
 
 
 def beside_moves(survey: Survey, updates: Iterable[Place]) -> Iterator[Place]:
-    """The *updates* without those that leave their nodes and have to wait for other moves. The old
-    version could not return there."""
+    """The *updates* without those that have to wait for moves, because they leave their nodes too
+    or need more. A replica that then finds no room cannot return to the node that it has left."""
     plan: DrainPlan | None = None
     moved: set[ReplicaKey] = set()
     for place in updates:
-        if not all(map(survey.is_leaving, place.wanted)) or updates_in_place(survey, place):
+        stays = not all(map(survey.is_leaving, place.wanted)) or updates_in_place(survey, place)
+        if stays and not _stops_for_more(survey, place):
             yield place
             continue
-        joins_other = colocation.joins_as_before(survey.state, place.wanted[-1])
-        if not joins_other and stops_first(survey.state, place) and _follows_later(survey, place):
+        if not stays and _waits_for_its_service(survey, place):
             continue
         if plan is None:
             plan = _plan(survey)
             moved = {each.replica.key for each in _chosen(survey, plan)}
-        if place.replica.key in moved or _joins_plan(survey, place, plan):
+        if stays:
+            if plan.add(Move(place, stops_first=False, returns_to=place.wanted[-1].node)):
+                yield place
+        elif place.replica.key in moved or _joins_plan(survey, place, plan):
             yield place
+
+
+def _stops_for_more(survey: Survey, place: Place) -> bool:
+    """Whether the update stops a task for one that needs more. That one is then down, so the
+    scheduler gives it room that is kept for others."""
+    state, old = survey.state, place.wanted[-1]
+    if old.node is None or not stops_first(state, place):
+        return False
+    return not needs_no_more(place.service.spec.task, state.spec_of(old))
+
+
+def _waits_for_its_service(survey: Survey, place: Place) -> bool:
+    joins_other = colocation.joins_as_before(survey.state, place.wanted[-1])
+    return not joins_other and stops_first(survey.state, place) and _follows_later(survey, place)
 
 
 def _plan(survey: Survey) -> DrainPlan:
@@ -130,7 +148,7 @@ def _with_sidecars(survey: Survey) -> Iterator[Place]:
 
 def _move_of(survey: Survey, place: Place, last: Task) -> Move | None:
     """What follows the *last* placed task of the replica; None if nothing does soon."""
-    before = replace(place, wanted=(last,))
+    before = replace(place, wanted=(last,), stays_at=_old_revision(survey, place, last))
     follows = _follows_soon(survey, place, last)
     if not (survey.is_leaving(last) or follows):
         returns = _is_expected(survey, place, last) and not any(t.node for t in place.wanted)
@@ -140,6 +158,13 @@ def _move_of(survey: Survey, place: Place, last: Task) -> Move | None:
     if colocation.leaders_of(survey.state, last):
         return Move(before, stops_first=False) if follows else None
     return Move(before, stops_first=not last.wanted) if _is_expected(survey, place, last) else None
+
+
+def _old_revision(survey: Survey, place: Place, last: Task) -> int:
+    """The revision of the *last* task if the next one has it too, despite a release; else 0."""
+    is_updated = last.successor or place.count(place.service.revision)
+    stays = not is_updated and last.revision == survey.retained_revision(place.service)
+    return last.revision if stays else 0
 
 
 def _is_expected(survey: Survey, place: Place, last: Task) -> bool:

@@ -32,7 +32,7 @@ class Move(NamedTuple):
     place: Place
     stops_first: bool
     returns_to: NodeName | None = None
-    """Its own node, if it is only between two tasks there: that room just looks free."""
+    """Its own node, if it need not leave that. Between two tasks, that room just looks free."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,12 +114,13 @@ class DrainPlan:
         new = Successor(self._survey, move.place, move.place.revision, tasks_of([move.place]))
         if not new.revision or (load := _load_of(new)) == _NOTHING:  # 0: none is open yet
             return True
-        goal = move.returns_to or new.spec.placement
+        home = _own_node(new, move)
+        goal, load = home or new.spec.placement, _growth(new) if home and not has_begun else load
         priority = max(task.priority for task in move.place.wanted)
         others = (self._with_rival(each, goal, load) for each in self._scarce)
         scarce: list[_Scarce] = []
         for before, after in zip(self._scarce, others, strict=True):
-            is_kept = not move.stops_first and priority <= before.kept_from
+            is_kept = not (move.stops_first or move.returns_to) and priority <= before.kept_from
             if not (has_begun or is_kept or after is before or after.is_safe):
                 return False
             scarce.append(after)
@@ -182,6 +183,21 @@ class DrainPlan:
             held = sum((state.spec_of(task).reservations for task in tasks), Resources())
             self._rooms[node.name, priority] = node.facts.capacity - held
         return self._rooms[node.name, priority]
+
+
+def _own_node(new: Successor, move: Move) -> NodeName | None:
+    """The node to which it returns, unless its next task has outgrown that."""
+    node = new.survey.state.nodes.get(move.returns_to) if move.returns_to else None
+    if node is None:
+        return move.returns_to
+    suits = new.survey.suitability.suits(new.spec.placement, node.name)
+    return node.name if suits and new.has_room(node) else None
+
+
+def _growth(new: Successor) -> _Load:
+    """What the task needs beyond the one that still runs on its node."""
+    old = new.survey.state.spec_of(new.place.wanted[-1])
+    return _Load(new.spec.reservations - old.reservations, frozenset(host_ports(new.spec)))
 
 
 def _load_of(new: Successor) -> _Load:

@@ -16,7 +16,7 @@ from controlplane.scheduler.affinity import (
     request_of_next_task,
 )
 from controlplane.scheduler.data_nodes import closest_data_node, data_node, may_come_beside
-from controlplane.scheduler.drained import is_on_its_way, room_for
+from controlplane.scheduler.drained import follows_a_move, is_on_its_way, room_for
 from controlplane.scheduler.filters import admitted, meets_placement
 from controlplane.scheduler.named_homes import arrivals
 from controlplane.scheduler.own_data import is_spared
@@ -236,7 +236,7 @@ def _kept_on(
     """The room to keep for a replica on each node. A task that cannot fit gets none, or it would
     close the node to all others; a replica that is down then keeps what it had."""
     request, spec = request_of_next_task(state, demands, key), state.services[key.owner].spec.task
-    served = last_served(state, key) if request.is_down else None
+    served = last_served(state, key) if request.is_down or follows_a_move(state, key) else None
     found: dict[NodeName, PlacementRequest] = {}
     for node in nodes:
         if _may_fit(state, key, request.priority, spec, node):
