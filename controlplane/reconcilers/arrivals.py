@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from controlplane.reconcilers.drain import WAITS_IN_VAIN_MS, reason_for
+from controlplane.reconcilers.drain import WAITS_IN_VAIN_MS
 from controlplane.reconcilers.replica_tasks import Place, has_failed
 from controlplane.reconcilers.returning import has_ended_for_good
 from controlplane.reconcilers.survey import Survey
@@ -40,7 +40,7 @@ def arrivals(survey: Survey) -> Iterator[Arrival]:
         if survey.data_home(key) == node.name:
             continue
         has_no_node = _waits_in_vain(survey, place)
-        if has_no_node and last.stop_reason != reason_for(last):
+        if has_no_node and not last.drained:
             continue  # it was preempted, or the container that it joins is gone
         later = (one for one in place.ended if one.id > last.id and one.revision == last.revision)
         failed = [one for one in later if has_failed(place, one)]

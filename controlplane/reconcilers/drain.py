@@ -43,17 +43,14 @@ WAITS_IN_VAIN_MS: Final = Millis(15_000)
 
 def drain(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     """Move the replicas of every service off the nodes that they must leave, a few at a time."""
-    chosen = [(place, reason_for(place.wanted[0])) for place in _chosen(survey, _plan(survey))]
+    chosen = [(one, f"drain of {one.wanted[0].node}") for one in _chosen(survey, _plan(survey))]
     movable = (each for each in chosen if not repeats_work(each[0].service))
-    yield from replacements(survey.state, Cause.DRAIN, movable)
+    for command in replacements(survey.state, Cause.DRAIN, movable):
+        yield replace(command, drained=True) if isinstance(command, StopTasks) else command
     for place, reason in chosen:
         if repeats_work(place.service):
-            yield StopTasks(tasks=tuple(task.id for task in place.wanted), reason=reason)
-
-
-def reason_for(task: Task) -> str:
-    """The reason that a drain gives for the move of this task."""
-    return f"drain of {task.node}"
+            tasks = tuple(task.id for task in place.wanted)
+            yield StopTasks(tasks=tasks, reason=reason, drained=True)
 
 
 def is_awaited(survey: Survey, task: Task) -> bool:

@@ -143,6 +143,7 @@ VolumeSpec name external labels outside_name driver driver_opts
 """
 """One record or enumeration per line, with its fields or values; a long one has several lines."""
 
+_DRAIN: Final = "drain of "
 _CAUSES: Final = (
     ("new", Cause.NEW),
     ("restart", Cause.RESTART),
@@ -150,7 +151,7 @@ _CAUSES: Final = (
     ("update to ", Cause.UPDATE),
     ("stays at ", Cause.UPDATE),
     ("stand-in", Cause.STAND_IN),
-    ("drain of ", Cause.DRAIN),
+    (_DRAIN, Cause.DRAIN),
     ("rebalance", Cause.REBALANCE),
     ("follows ", Cause.FOLLOW),
 )
@@ -174,6 +175,11 @@ def makes_room_for(stop_reason: str) -> TaskId:
     """The task for which this one was preempted; 0 if there is none."""
     found = _MAKES_ROOM.fullmatch(stop_reason)
     return TaskId(int(found["task"]) if found else 0)
+
+
+def is_drain(stop_reason: str) -> bool:
+    """Whether a drain has stopped the task."""
+    return stop_reason.startswith(_DRAIN)
 
 
 def failed_replica(message: str) -> str:
@@ -201,9 +207,10 @@ def task(record: Task) -> Task:
     """A task of a snapshot, with fields that an older writer did not know."""
     cause = record.cause or cause_of(record.reason)
     room_for = record.makes_room_for or makes_room_for(record.stop_reason)
-    if (cause, room_for) == (record.cause, record.makes_room_for):
+    drained = record.drained or is_drain(record.stop_reason)
+    if (cause, room_for, drained) == (record.cause, record.makes_room_for, record.drained):
         return record
-    return changed(record, cause=cause, makes_room_for=room_for)
+    return changed(record, cause=cause, makes_room_for=room_for, drained=drained)
 
 
 def release(record: Release) -> Release:

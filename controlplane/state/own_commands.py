@@ -122,6 +122,8 @@ class StopTasks:
     """The task that needs their room; 0 if there is none."""
     never_ready: bool = False
     """They are new tasks of a paused release, and their time to become ready is over."""
+    drained: bool = False
+    """They stop to leave their node."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -87,6 +87,8 @@ class Task:
     (controlplane.state.lost_work)."""
     never_ready: bool = False
     """A paused release has stopped it at its deadline, so its service counts as failed."""
+    drained: bool = False
+    """A drain has stopped it, so that its replica leaves the node."""
 
     @property
     def ended(self) -> bool:

@@ -212,6 +212,8 @@ def stop(state: State, stamp: Stamp, command: StopTasks) -> Answer:
     room_for = command.makes_room_for or first_release.makes_room_for(command.reason)
     if command.never_ready:
         known = [changed(task, never_ready=True) for task in known]
+    if command.drained or first_release.is_drain(command.reason):
+        known = [changed(task, drained=True) for task in known]
     told = stop_these(state, stamp, known, command.reason, command.successor, room_for)
     return Applied(number=told, changed=told > 0)
 

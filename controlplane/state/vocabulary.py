@@ -63,10 +63,12 @@ SINCE: Final[Words] = words_of([Entry, State]) - FIRST
 IN_TEXT_TOO: Final[Words] = frozenset(
     {
         "CreateTasks.cause",
+        "StopTasks.drained",
         "StopTasks.makes_room_for",
         "SetReleaseStatus.failed_replica",
         "RollBack.failed_replica",
         "Task.cause",
+        "Task.drained",
         "Task.makes_room_for",
         "Release.paused_by",
         "Release.failed_replica",

@@ -85,7 +85,9 @@ def test_a_replica_whose_old_task_must_stay_does_not_hold_up_the_others() -> Non
 def test_a_service_that_stops_first_is_told_to_stop() -> None:
     update = UpdateConfig(order=UpdateOrder.STOP_FIRST)
     service = a_service(spec=a_service_spec(replicas=2, update=update))
-    assert moved(service, *some_tasks(2)) == [StopTasks(tasks=(TaskId(1),), reason="drain of n1")]
+    assert moved(service, *some_tasks(2)) == [
+        StopTasks(tasks=(TaskId(1),), reason="drain of n1", drained=True)
+    ]
     stopping = a_task(1, "web/1", node="n1", state=TaskState.STOPPING)
     assert moved(service, stopping, some_tasks(2)[1]) == []
     starting = a_task(3, "web/1", node="n2", ready=False, since=LATER)
@@ -103,7 +105,7 @@ def test_a_replica_that_has_ended_for_good_holds_up_no_other() -> None:
     spec = a_service_spec(replicas=2, update=update, restart=once, task=task)
     ended = a_task(1, "web/1", node="n2", state=TaskState.STOPPED, exit_code=0, desired=Desired.RUN)
     found = moved(a_service(spec=spec), ended, some_tasks(2)[1])
-    assert found == [StopTasks(tasks=(TaskId(2),), reason="drain of n1")]
+    assert found == [StopTasks(tasks=(TaskId(2),), reason="drain of n1", drained=True)]
 
 
 def test_a_service_that_stops_first_stays_while_no_other_node_would_take_it() -> None:
@@ -121,7 +123,9 @@ def test_a_replica_whose_data_lies_there_stays() -> None:
 def test_a_replica_that_has_not_written_its_data_yet_moves() -> None:
     service = a_service(spec=a_service_spec(replicas=1, mounts=(a_volume(),)))
     preparing = a_task(1, node="n1", state=TaskState.PREPARING)
-    assert moved(service, preparing) == [StopTasks(tasks=(TaskId(1),), reason="drain of n1")]
+    assert moved(service, preparing) == [
+        StopTasks(tasks=(TaskId(1),), reason="drain of n1", drained=True)
+    ]
 
 
 def test_a_task_on_a_node_that_does_not_suit_it_any_more_moves_as_in_a_drain() -> None:
@@ -156,7 +160,10 @@ AFTER_FAILURES = RestartPolicy(condition=RestartCondition.ON_FAILURE)
 def test_a_job_that_runs_is_left_to_finish_until_the_drain_has_waited_long_enough(
     spec: ServiceSpec,
 ) -> None:
-    job, stop = a_service(spec=spec), StopTasks(tasks=(TaskId(1),), reason="drain of n1")
+    job, stop = (
+        a_service(spec=spec),
+        StopTasks(tasks=(TaskId(1),), reason="drain of n1", drained=True),
+    )
     assert moved(job, *some_tasks(1)) == []
     in_time = replace(DRAINING, jobs_until=Millis(LATER + 1))
     assert moved(job, *some_tasks(1), node=in_time) == []

@@ -143,3 +143,18 @@ def test_a_task_of_an_older_snapshot_gets_its_fields() -> None:
     state.tasks[old.id] = old
     back = snapshots.restored(snapshots.chunks(state))
     assert back.tasks[old.id] == replace(old, cause=Cause.DRAIN, makes_room_for=TaskId(2))
+
+
+@pytest.mark.parametrize(
+    ("reason", "is_marked", "expected"),
+    [("drain of n1", False, True), ("it leaves", True, True), ("scaled down", False, False)],
+)
+def test_a_drain_is_known_by_its_field_or_by_the_text_of_the_first_release(
+    reason: str, *, is_marked: bool, expected: bool
+) -> None:
+    state, first = a_state(), TaskId(1)
+    stop = StopTasks(tasks=(first,), reason=reason, drained=is_marked)
+    apply(state, Entry(command=stop, now=NOW), 5)
+    assert (state.tasks[first].drained, list(lacking(stop, FIRST))) == (expected, [])
+    state.tasks[first] = replace(state.tasks[first], drained=is_marked)
+    assert snapshots.restored(snapshots.chunks(state)).tasks[first].drained is expected
