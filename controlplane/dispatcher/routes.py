@@ -5,9 +5,9 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Final
 
-from controlplane.dispatcher.stop_order import StopOrder, answers
-from controlplane.routing.derive import route_of
-from controlplane.routing.moved_entry_points import MovedEntryPoints
+from controlplane.dispatcher.stop_order import StopOrder
+from controlplane.routing.derive import route_of, route_of_removed, target_of
+from controlplane.routing.moved_entry_points import MovedEntryPoints, is_reached
 from controlplane.state.tables import State, Task
 from orb.ids import ServiceKey, TaskId
 from orb.logs import Logger
@@ -50,6 +50,8 @@ class Routes:
         """Tasks whose dependents have ended, so they may stop; the reader clears the list."""
         self._still_answering: dict[ServiceKey, None] = {}
         """Removed or stopping services that still answer until their dependents have ended."""
+        self._inherited: dict[ServiceKey, Route] = {}
+        """Routes of services that were removed before this leader's term, until first use."""
         self._state = state
         self._network = ""
         self._changed: dict[ServiceKey, int] = {}
@@ -79,7 +81,7 @@ class Routes:
             return
         if self.index < state.routes_forgotten_at or self._network != state.network:
             self._start_afresh()
-            keys: Iterable[ServiceKey] = list(dict.fromkeys([*self.of, *state.services]))
+            keys: Iterable[ServiceKey] = [*self.of, *self._inherited, *state.services]
         else:
             newest = reversed(state.routed_at.items())
             keys = [key for key, _ in takewhile(lambda item: item[1] > self.index, newest)]
@@ -135,6 +137,19 @@ class Routes:
         """Send every node the complete list: a change was missed, or all addresses changed."""
         self._network = self._state.network
         self._forgotten_at = self.version = self._state.index
+        if self.index < 0:
+            self._inherit()
+
+    def _inherit(self) -> None:
+        """Learn all dependencies, and the removed services that still have tasks. Of two with the
+        same address, the later one keeps it."""
+        for service in self._state.services.values():
+            self.order.learn(service)
+        places: set[int] = set()
+        for task in sorted(self.order.of_removed(), key=lambda one: -one.id):
+            own = replace(task, place=0) if task.place in places else task
+            self._inherited[task.replica.owner] = route_of_removed(self._state, own)
+            places.add(task.place)
 
     def _renew_safely(self, key: ServiceKey) -> None:
         """Derive a service's route. If that fails, keep the old one and go on with others."""
@@ -149,8 +164,9 @@ class Routes:
         if service is not None:
             self.order.learn(service)
         old, new = self.of.get(key), route_of(self._state, key, self._moved)
-        if old is not None and (new is None or not new.targets):
-            new = self._route_while_stopping(old, new)
+        known = old or self._inherited.pop(key, None) or new
+        if known is not None and (new is None or not new.targets):
+            new = self._route_while_stopping(known, new)
         if old == new:
             return
         self.version = self._state.index
@@ -174,23 +190,16 @@ class Routes:
     def _route_while_stopping(self, old: Route, new: Route | None) -> Route | None:
         """A stopping service answers as long as tasks that depend on it run. Its name resolves
         until the last task of everything removed with it has ended."""
-        tasks = self._state.tasks
-        targets = tuple(
-            one
-            for one in old.targets
-            if one.task in tasks
-            and self.order.holds(tasks[one.task])
-            and answers(self._state, one.task)
-        )
-        if new is not None:
-            found: Route | None = replace(new, targets=targets)
-        elif self.order.is_stopping(old.service.owner):
-            found = replace(_left_of(self._state, old), targets=targets)
-        else:
+        if new is None and not self.order.is_stopping(old.service.owner):
             return None
-        if targets or new is None:
+        state, had = self._state, {one.task: one for one in old.targets}
+        running = sorted(self.order.may_answer(old.service), key=lambda task: task.id)
+        held = [task for task in running if self.order.holds(task)]
+        held = [task for task in held if task.ready and is_reached(state, task)] or held
+        targets = tuple(had.get(task.id) or target_of(state, task) for task in held)
+        if running or new is None:
             self._still_answering[old.service] = None
-        return found
+        return replace(new or _left_of(state, old), targets=targets)
 
     def _mark_same_hosts(self, old: Route | None, new: Route | None) -> None:
         """Services at the same host show the same certificate, so a change affects all of them."""

@@ -10,7 +10,7 @@ from typing import Final
 from controlplane.state.sidecars import surplus_around
 from controlplane.state.tables import Service, State, Task
 from orb.ids import AppKey, Millis, ServiceKey, TaskId
-from orb.lifecycle import Desired, NodeStatus, TaskState
+from orb.lifecycle import Desired, TaskState
 
 SLACK_MS: Final = Millis(5_000)
 """A dependent that has not ended this long after its time to stop hangs, or its node is silent;
@@ -57,6 +57,17 @@ class StopOrder:
         if not self._needs.get(app, True):
             del self._needs[app]
         return False
+
+    def of_removed(self) -> list[Task]:
+        """The newest placed task that has not ended, of each removed service."""
+        self._look_for_orphans()
+        found = ([*filter(_is_stopping, self._tasks_of(key))] for key in self._left)
+        return [max(tasks, key=lambda task: task.id) for tasks in found if tasks]
+
+    def may_answer(self, service: ServiceKey) -> list[Task]:
+        """The tasks of a service that are to stop, but still run and have served."""
+        tasks = filter(_may_wait, self._tasks_of(service))
+        return [one for one in tasks if one.ports and (one.ready or one.served_since is not None)]
 
     def holds(self, task: Task) -> bool:
         """Whether the task, which is to stop, must wait for its dependents. It then waits until
@@ -178,16 +189,3 @@ def _reached(edges: Mapping[str, frozenset[str]], start: str) -> frozenset[str]:
                 found[name] = None
                 left.append(name)
     return frozenset(found)
-
-
-def answers(state: State, task: TaskId) -> bool:
-    """Whether a task still answers requests."""
-    found = state.tasks.get(task)
-    node = None if found is None or found.node is None else state.nodes.get(found.node)
-    return (
-        found is not None
-        and found.ready
-        and not found.ended
-        and node is not None
-        and node.status is NodeStatus.READY
-    )

@@ -76,6 +76,37 @@ def route_of(state: State, key: ServiceKey, moved: MovedEntryPoints | None = Non
     )
 
 
+def route_of_removed(state: State, task: Task) -> Route:
+    """The route of a removed service, as far as one of its tasks knows it: only for other services,
+    and without targets."""
+    key, spec = task.replica.owner, state.spec_of(task)
+    service = Service(
+        key=key,
+        spec=ServiceSpec(name=key.service, task=spec),
+        release=task.revision,
+        revision=task.revision,
+        created_at=task.created_at,
+    )
+    bound = (port for port in task.ports if port.protocol in PROTOCOLS)
+    listens = [Listen(target=port.container, protocol=port.protocol) for port in bound]
+    listens += [_listen(port, None) for port in spec.ports]
+    by_port = {(one.target, one.protocol): one for one in listens}
+    return Route(
+        service=key,
+        place=task.place,
+        names=names_of(service),
+        networks=networks_of(service),
+        aliases=aliases_of(service),
+        on_node=_is_on_node(state, service),
+        listens=tuple(by_port.values())[:LISTENS_PER_SERVICE_MAX],
+    )
+
+
+def target_of(state: State, task: Task) -> Target:
+    """A task as a target, at its own ports."""
+    return _target(state, task, {}, WEIGHT_FULL)
+
+
 def _counts_requests(spec: ServiceSpec) -> bool:
     """Whether scaling, steps or a gate need its requests. A `deadline` alone does not: databases
     have one too, and a proxy would hide their callers and refuse them until they are healthy."""

@@ -89,6 +89,8 @@ class Task:
     """A paused release has stopped it at its deadline, so its service counts as failed."""
     drained: bool = False
     """A drain has stopped it, so that its replica leaves the node."""
+    place: int = 0
+    """That of its removed service: others still reach it at this address while they stop."""
 
     @property
     def ended(self) -> bool:

@@ -243,7 +243,7 @@ def drop(state: State, stamp: Stamp, service: Service, reason: str) -> int:
         task for replica in state.replicas_in(service.key) for task in state.tasks_in(replica.key)
     ]
     told = tasks.stop_these(state, stamp, held, reason)
-    tasks.note_needs(state, held, service.spec)
+    tasks.note_removal(state, held, service)
     homes.remember(state, service)
     indexes.drop_service(state, service)
     return told

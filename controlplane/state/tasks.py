@@ -36,6 +36,8 @@ from orb.spec import REPLICAS_MAX, PublishMode, ServiceSpec, TaskSpec
 NO_TASK: Final = TaskId(0)
 NEEDS_RULES: Final = 2
 """Since these rules, tasks of a removed service store its dependencies."""
+PLACE_RULES: Final = 3
+"""Since these rules, they also store the place of its address."""
 IDS_BY_TIME_RULES: Final = 3
 """Since these rules, ids of tasks grow with the time. Before, they followed from the log's index: a
 server that continued with older data gave new tasks the ids of tasks that still ran."""
@@ -243,13 +245,15 @@ def stop_these(
     return len(told)
 
 
-def note_needs(state: State, tasks: Iterable[Task], spec: ServiceSpec) -> None:
-    """Store the dependencies of tasks whose service is removed, because these must outlive them."""
-    needs = tuple(one.service for one in spec.depends_on)
-    for task in tasks if needs and state.rules >= NEEDS_RULES else ():
+def note_removal(state: State, tasks: Iterable[Task], service: Service) -> None:
+    """Store what a new leader must know of a removed service: its dependencies, which outlive its
+    tasks, and its address."""
+    needs = tuple(one.service for one in service.spec.depends_on)
+    place = service.place if state.rules >= PLACE_RULES else 0
+    for task in tasks if (needs or place) and state.rules >= NEEDS_RULES else ():
         now = state.tasks[task.id]
         if not now.ended:
-            indexes.put_task(state, changed(now, needs=needs))
+            indexes.put_task(state, changed(now, needs=needs, place=place))
 
 
 def _ended_if_unplaced(task: Task, stamp: Stamp) -> Task:

@@ -7,12 +7,12 @@ from controlplane.dispatcher.stop_order import SLACK_MS
 from controlplane.state import indexes
 from controlplane.state.apply import apply
 from controlplane.state.commands import DeleteApp, Entry
-from controlplane.state.tables import State
+from controlplane.state.tables import RULES, State
 from orb.container import Hook
 from orb.ids import Millis, TaskId
-from orb.lifecycle import Desired, TaskState
+from orb.lifecycle import Desired, NodeStatus, TaskState
 from orb.spec import ContainerSpec, Dependency
-from tests.dispatcher.traffic_scene import move, proxied, serving
+from tests.dispatcher.traffic_scene import fall_silent, move, proxied, serving
 from tests.factories import NOW, a_service, a_service_key, a_service_spec, a_state_with
 
 WEB, DB = a_service_key("web"), a_service_key("db")
@@ -91,6 +91,49 @@ def test_a_leader_that_takes_over_keeps_the_order_of_what_was_deleted() -> None:
     routes.catch_up()
     assert [task.id for task in routes.freed] == [DATA]
     assert held(state, routes) == []
+
+
+def test_a_waiting_database_keeps_its_route_under_a_new_leader() -> None:
+    state, before = following(web=("db",))
+    stop_both(state)
+    before.catch_up()
+    routes = Routes(state)
+    routes.catch_up()
+    assert routes.of == before.of
+
+
+def test_a_deleted_app_keeps_its_names_and_addresses_under_a_new_leader() -> None:
+    state, before = following(web=("db",))
+    state.rules = RULES
+    apply(state, Entry(command=DeleteApp(app=WEB.owner), now=NOW), state.index + 1)
+    before.catch_up()
+    routes = Routes(state)
+    routes.catch_up()
+    assert routes.of == before.of
+    assert routes.of[DB].place
+    for task in (APP, DATA):
+        move(state, task, state=TaskState.STOPPED)
+        routes.catch_up()
+    assert routes.of == {}
+
+
+def test_a_waiting_database_keeps_its_route_while_its_agent_restarts() -> None:
+    state, routes = following(web=("db",))
+    stop_both(state)
+    for status in (NodeStatus.SUSPECT, NodeStatus.READY):
+        fall_silent(state, "n1", status)
+        routes.catch_up()
+        assert (targets(routes)["db"], held(state, routes)) == ([DATA], [DATA])
+
+
+def test_a_database_that_begins_to_wait_late_gets_its_route_back() -> None:
+    state, routes = following(web=("db",))
+    move(state, DATA, desired=Desired.STOP)
+    routes.catch_up()
+    assert targets(routes)["db"] == []
+    move(state, APP, desired=Desired.STOP)
+    routes.catch_up()
+    assert (targets(routes)["db"], held(state, routes)) == ([DATA], [DATA])
 
 
 def test_a_leader_that_takes_over_knows_who_was_removed_beside_a_service_that_stays() -> None:
