@@ -160,6 +160,9 @@ class StopOrder:
 
 
 def _may_wait(task: Task) -> bool:
+    """Not if it is broken and a release replaces it: its dependents may wait for the repair."""
+    if task.successor and not task.ready:
+        return False
     return (
         task.desired is Desired.STOP and task.state is TaskState.RUNNING and task.node is not None
     )

@@ -136,6 +136,26 @@ def test_a_database_that_begins_to_wait_late_gets_its_route_back() -> None:
     assert (targets(routes)["db"], held(state, routes)) == ([DATA], [DATA])
 
 
+def test_the_repair_of_a_broken_database_does_not_wait_for_its_dependents() -> None:
+    state, routes = following(web=("db",))
+    stop_both(state)
+    move(state, DATA, successor=2)
+    routes.catch_up()
+    assert held(state, routes) == [DATA]
+    move(state, DATA, ready=False)
+    routes.catch_up()
+    assert [task.id for task in routes.freed] == [DATA]
+    assert (targets(routes)["db"], held(state, routes)) == ([], [])
+
+
+def test_a_database_that_fails_its_check_and_has_no_successor_still_waits() -> None:
+    state, routes = following(web=("db",))
+    stop_both(state)
+    move(state, DATA, ready=False, served_since=NOW)
+    routes.catch_up()
+    assert (targets(routes)["db"], held(state, routes)) == ([DATA], [DATA])
+
+
 def test_a_leader_that_takes_over_knows_who_was_removed_beside_a_service_that_stays() -> None:
     state, _ = following(web=("db",))
     web = state.services[WEB]
