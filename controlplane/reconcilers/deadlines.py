@@ -14,6 +14,7 @@ from controlplane.reconcilers.dependencies import is_opening, unmet, waits_for
 from controlplane.reconcilers.failing import Failure, has_failed_with_newest, why_failed
 from controlplane.reconcilers.first_data import awaited_services
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
+from controlplane.reconcilers.long_stops import long_stops
 from controlplane.reconcilers.named_data import why_data_is_away
 from controlplane.reconcilers.new_sharers import why_sharers_stay
 from controlplane.reconcilers.recovery_wait import would_wait
@@ -38,8 +39,6 @@ NEW_LEADER_WAITS_MS: Final = Millis(2 * 60_000)
 """A leader declares no release late for this long after the start of its term or a sleep of its
 machine: without a leader, no release could make progress. The same holds for a service whose data
 has waited because of a recovery."""
-LONG_STOP_MS: Final = Millis(60_000)
-"""An old task that may take longer to stop does not use up the deadline of its successor."""
 
 
 def overdue(
@@ -206,32 +205,13 @@ def _last_progress(survey: Survey, service: Service) -> Millis:
     lost = (task.since for task in tasks if task.state is TaskState.LOST)
     joined = (at for task in new if task.served_since for at in arrivals(survey.state, task))
     last = max(service.rollout.began_at, service.since, *served, *joined, *done, *lost)
-    return max([last, *_long_stops(survey, service, last)])
+    return max([last, *long_stops(survey, service, last)])
 
 
 def _has_looked(survey: Survey, task: Task) -> bool:
     """Whether it has ruled out one more node for its paths, which had to pull the image first."""
     is_no_attempt = task.state is TaskState.FAILED and task.desired is Desired.STOP
     return is_no_attempt and task.node in survey.state.replicas[task.replica].lacks
-
-
-def _long_stops(survey: Survey, service: Service, last: Millis) -> Iterator[Millis]:
-    """Until when the update has waited for tasks that stop first, within their grace period.
-    Before the signal, their requests have that period too, from about the *last* progress."""
-    for task in _stopping_first(survey, service):
-        most = survey.state.spec_of(task).container.stop_ms_max
-        if most > LONG_STOP_MS:
-            began = task.since if task.state is TaskState.STOPPING else last
-            yield task.since if task.ended else Millis(min(survey.now, began + most))
-
-
-def _stopping_first(survey: Survey, service: Service) -> Iterator[Task]:
-    """The tasks that were told to make way: its old ones, and those of others with its data."""
-    if service.stops_first:
-        old = (task for task in _tasks(survey, service) if task.revision != service.revision)
-        yield from (task for task in old if task.successor)
-    if service.opened != service.revision:
-        yield from (task for task in holders_of_data(survey, service) if not task.wanted)
 
 
 def _tasks(survey: Survey, service: Service) -> Iterator[Task]:

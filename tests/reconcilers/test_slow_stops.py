@@ -8,7 +8,7 @@ from controlplane.reconcilers.health import Health
 from controlplane.state.tables import Task
 from orb.ids import AppKey, Millis
 from orb.lifecycle import Desired, ReleaseStatus, TaskState
-from orb.spec import ServiceSpec
+from orb.spec import Dependency, ServiceSpec
 from orb.work import Report
 from tests.factories import a_service_spec, a_volume
 from tests.reconcilers.settling import Toy
@@ -82,6 +82,41 @@ def test_requests_may_delay_the_signal_for_the_grace_period_but_not_for_ever() -
     assert toy.release() == (2, ReleaseStatus.ROLLING, "")
     toy.run(60, step_ms=20_000)
     assert toy.state.releases[SHOP][2].status is ReleaseStatus.FAILED
+
+
+class Ordered(Slow):
+    """The database gets its signal when the old worker has ended, and then stops at once."""
+
+    def _step(self, task: Task) -> Report | None:
+        if task.replica.service != "db":
+            return super()._step(task)
+        others = (one for one in self.state.tasks.values() if one.replica.service != "db")
+        is_needed = any(one.desired is Desired.STOP and not one.ended for one in others)
+        return None if task.desired is Desired.STOP and is_needed else Toy._step(self, task)
+
+
+def database_behind_a_worker(stop_s: int) -> Ordered:
+    toy = Ordered()
+    toy.stop_s = stop_s
+    for of_db, of_worker in ((1, 1), (1, 2), (2, 2)):
+        spec = worker(f"app:v{of_worker}", HALF_AN_HOUR)
+        task = replace(spec.task, container=replace(spec.task.container, mounts=()))
+        spec = replace(spec, task=task, depends_on=(Dependency(service="db"),))
+        toy.apply_app(replace(worker(f"db:v{of_db}", 10), name="db"), spec)
+        toy.run(60, step_ms=2_000)
+    return toy
+
+
+def test_a_database_may_wait_for_the_last_job_of_a_worker_beyond_the_deadline() -> None:
+    toy = database_behind_a_worker(stop_s=1_500)
+    toy.run(1_700, step_ms=20_000)
+    assert toy.release() == (3, ReleaseStatus.DONE, "")
+
+
+def test_a_worker_delays_the_deadline_of_a_database_only_while_it_may_stop() -> None:
+    toy = database_behind_a_worker(stop_s=86_400)
+    toy.run(HALF_AN_HOUR + 600, step_ms=20_000)
+    assert toy.state.releases[SHOP][3].status is ReleaseStatus.FAILED
 
 
 def handed_over(stop_s: int, *others: ServiceSpec) -> Slow:
