@@ -31,7 +31,7 @@ from controlplane.state.stamp import Stamp
 from controlplane.state.tables import TASKS_MAX, Node, Service, State, Task
 from orb.ids import AppKey, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Actor, Desired, TaskState, may_move
-from orb.spec import REPLICAS_MAX, PublishMode, ServiceSpec, TaskSpec
+from orb.spec import REPLICAS_MAX, PublishMode, TaskSpec
 
 NO_TASK: Final = TaskId(0)
 NEEDS_RULES: Final = 2
