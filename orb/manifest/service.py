@@ -62,6 +62,11 @@ GRACE_MS: Final = Millis(10_000)
 _NO_IMAGE: Final = "none"
 """Replaces a missing image, so that it is reported only once."""
 _REALTIME: Final = re.compile(r"SIGRT(MIN\+|MAX-)\d{1,2}")
+_REALTIME_NUMBERS: Final = {
+    str(n): f"SIGRTMIN+{n - 34}" if n in range(35, 50) else f"SIGRTMAX-{64 - n}"
+    for n in range(35, 64)
+}
+"""The names that engines have for these numbers."""
 _PULL_POLICIES: Final = {
     "": "",
     "missing": "missing",
@@ -364,7 +369,7 @@ def _stop_signal(entries: Entries, context: Context) -> str:
     if not text:
         return DEFAULT_STOP_SIGNAL
     names = signal.Signals.__members__
-    numbers = {str(int(each)): each.name for each in signal.Signals}
+    numbers = {str(int(each)): each.name for each in signal.Signals} | _REALTIME_NUMBERS
     word = text.upper()
     word = numbers.get(word) or (word if word.startswith("SIG") else f"SIG{word}")
     if word in names:

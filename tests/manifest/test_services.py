@@ -347,6 +347,8 @@ def test_dependencies_and_links(tmp_path: Path) -> None:
         ("stop_signal: SIGPOLL", 10_000, "SIGIO"),
         ("stop_signal: 15", 10_000, "SIGTERM"),
         ("stop_signal: SIGRTMIN+3", 10_000, "SIGRTMIN+3"),
+        ("stop_signal: 37", 10_000, "SIGRTMIN+3"),
+        ("stop_signal: 50", 10_000, "SIGRTMAX-14"),
         ("stop_grace_period: 1m30s", 90_000, ""),
         ("stop_grace_period: 0s", 0, ""),
         ("stop_grace_period: 1w2d", 777_600_000, ""),
