@@ -26,7 +26,7 @@ from controlplane.scheduler.scores import best
 from controlplane.state import colocation, homes
 from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.indexes import spec_key
-from controlplane.state.last_tasks import gets_no_next_task
+from controlplane.state.last_tasks import gets_no_next_task, without_outlived
 from controlplane.state.tables import Service, State, Task
 from orb.colocation import Ties
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
@@ -167,7 +167,7 @@ def _elsewhere(room: Room, key: ReplicaKey) -> list[Reservation]:
         return [Reservation(key, *kept) for kept in room_for(room, key)]
     if not service.stops_first or service.spec.is_global or homes.has_local_data(state, service):
         return []
-    tasks = state.tasks_in(key)
+    tasks = without_outlived(state.tasks_in(key))
     if not tasks or any(task.wanted for task in tasks) or not _is_updated(service, tasks[-1]):
         return []
     name = tasks[-1].node
@@ -191,7 +191,7 @@ def _for_return(room: Room) -> Iterator[Reservation]:
         new = state.tasks[name]
         if len(state.tasks_of_replica[new.replica]) == 1 or not new.wanted:
             continue
-        key, tasks = new.replica, state.tasks_in(new.replica)
+        key, tasks = new.replica, without_outlived(state.tasks_in(new.replica))
         old = next((task for task in reversed(tasks) if task.node), None)
         if old is None or not old.ended or old.successor != new.revision or old.node not in row_of:
             continue
@@ -279,7 +279,7 @@ def _between_tasks(state: State) -> Iterator[ReplicaKey]:
 def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
     """The node with the data of a replica without a task, or where its last task failed or was
     stopped for an update. While it finds no other node than one that it avoids: that one."""
-    service, tasks = state.services.get(key.owner), state.tasks_in(key)
+    service, tasks = state.services.get(key.owner), without_outlived(state.tasks_in(key))
     if service is None:
         return None
     is_global = service.spec.is_global

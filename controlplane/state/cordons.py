@@ -5,6 +5,7 @@ from collections.abc import Collection
 from typing import Final
 
 from controlplane.state import colocation, homes
+from controlplane.state.last_tasks import without_outlived
 from controlplane.state.tables import Node, State
 from orb.ids import NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Availability, NodeStatus
@@ -14,6 +15,8 @@ IN_PLACE_RULES: Final = 2
 IN_DRAINS_RULES: Final = 3
 """Since these rules, a replica also restarts on its node during a drain if its data is there: no
 other node could take it."""
+OUTLIVED_RULES: Final = 3
+"""Since these rules, a task that an older one has outlived does not count as the last one."""
 
 
 def takes(
@@ -78,5 +81,5 @@ def stays_on(
     is_bound = service.spec.is_global or homes.has_local_data(state, service)
     if not is_bound and any(not task.ended and task.id not in going for task in placed):
         return None
-    last = placed[-1].node
+    last = (without_outlived(placed) if state.rules >= OUTLIVED_RULES else placed)[-1].node
     return last if not is_bound or replica.home in {None, last} else None

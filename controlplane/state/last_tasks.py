@@ -9,6 +9,7 @@ from collections.abc import Container, Iterable, Sequence
 from controlplane.state.bound_paths import NODES_MAX
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import earlier_spec, retained_revision
+from controlplane.state.records import Cause
 from controlplane.state.tables import ATTEMPTS_COUNTED_MAX, Replica, Service, State, Task
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, TaskState
@@ -99,6 +100,25 @@ def by_end(service: Service, ended: Sequence[Task], now: Millis | None = None) -
         return is_known or is_done, at, task.id
 
     return sorted(ended, key=order)
+
+
+def without_outlived(tasks: list[Task]) -> list[Task]:
+    """The *tasks* of a replica without attempts that ended before an older task that has served.
+    They are younger than that one, but do not show where the replica was last."""
+    if len(tasks) < 2:
+        return tasks
+    served = [task for task in tasks if task.served_since is not None]
+
+    def is_outlived(task: Task) -> bool:
+        return any(old.id < task.id and (not old.ended or old.since > task.since) for old in served)
+
+    return [task for task in tasks if not (_was_in_vain(task) and is_outlived(task))]
+
+
+def _was_in_vain(task: Task) -> bool:
+    """Whether it has ended without having served, or is a stand-in that Orb has stopped."""
+    is_dismissed = task.cause is Cause.STAND_IN and task.desired is not Desired.RUN
+    return task.ended and (is_dismissed or task.served_since is None)
 
 
 def has_completed_work(spec: ServiceSpec, task: Task) -> bool:
