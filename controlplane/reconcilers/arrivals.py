@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from controlplane.reconcilers.drain import WAITS_IN_VAIN_MS
+from controlplane.reconcilers.drain import GETS_READY_MS, WAITS_IN_VAIN_MS
 from controlplane.reconcilers.replica_tasks import Place, has_failed
 from controlplane.reconcilers.returning import has_ended_for_good
 from controlplane.reconcilers.survey import Survey
@@ -42,8 +42,8 @@ def arrivals(survey: Survey) -> Iterator[Arrival]:
         has_no_node = _waits_in_vain(survey, place)
         if has_no_node and not last.drained:
             continue  # it was preempted, or the container that it joins is gone
-        later = (one for one in place.ended if one.id > last.id and one.revision == last.revision)
-        failed = [one for one in later if has_failed(place, one)]
+        later = place.ended[place.ended.index(last) + 1 :]
+        failed = [one for one in later if one.revision == last.revision and has_failed(place, one)]
         part = place if last.revision == place.revision else replace(place, stays_at=last.revision)
         is_given_up = has_ended_for_good(survey.state, part, survey.now)
         if failed and (is_given_up or len(failed) >= enough):
@@ -56,9 +56,11 @@ def drained_task(survey: Survey, place: Place) -> Task | None:
     """The last task that has run, if Orb has stopped it on a draining node and the replica waits
     for the same version again."""
     spec = place.service.spec
-    if spec.is_global or runs_once(spec) or any(map(_has_run, (*place.wanted, *place.stopping))):
+    if spec.is_global or runs_once(spec) or any(map(_has_run, place.stopping)):
         return None
-    last = max(filter(_has_run, place.ended), key=lambda task: task.id, default=None)
+    if any(_has_arrived(survey, task) for task in place.wanted):
+        return None
+    last = next(filter(_has_worked, reversed(place.ended)), None)
     if last is None or last.desired is Desired.RUN:
         return None
     node = survey.node_of(last)
@@ -75,6 +77,17 @@ def _waits_in_vain(survey: Survey, place: Place) -> bool:
     leaders = colocation.leaders(survey.state, place.replica.key)
     joined = (task for key in leaders for task in survey.state.tasks_in(key) if task.wanted)
     return all(survey.now - task.since > WAITS_IN_VAIN_MS for task in (*place.wanted, *joined))
+
+
+def _has_arrived(survey: Survey, task: Task) -> bool:
+    """Whether it has been ready, or runs and will perhaps never be."""
+    is_late = task.state is TaskState.RUNNING and survey.now - task.since > GETS_READY_MS
+    return is_late or task.served_since is not None
+
+
+def _has_worked(task: Task) -> bool:
+    """Whether an ended task has been ready, or has run until Orb stopped it."""
+    return task.served_since is not None or (_has_run(task) and task.desired is not Desired.RUN)
 
 
 def _has_run(task: Task) -> bool:

@@ -27,7 +27,7 @@ from controlplane.reconcilers.surplus_tasks import lasting_parts
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
-from controlplane.state.last_tasks import runs_once
+from controlplane.state.last_tasks import runs_once, without_outlived
 from controlplane.state.records import Cause
 from controlplane.state.tables import Service, Task
 from orb.ids import Millis, ReplicaKey
@@ -127,7 +127,8 @@ def _chosen(survey: Survey, plan: DrainPlan) -> Iterator[Place]:
 def _under_way(survey: Survey) -> Iterator[Move]:
     """The replicas that will soon take room: on another node, or again on their own."""
     for place in _with_sidecars(survey):
-        placed = [task for task in survey.state.tasks_in(place.replica.key) if task.node]
+        tasks = without_outlived(survey.state.tasks_in(place.replica.key))
+        placed = [task for task in tasks if task.node]
         if placed and (place.wanted or not is_over(place, survey.now)):
             yield from filter(None, [_move_of(survey, place, placed[-1])])
 

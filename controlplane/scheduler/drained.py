@@ -13,7 +13,7 @@ from controlplane.scheduler.scores import best
 from controlplane.state import colocation, homes
 from controlplane.state.former_revisions import retained_revision
 from controlplane.state.indexes import spec_key
-from controlplane.state.last_tasks import gets_no_next_task
+from controlplane.state.last_tasks import gets_no_next_task, without_outlived
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ReplicaKey
@@ -22,7 +22,7 @@ from orb.lifecycle import RUN, Availability
 
 def is_on_its_way(state: State, key: ReplicaKey) -> bool:
     """Whether the replica has stopped to leave its node, and its next task may go to any node."""
-    service, tasks = state.services.get(key.owner), state.tasks_in(key)
+    service, tasks = state.services.get(key.owner), without_outlived(state.tasks_in(key))
     if service is None or not tasks or (last := tasks[-1]).desired is RUN:
         return False
     if service.spec.is_global or key.number > service.spec.replicas or not service.is_open:
