@@ -18,6 +18,7 @@ from controlplane.reconcilers.absent_nodes import awaited_nodes, awaited_until
 from controlplane.reconcilers.cluster_members import WAITS_MS_MAX, awaited_members
 from controlplane.reconcilers.deadlines import result_awaited_until, way_out, why_it_stays
 from controlplane.reconcilers.dependencies import awaited, unmet, why_it_cannot_complete
+from controlplane.reconcilers.drain import why_it_does_not_grow
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.health import health_of
 from controlplane.reconcilers.impossible_exchange import why_exchange_waits
@@ -122,7 +123,9 @@ def why_service_stays(survey: Survey, service: Service, release: Release) -> str
     places = survey.kept.get(service.key, ())
     stays = next((why for place in places if (why := why_it_stays(survey, place))), "")
     taken = None if stays else taken_room(survey, release)
-    return taken[1] if taken is not None and taken[0].key == service.key else stays
+    if taken is not None and taken[0].key == service.key:
+        return taken[1]
+    return stays or (why_it_does_not_grow(survey, places) if survey.drains else "")
 
 
 def _indirect_wait(survey: Survey, service: Service) -> str:

@@ -11,6 +11,7 @@ from controlplane.reconcilers.braked import (
 )
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import is_opening, unmet, waits_for
+from controlplane.reconcilers.drain import why_it_does_not_grow
 from controlplane.reconcilers.failing import Failure, has_failed_with_newest, why_failed
 from controlplane.reconcilers.first_data import awaited_services
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
@@ -243,6 +244,7 @@ def stuck_at(survey: Survey, service: Service, places: Sequence[Place]) -> Failu
         new = [task for task in place.wanted if task.revision == service.revision]
         if not any(survey.is_proven(task) for task in new):
             stays = why_it_stays(survey, place) or _why_its_turn_is_late(survey, place, places)
+            stays = stays or why_it_does_not_grow(survey, [place])
             return Failure(stays) if stays else _of_place(survey, place, new)
         if is_in_steps(service) and (sidecar := missing_sidecar(survey.state, new[-1])):
             name = place.replica.key.name

@@ -73,7 +73,7 @@ def beside_moves(survey: Survey, updates: Iterable[Place]) -> Iterator[Place]:
     plan: DrainPlan | None = None
     moved: set[ReplicaKey] = set()
     for place in updates:
-        stays = not all(map(survey.is_leaving, place.wanted)) or updates_in_place(survey, place)
+        stays = _keeps_its_node(survey, place)
         if stays and not _stops_for_more(survey, place):
             yield place
             continue
@@ -87,6 +87,22 @@ def beside_moves(survey: Survey, updates: Iterable[Place]) -> Iterator[Place]:
                 yield place
         elif place.replica.key in moved or _joins_plan(survey, place, plan):
             yield place
+
+
+def why_it_does_not_grow(survey: Survey, places: Iterable[Place]) -> str:
+    """Why the first outdated one of the *places* waits for moves; empty if it does not."""
+    outdated = (one for one in places if one.wanted and not one.count(one.service.revision))
+    place = next(outdated, None)
+    if place is None or not place.service.is_open or not _stops_for_more(survey, place):
+        return ""
+    if not _keeps_its_node(survey, place) or any(beside_moves(survey, [place])):
+        return ""
+    name = place.replica.key.name
+    return f"{name} needs more, and waits for replicas that stop to leave their node"
+
+
+def _keeps_its_node(survey: Survey, place: Place) -> bool:
+    return not all(map(survey.is_leaving, place.wanted)) or updates_in_place(survey, place)
 
 
 def _stops_for_more(survey: Survey, place: Place) -> bool:

@@ -72,6 +72,18 @@ class _Scarce(NamedTuple):
             rivals=self.rivals + 1, needs_of_rivals=needs + load.needs, has_clash=clashes
         )
 
+    def after_growth(self, node: NodeName, load: _Load) -> "_Scarce | None":
+        """With less to spare on that node; None if it would no longer fit there."""
+        if node not in self.nodes or self.load.clashes_with(load):
+            return None
+        if load.needs == _NOTHING.needs:
+            return self
+        at, spare = self.nodes.index(node), list(self.spare)
+        if not load.needs.fits(spare[at]):
+            return None
+        spare[at] -= load.needs
+        return self._replace(spare=spare)
+
     @property
     def is_safe(self) -> bool:
         """Whether it has more nodes than rivals, or one with room for all of them."""
@@ -117,9 +129,11 @@ class DrainPlan:
         home = _own_node(new, move)
         goal, load = home or new.spec.placement, _growth(new) if home and not has_begun else load
         priority = max(task.priority for task in move.place.wanted)
-        others = (self._with_rival(each, goal, load) for each in self._scarce)
+        grows_on = home if not has_begun and home == new.only_node else None
         scarce: list[_Scarce] = []
-        for before, after in zip(self._scarce, others, strict=True):
+        for before in self._scarce:
+            grown = before.after_growth(grows_on, load) if grows_on else None
+            after = grown or self._with_rival(before, goal, load)
             is_kept = not (move.stops_first or move.returns_to) and priority <= before.kept_from
             if not (has_begun or is_kept or after is before or after.is_safe):
                 return False

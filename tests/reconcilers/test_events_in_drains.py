@@ -4,16 +4,18 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api.rollouts import why_service_stays
 from controlplane.reconcilers import decide
+from controlplane.reconcilers.survey import look
 from controlplane.scheduler import schedule
 from controlplane.scheduler.drained import is_on_its_way
 from controlplane.state.commands import ApplyApp, CreateTasks, RegisterNode, ReportTasks, StopTasks
 from controlplane.state.view import View
 from orb.ids import Millis, NodeName
 from orb.lifecycle import Availability, TaskState
-from orb.spec import RestartCondition, RestartPolicy, UpdateConfig
+from orb.spec import Placement, RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig
 from orb.work import Report
-from tests.factories import an_app_spec, joining, some_facts, some_resources
+from tests.factories import a_task_spec, a_volume, an_app_spec, joining, some_facts, some_resources
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real, breaks, newest
 from tests.reconcilers.test_room_for_drains import (
@@ -117,3 +119,42 @@ def test_no_room_is_kept_for_a_replica_that_has_ended_for_good_beside_a_task_tha
     cluster.set_availability("n1", Availability.DRAINING)
     cluster.do(ReportTasks(node=NodeName("n1"), reports=(failed(first),)))
     assert not is_on_its_way(cluster.state, key)
+
+
+def database(cpus: int) -> ServiceSpec:
+    placement = Placement(constraints=("node.hostname==n2",))
+    task = a_task_spec(needs=some_resources(cpus=cpus), mounts=(a_volume(),), placement=placement)
+    return replace(API, name="db", task=task)
+
+
+def growing_beside(*moving: ServiceSpec, cpus: tuple[int, ...], to: int) -> Real:
+    """A database on `n2` grows from 10 CPUs, while the *moving* services take long to stop."""
+    cluster = Real(nodes=1)
+    release(cluster, *moving)
+    for number, size in enumerate(cpus, 2):
+        cluster.do(RegisterNode(facts=some_facts(f"n{number}", cpus=size, memory_gib=64)))
+    release(cluster, *moving, database(10))
+    cluster.deaf = ["n1"]
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(2, step_ms=1_000)
+    cluster.apply_app(*moving, database(to))
+    cluster.run(5, step_ms=1_000)
+    return cluster
+
+
+def test_a_database_grows_at_once_if_each_replica_that_stops_still_fits_beside_it() -> None:
+    cluster = growing_beside(needing(API, 20), needing(WEB, 20), cpus=(40, 40), to=11)
+    assert "db/1@n2 r3 RUNNING" in cluster.living()
+    cluster.deaf = []
+    assert [name for name, _ in at_the_end(cluster)] == ["api/1", "db/1", "web/1"]
+
+
+def test_a_release_says_that_it_waits_for_a_move() -> None:
+    cluster = growing_beside(needing(API, 20), cpus=(40,), to=25)
+    why = "db/1 needs more, and waits for replicas that stop to leave their node"
+    survey = look(View(state=cluster.state, heard=cluster.heard), cluster.now)
+    service = cluster.state.services[newest(cluster, "db/1").replica.owner]
+    third = cluster.state.releases[service.key.owner][3]
+    assert why_service_stays(survey, service, third) == why
+    cluster.run(660, step_ms=60_000)
+    assert why in cluster.state.releases[service.key.owner][3].message
