@@ -192,13 +192,21 @@ def _follows_soon(survey: Survey, place: Place, sidecar: Task) -> bool:
     """Whether the container that it joins has a new node, and has just got it or is being followed.
     Until then the sidecar is part of that move."""
     leaders = colocation.firsts(survey.state, sidecar.replica)
-    joined = (task for key in leaders for task in survey.state.tasks_in(key) if task.wanted)
-    arrived = (task for task in joined if task.node not in {None, sidecar.node})
+    joined = (task for key in leaders for task in _joinable(survey, key))
+    arrived = (task for task in joined if task.node != sidecar.node)
     return any(
-        not _holds_nobody_up(survey, task) or _is_expected(survey, place, sidecar)
+        not (task.wanted and _holds_nobody_up(survey, task)) or _is_expected(survey, place, sidecar)
         for task in arrived
         if not survey.is_leaving(task)
     )
+
+
+def _joinable(survey: Survey, key: ReplicaKey) -> Sequence[Task]:
+    """The wanted tasks of the replica that have a node. Between two tasks the last one, because the
+    next one is expected there."""
+    placed = [task for task in survey.state.tasks_in(key) if task.node]
+    recent = [task for task in placed[-1:] if not (task.ended and _is_long_ago(survey, task.since))]
+    return [task for task in placed if task.wanted] or recent
 
 
 def _may_have_to_move(survey: Survey, service: Service) -> bool:

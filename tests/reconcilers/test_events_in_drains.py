@@ -20,10 +20,12 @@ from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real, breaks, newest
 from tests.reconcilers.test_room_for_drains import (
     API,
+    LABELLED,
     SIDE,
     WEB,
     at_the_end,
     needing,
+    relabelled,
     stopping_for_long,
 )
 from tests.reconcilers.test_several_folders import release
@@ -158,3 +160,10 @@ def test_a_release_says_that_it_waits_for_a_move() -> None:
     assert why_service_stays(survey, service, third) == why
     cluster.run(660, step_ms=60_000)
     assert why in cluster.state.releases[service.key.owner][3].message
+
+
+def test_a_sidecar_counts_while_its_service_is_updated_right_after_the_move() -> None:
+    side, web = replace(SIDE, update=API.update), needing(WEB, 20, LABELLED)
+    cluster = relabelled(needing(API, 15, LABELLED), side, web)
+    cluster.apply_app(needing(API, 14, LABELLED), side, web)
+    assert at_the_end(cluster) == [("api/1", "spare"), ("side/1", "spare"), ("web/1", "n1")]
