@@ -89,6 +89,13 @@ def beside_moves(survey: Survey, updates: Iterable[Place]) -> Iterator[Place]:
             yield place
 
 
+def together_beside_moves(survey: Survey, group: Sequence[Place]) -> Sequence[Place]:
+    """The *group* that has to stop as a whole; empty if one that needs more must wait for moves."""
+    staying = [one for one in group if not all(map(survey.is_leaving, one.wanted))]
+    growing = [one for one in staying if _stops_for_more(survey, one)]
+    return group if len(list(beside_moves(survey, growing))) == len(growing) else ()
+
+
 def why_it_does_not_grow(survey: Survey, places: Iterable[Place]) -> str:
     """Why the first outdated one of the *places* waits for moves; empty if it does not."""
     outdated = (one for one in places if one.wanted and not one.count(one.service.revision))

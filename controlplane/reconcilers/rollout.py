@@ -5,7 +5,7 @@ from itertools import chain, islice
 
 from controlplane.reconcilers.braked import is_braked, keeps_its_turn, serves_without_engine
 from controlplane.reconcilers.deadlines import allowed_ms, may_end
-from controlplane.reconcilers.drain import beside_moves
+from controlplane.reconcilers.drain import beside_moves, together_beside_moves
 from controlplane.reconcilers.failing import gets_another_try, has_failed_with_newest
 from controlplane.reconcilers.first_data import without_early_sidecars
 from controlplane.reconcilers.fitting import (
@@ -109,7 +109,8 @@ def _chosen(survey: Survey) -> Iterator[Place]:
     # One that waits for its node uses up its turn, so that those that answer keep serving.
     due = (place for place in _due(survey, stuck) if not keeps_its_turn(survey, place))
     yield from beside_moves(survey, one_per_node(survey, due))
-    yield from fitting_together(survey, stuck) or stopping_for_heirs(survey, stuck)
+    group = fitting_together(survey, stuck)
+    yield from together_beside_moves(survey, group) if group else stopping_for_heirs(survey, stuck)
 
 
 def _due(survey: Survey, stuck: list[Place]) -> Iterator[Place]:

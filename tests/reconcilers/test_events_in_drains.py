@@ -13,7 +13,15 @@ from controlplane.state.commands import ApplyApp, CreateTasks, RegisterNode, Rep
 from controlplane.state.view import View
 from orb.ids import Millis, NodeName
 from orb.lifecycle import Availability, TaskState
-from orb.spec import Placement, RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig
+from orb.spec import (
+    Placement,
+    Port,
+    PublishMode,
+    RestartCondition,
+    RestartPolicy,
+    ServiceSpec,
+    UpdateConfig,
+)
 from orb.work import Report
 from tests.factories import a_task_spec, a_volume, an_app_spec, joining, some_facts, some_resources
 from tests.reconcilers.settling import failed
@@ -167,3 +175,21 @@ def test_a_sidecar_counts_while_its_service_is_updated_right_after_the_move() ->
     cluster = relabelled(needing(API, 15, LABELLED), side, web)
     cluster.apply_app(needing(API, 14, LABELLED), side, web)
     assert at_the_end(cluster) == [("api/1", "spare"), ("side/1", "spare"), ("web/1", "n1")]
+
+
+def on_port(name: str, cpus: int, port: int) -> ServiceSpec:
+    spec = needing(replace(API, name=name), cpus, "node.hostname==n2")
+    ports = (Port(target=80, published=port, mode=PublishMode.HOST),)
+    return replace(spec, task=replace(spec.task, ports=ports))
+
+
+@pytest.mark.parametrize(("cpus", "revision"), [(10, 3), (15, 2)])
+def test_services_that_exchange_ports_leave_the_room_of_a_move(cpus: int, revision: int) -> None:
+    api = needing(API, 20)
+    cluster = stopping_for_long(api, cpus=(40,))
+    release(cluster, api, on_port("one", 10, 80), on_port("two", 10, 81))
+    cluster.apply_app(api, on_port("one", cpus, 81), on_port("two", 10, 80))
+    cluster.run(5, step_ms=1_000)
+    assert f"one/1@n2 r{revision} RUNNING" in cluster.living()
+    cluster.deaf = []
+    assert at_the_end(cluster) == [("api/1", "n2"), ("one/1", "n2"), ("two/1", "n2")]
