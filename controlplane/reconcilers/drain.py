@@ -211,7 +211,7 @@ def _follows_soon(survey: Survey, place: Place, sidecar: Task) -> bool:
 def _joinable(survey: Survey, key: ReplicaKey) -> Sequence[Task]:
     """The wanted tasks of the replica that have a node. Between two tasks the last one, because the
     next one is expected there."""
-    placed = [task for task in survey.state.tasks_in(key) if task.node]
+    placed = [task for task in without_outlived(survey.state.tasks_in(key)) if task.node]
     recent = [task for task in placed[-1:] if not (task.ended and _is_long_ago(survey, task.since))]
     return [task for task in placed if task.wanted] or recent
 
