@@ -248,6 +248,29 @@ def test_a_script_waits_for_the_server_of_its_twin(
     on(cluster, steps)
 
 
+def test_a_release_does_not_part_twins(
+    engine: docker.DockerClient, cluster: str, image: str, tmp_path: Path
+) -> None:
+    first, other_app = (scripted(n, image, bind(tmp_path)) for n in (1, 2))
+
+    def released(task: int, number: int, **variables: str) -> Assignment:
+        changed = scripted(task, image, bind(tmp_path), environment=variables)
+        return replace(changed, replica=first.replica._replace(number=number))
+
+    async def steps(runtime: DockerRuntime) -> None:
+        await run_script(runtime, engine, first)
+        for task in (released(3, 2, TZ="UTC", NODE="{{.Node.ID}}"), other_app):
+            assert await outcome(runtime, task) == refusal(tmp_path / "main")
+        await runtime.stop(first.task, "SIGKILL", 0)
+        assert await outcome(runtime, other_app) == pause(tmp_path / "main")
+        await run_script(runtime, engine, released(4, 1, TZ="UTC"))
+        assert await outcome(runtime, other_app) == refusal(tmp_path / "main")
+        await run_script(runtime, engine, released(5, 3, FOLDER=DATA + "/{{.Task.Slot}}"))
+        await run_script(runtime, engine, released(6, 4, PGDATA=f"{DATA}/new"))
+
+    on(cluster, steps)
+
+
 def test_other_roles_of_a_script_start_beside_its_server(
     engine: docker.DockerClient, cluster: str, image: str, tmp_path: Path
 ) -> None:

@@ -10,7 +10,7 @@ command plainly starts the server, or if a twin of it runs one (`postgres_twins.
 import asyncio
 import contextlib
 import re
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 from os.path import realpath
 from posixpath import basename
@@ -26,8 +26,8 @@ from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.observed import millis_of
 from agent.runtime.lookups import SECONDS_MAX, Lookups
 from orb.clock import SystemClock
+from orb.spec import ContainerSpec
 from orb.trust import normal
-from orb.work import Assignment
 
 REFUSED_MAX: Final = 1_000
 """Waiting containers that are remembered; the oldest is dropped first."""
@@ -57,16 +57,16 @@ class PostgresFolders:
         self._files: Lookups[bool] = Lookups()
         self._starting: dict[str, tuple[Container, str]] = {}
         """Containers that the engine does not list as running yet, with their plain folders."""
-        self._refused: dict[str, str] = {}
-        """The folders of containers that met a running server at their last attempt."""
+        self._refused: dict[str, tuple[str, bool]] = {}
+        """Where waiting containers have met a server, and whether that folder was free since."""
         self._served: dict[str, set[str]] = {}
         """Where running containers last had servers. A script may stop its own for a while."""
 
     @contextlib.asynccontextmanager
-    async def alone(self, identity: str, assignment: Assignment) -> AsyncIterator[None]:
-        """Surround the start of a container. Raises RuntimeFailure if it is a second server."""
-        container = assignment.spec.container
-        ours = await self._inspect(identity) if container.mounts or container.volumes_from else {}
+    async def alone(self, identity: str, written: ContainerSpec) -> AsyncIterator[None]:
+        """Surround the start of a container, which is *written* with its placeholders. Raises
+        RuntimeFailure if it is a second server."""
+        ours = await self._inspect(identity) if written.mounts or written.volumes_from else {}
         folder = await self._folder(ours, _data_folder(ours["Config"])) if ours else ""
         if not folder and not (ours and _has_script(ours["Config"])):
             yield
@@ -77,14 +77,17 @@ class PostgresFolders:
             for theirs, taken in earlier:
                 if folder and folder == taken:
                     raise _refusal(theirs, folder)
-            if folder:
-                await self._refuse(identity, folder)
-            else:
-                alike = [theirs for theirs, _ in earlier if twins.are_alike(ours, theirs)]
-                await self._refuse_twin(ours, alike)
-            if left := self._refused.pop(identity, ""):  # it would keep the one that returns down
-                why = f"waiting a moment: the PostgreSQL that ran in {left} may be restarting"
+            met, was_free = self._refused.get(identity, ("", True))
+            if folder or met:  # a release may have changed the twin that a script has met
+                await self._refuse(identity, folder or met)
+            if not folder:
+                starting = [theirs for theirs, _ in earlier]
+                await self._refuse_twin(ours, starting, is_uniform=twins.is_uniform(written))
+            if not was_free:  # it would keep the one that returns down
+                self._refused[identity] = met, True
+                why = f"waiting a moment: the PostgreSQL that ran in {met} may be restarting"
                 raise RuntimeFailure(why, temporary=True)
+            self._refused.pop(identity, None)
             yield
         finally:
             del self._starting[identity]
@@ -103,13 +106,17 @@ class PostgresFolders:
                     if await self._folder(theirs, data) == folder:
                         raise self._remember(identity, theirs, folder)
 
-    async def _refuse_twin(self, ours: Container, starting: Sequence[Container]) -> None:
+    async def _refuse_twin(
+        self, ours: Container, starting: Sequence[Container], *, is_uniform: bool
+    ) -> None:
         """Refuse a script whose twin runs a server in a folder of both, or may be about to."""
         service = twins.service_of(ours["Config"]["Labels"])
         others = await self._others(ours["Id"])
         namesakes = [one for one in others if twins.service_of(one.get("Labels")) == service]
+        starting = [one for one in starting if twins.service_of(one["Config"]["Labels"]) == service]
         if not namesakes and not starting:
             return
+        shares = partial(self._shares, ours, is_uniform=is_uniform)
         seen = await asyncio.to_thread(twins.running_servers)
         alive = {one["Id"] for one in others}
         self._served = served = {k: v for k, v in {**self._served, **seen}.items() if k in alive}
@@ -118,55 +125,63 @@ class PostgresFolders:
             there = [one for one in namesakes if folder and data in served.get(one["Id"], ())]
             for listed in await self._near(there, folder):
                 theirs = await self._inspect_other(listed["Id"], folder)
-                if theirs and await self._shares(ours, theirs, data):
+                if theirs and await shares(theirs, data):
                     raise self._remember(ours["Id"], theirs, folder)
         undecided = [one for one in namesakes if one["Id"] not in served]
         for data in _likely_data(ours):
             if folder := await self._folder(ours, data):
-                near = await self._near(undecided, folder)
-                await self._await_twin(ours, data, near, await self._near(starting, folder))
+                near = await self._near(undecided, folder), await self._near(starting, folder)
+                if first := await self._young_twin(*near, partial(shares, data=data)):
+                    why = f"waiting a moment: {_name(first)} may be starting PostgreSQL in {folder}"
+                    raise RuntimeFailure(why, temporary=True)
 
-    async def _await_twin(
-        self, ours: Container, data: str, near: Sequence[Container], starting: Sequence[Container]
-    ) -> None:
-        """Wait while the oldest twin with *data* has only just started. Younger ones have waited
-        for it, so replicas of other programs do not wait one after the other."""
+    async def _young_twin(
+        self,
+        running: Sequence[Container],
+        starting: Sequence[Container],
+        is_twin: Callable[[Container], Awaitable[bool]],
+    ) -> Container | None:
+        """The oldest twin, if it has only just started. Younger ones have waited for it, so
+        replicas of other programs do not wait one after the other."""
         first = None
-        for listed in sorted(near, key=lambda one: one["Created"]):
+        for listed in sorted(running, key=lambda one: one["Created"]):
             with contextlib.suppress(RuntimeFailure, docker.errors.NotFound):  # it is only a guess
-                theirs = await self._inspect(listed["Id"])
-                if await self._shares(ours, theirs, data):
+                if await is_twin(theirs := await self._inspect(listed["Id"])):
                     age_ms = SystemClock().now() - (millis_of(theirs["State"]["StartedAt"]) or 0)
                     if not 0 <= age_ms < SCRIPT_SECONDS_MAX * 1_000:
-                        return
+                        return None
                     first = first or theirs
         for theirs in starting:
-            if first is None and await self._shares(ours, theirs, data):
+            if first is None and await is_twin(theirs):
                 first = theirs
-        if first:
-            folder = await self._folder(ours, data)
-            why = f"waiting a moment: {_name(first)} may be starting PostgreSQL in {folder}"
-            raise RuntimeFailure(why, temporary=True)
+        return first
 
-    async def _shares(self, ours: Container, theirs: Container, data: str) -> bool:
+    async def _shares(
+        self, ours: Container, theirs: Container, data: str, *, is_uniform: bool
+    ) -> bool:
         """Whether two containers are twins that would use the same folder at *data*."""
-        if not twins.are_alike(ours, theirs):
-            return False
-        target, paths = _target(theirs, data), twins.bound_paths(theirs)
+        target = _target(theirs, data)
         if twins.is_personal(data.removeprefix(target), theirs, ours):
             return False
+        are_twins = (is_uniform and twins.are_replicas(ours, theirs)) or (
+            twins.are_alike(ours, theirs) and await self._have_same_files(ours, theirs, target)
+        )
+        return are_twins and await self._folder(ours, data) == await self._folder(theirs, data)
+
+    async def _have_same_files(self, ours: Container, theirs: Container, but: str) -> bool:
+        paths = twins.bound_paths(theirs)
         for at, path in twins.bound_paths(ours).items():
-            if at != target and (other := paths.get(at, "")) != path:
+            if at != but and (other := paths.get(at, "")) != path:
                 compare = partial(twins.have_same_content, path, other)
                 try:
                     if not await self._files.result((path, other), compare):
                         return False
                 except (TimeoutError, OSError):
                     return False
-        return await self._folder(ours, data) == await self._folder(theirs, data)
+        return True
 
     def _remember(self, identity: str, theirs: Container, folder: str) -> RuntimeFailure:
-        self._refused[identity] = folder
+        self._refused[identity] = folder, False
         if len(self._refused) > REFUSED_MAX:
             del self._refused[next(iter(self._refused))]
         return _refusal(theirs, folder)

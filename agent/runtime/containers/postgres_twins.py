@@ -1,7 +1,8 @@
 """Tells what a start script of PostgreSQL will do, from a container that already runs it.
 
 A twin is the same service, of any app, with the same command and settings. A backup or a standby
-differs in one of these, also if its image has one command for all roles.
+differs in one of these, also if its image has one command for all roles. Replicas of one service
+have one role, so they stay twins while a release changes their settings.
 """
 
 import contextlib
@@ -9,11 +10,14 @@ import filecmp
 import re
 from collections import Counter
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_REPLICA
+from orb.placeholders import OF_TASKS, with_values
+from orb.spec import ContainerSpec
 from orb.trust import normal
 
 _PORT: Final = "5432/tcp"
@@ -63,6 +67,25 @@ def likely_folders(config: Container) -> list[str]:
 def service_of(labels: Mapping[str, str] | None) -> str:
     """The name of a task's service, without its app; empty: it is no task."""
     return "".join((labels or {}).get(LABEL_REPLICA, "").split("/")[2:3])
+
+
+def is_uniform(written: ContainerSpec) -> bool:
+    """Whether all replicas on a node get the same variables and mounts."""
+    settings = replace(written, hostname="")
+    of_task = {name: "" for name in OF_TASKS if name.startswith("Task.")}
+    return with_values(settings, of_task) == settings
+
+
+def are_replicas(ours: Container, theirs: Container) -> bool:
+    """Whether two inspected containers belong to one service, and agree on `PGDATA`."""
+    first, second = (
+        (
+            (config.get("Labels") or {}).get(LABEL_REPLICA, "").rpartition("/")[0],
+            variables_of(config).get("PGDATA"),
+        )
+        for config in (ours["Config"], theirs["Config"])
+    )
+    return first == second
 
 
 def are_alike(ours: Container, theirs: Container) -> bool:

@@ -143,6 +143,7 @@ class DockerRuntime:
             return await self._inspect(found["Id"], assignment.task)
         if found and found["State"] != "created":
             return check_ended(await self._inspect(found["Id"], assignment.task), assignment)
+        written = assignment.spec.container
         assignment = await self._with_ports(as_made(self._owner, assignment))
         await remap_owners(self._engine, assignment, self._places)
         resolver = self._resolving()
@@ -160,7 +161,7 @@ class DockerRuntime:
                 await define_slice(self._engine)  # the machine may have rebooted, too
             async with (
                 self._removals.on_failure(identity, assignment, was_left=found is not None),
-                self._postgres.alone(identity, assignment),
+                self._postgres.alone(identity, written),
             ):
                 await self._networks.connect(identity, networks)
                 run = self._engine.mount if may_need_server(assignment) else self._engine.change
