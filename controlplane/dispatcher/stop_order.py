@@ -4,7 +4,7 @@ This applies to everything that stops tasks: `delete`, `scale`, a release, a dra
 of a removed service are stored with its tasks (`Task.needs`), so a new leader has them too.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final
 
 from controlplane.state.sidecars import surplus_around
@@ -174,16 +174,16 @@ def _is_stopping(task: Task) -> bool:
 
 def _dependents(needs: Mapping[str, frozenset[str]], service: str) -> frozenset[str]:
     """The direct and indirect dependents of a service, except those in a circular dependency."""
-    above = _reached({name: _users(needs, name) for name in (*needs, service)}, service)
-    below = _reached(needs, service)
-    return above - below - {service}
+    if not any(service in used for used in needs.values()):
+        return frozenset()
+    users: dict[str, list[str]] = {}
+    for name, used in needs.items():
+        for one in used:
+            users.setdefault(one, []).append(name)
+    return _reached(users, service) - _reached(needs, service) - {service}
 
 
-def _users(needs: Mapping[str, frozenset[str]], service: str) -> frozenset[str]:
-    return frozenset(name for name, used in needs.items() if service in used)
-
-
-def _reached(edges: Mapping[str, frozenset[str]], start: str) -> frozenset[str]:
+def _reached(edges: Mapping[str, Collection[str]], start: str) -> frozenset[str]:
     found: dict[str, None] = {}
     left = [start]
     while left:
