@@ -61,7 +61,7 @@ GRACE_MS: Final = Millis(10_000)
 
 _NO_IMAGE: Final = "none"
 """Replaces a missing image, so that it is reported only once."""
-_REALTIME: Final = re.compile(r"SIGRT(MIN\+|MAX-)\d{1,2}")
+_REALTIME: Final = re.compile(r"SIGRT(?:MIN(\+\d{1,2})|MAX(-\d{1,2}))")
 _REALTIME_NUMBERS: Final = {
     str(n): f"SIGRTMIN+{n - 34}" if n in range(35, 50) else f"SIGRTMAX-{64 - n}"
     for n in range(35, 64)
@@ -372,9 +372,11 @@ def _stop_signal(entries: Entries, context: Context) -> str:
     numbers = {str(int(each)): each.name for each in signal.Signals} | _REALTIME_NUMBERS
     word = text.upper()
     word = numbers.get(word) or (word if word.startswith("SIG") else f"SIG{word}")
+    if found := _REALTIME.fullmatch(word):  # engines know one name for each number
+        word = numbers.get(str(34 + int(found[1]) if found[1] else 64 + int(found[2])), word)
     if word in names:
         return names[word].name  # the usual name for an alias such as SIGIOT
-    if _REALTIME.fullmatch(word):
+    if word in _REALTIME_NUMBERS.values():
         return word
     place = entries["stop_signal"].node.place
     context.problems.error(place, f"{excerpt(text)} is not a signal", did_you_mean(word, names))

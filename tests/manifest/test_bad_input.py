@@ -48,6 +48,7 @@ SERVICE_CASES = [
     ("cpus: 1\ndeploy: {resources: {reservations: {cpus: 2}}}", "the reserved CPU is above"),
     ("stop_grace_period: 30", "must be a time like 1m30s, not '30'\n  Write 30s for seconds."),
     ("stop_grace_period: 999999h", "`stop_grace_period` in milliseconds must be from 0"),
+    ("stop_signal: SIGRTMIN+31", "'SIGRTMIN+31' is not a signal\n  Did you mean `SIGRTMIN`?"),
     ("stop_signal: SIGTREM", "'SIGTREM' is not a signal\n  Did you mean `SIGTERM`?"),
     ("restart: allways", "`restart` must be no, always, unless-stopped"),
     ("restart: always:3", "`restart` must be no, always, unless-stopped"),
