@@ -66,7 +66,7 @@ class StopOrder:
 
     def may_answer(self, service: ServiceKey) -> list[Task]:
         """The tasks of a service that are to stop, but still run and have served."""
-        tasks = filter(_may_wait, self._tasks_of(service))
+        tasks = filter(_may_wait, [*self._tasks_of(service)] or self._from_before(service))
         return [one for one in tasks if one.ports and (one.ready or one.served_since is not None)]
 
     def holds(self, task: Task) -> bool:
@@ -144,6 +144,14 @@ class StopOrder:
         known = state.tasks
         left = self._left.setdefault(service, ())
         yield from (known[task] for task in left if task in known)
+
+    def _from_before(self, service: ServiceKey) -> Iterator[Task]:
+        """The tasks of a service that was removed and added again, and has no replicas yet."""
+        state = self._state
+        revisions = state.revisions_of_service.get(service, ())
+        if any((service, revision) in state.tasks_of_spec for revision in revisions):
+            for replica in state.tasks_of_replica:
+                yield from state.tasks_in(replica) if replica.owner == service else ()
 
     def _look_for_orphans(self) -> None:
         """Read the tasks and dependencies of all removed services in one pass over the tasks."""

@@ -2,16 +2,18 @@
 
 from dataclasses import replace
 
+import pytest
+
 from controlplane.dispatcher.routes import Routes
 from controlplane.dispatcher.stop_order import SLACK_MS
 from controlplane.state import indexes
 from controlplane.state.apply import apply
-from controlplane.state.commands import DeleteApp, Entry
+from controlplane.state.commands import ApplyApp, DeleteApp, Entry
 from controlplane.state.tables import RULES, State
 from orb.container import Hook
 from orb.ids import Millis, TaskId
 from orb.lifecycle import Desired, NodeStatus, TaskState
-from orb.spec import ContainerSpec, Dependency
+from orb.spec import AppSpec, ContainerSpec, Dependency
 from tests.dispatcher.traffic_scene import fall_silent, move, proxied, serving
 from tests.factories import NOW, a_service, a_service_key, a_service_spec, a_state_with
 
@@ -199,3 +201,20 @@ def test_services_in_a_circle_and_those_that_nobody_stops_hold_nothing_up() -> N
     state, routes = following(web=("db",))
     move(state, DATA, desired=Desired.STOP)
     assert held(state, routes) == []
+
+
+@pytest.mark.parametrize("is_new_leader", [False, True])
+def test_a_waiting_database_keeps_its_route_if_it_is_applied_again_without_its_worker(
+    is_new_leader: bool,
+) -> None:
+    state, routes = following(web=("db",))
+    again = state.services[DB]
+    apply(state, Entry(command=DeleteApp(app=WEB.owner), now=NOW), state.index + 1)
+    routes.catch_up()
+    spec = AppSpec(name=DB.app, services=(again.spec,))
+    command = ApplyApp(environment=DB.environment, spec=spec)
+    apply(state, Entry(command=command, now=NOW), state.index + 1)
+    assert DB in state.services
+    routes = Routes(state) if is_new_leader else routes
+    routes.catch_up()
+    assert (targets(routes)["db"], held(state, routes)) == ([DATA], [DATA])
