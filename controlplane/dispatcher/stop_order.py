@@ -15,6 +15,9 @@ from orb.lifecycle import Desired, TaskState
 SLACK_MS: Final = Millis(5_000)
 """A dependent that has not ended this long after its time to stop hangs, or its node is silent;
 tasks no longer wait for it."""
+BROKEN_MS: Final = Millis(60_000)
+"""A task that a release replaces no longer waits if it has not been ready for this long. A shorter
+time means little: the last job of a worker may keep a database too busy for its check."""
 
 
 class StopOrder:
@@ -33,6 +36,8 @@ class StopOrder:
         """Whether services that were removed before this leader's term have been read."""
         self._begun: dict[TaskId, Millis] = {}
         """Since when dependents have been stopping."""
+        self._unready: dict[TaskId, Millis] = {}
+        """Since when waiting tasks that a release replaces have not been ready."""
         self._expired: dict[TaskId, None] = {}
         """Tasks that no longer wait, because their dependents exceeded their time."""
 
@@ -89,9 +94,10 @@ class StopOrder:
         return [task for task in held if task.id not in self.waiting]
 
     def expire(self, now: Millis, is_held: Callable[[TaskId], bool]) -> list[Task]:
-        """Tasks whose dependents have exceeded their time since the last call; `release` then frees
-        them. *is_held* tells whether a task has not been told to stop yet."""
+        """Tasks that are broken, or whose dependents have exceeded their time, since the last call;
+        `release` then frees them. *is_held* tells whether a task has not been told to stop yet."""
         late: list[Task] = []
+        unready, self._unready = self._unready, {}
         for task_id in self.waiting:
             task = self._state.tasks.get(task_id)
             if task is None or task_id in self._expired:
@@ -100,7 +106,10 @@ class StopOrder:
             for other in others:
                 if other.id not in self.waiting and not is_held(other.id):
                     self._begun.setdefault(other.id, now)
-            if others and all(self._has_had_its_time(other, now) for other in others):
+            if task.successor and not task.ready:
+                self._unready[task_id] = unready.get(task_id, now)
+            is_broken = now - self._unready.get(task_id, now) >= BROKEN_MS
+            if others and (is_broken or all(self._has_had_its_time(one, now) for one in others)):
                 self._expired[task_id] = None
                 late.append(task)
         return late
@@ -168,8 +177,8 @@ class StopOrder:
 
 
 def _may_wait(task: Task) -> bool:
-    """Not if it is broken and a release replaces it: its dependents may wait for the repair."""
-    if task.successor and not task.ready:
+    """Not if it never served and a release replaces it: its dependents may wait for the repair."""
+    if task.successor and not task.ready and task.served_since is None:
         return False
     return (
         task.desired is Desired.STOP and task.state is TaskState.RUNNING and task.node is not None

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.dispatcher.routes import Routes
-from controlplane.dispatcher.stop_order import SLACK_MS
+from controlplane.dispatcher.stop_order import BROKEN_MS, SLACK_MS
 from controlplane.state import indexes
 from controlplane.state.apply import apply
 from controlplane.state.commands import ApplyApp, DeleteApp, Entry
@@ -144,10 +144,25 @@ def test_the_repair_of_a_broken_database_does_not_wait_for_its_dependents() -> N
     move(state, DATA, successor=2)
     routes.catch_up()
     assert held(state, routes) == [DATA]
-    move(state, DATA, ready=False)
+    move(state, DATA, ready=False, served_since=None)
     routes.catch_up()
     assert [task.id for task in routes.freed] == [DATA]
     assert (targets(routes)["db"], held(state, routes)) == ([], [])
+
+
+def test_a_database_that_has_served_waits_until_it_has_failed_its_check_for_a_while() -> None:
+    state, routes = following(web=("db",))
+    stop_both(state)
+
+    def expired(at_ms: int, *, ready: bool) -> list[int]:
+        move(state, DATA, successor=2, served_since=NOW, ready=ready)
+        routes.catch_up()
+        assert (targets(routes)["db"], held(state, routes)) == ([DATA], [DATA])
+        return [task.id for task in routes.order.expire(Millis(at_ms), lambda _: True)]
+
+    assert expired(0, ready=False) == expired(1, ready=True) == []
+    assert expired(BROKEN_MS, ready=False) == expired(2 * BROKEN_MS - 1, ready=False) == []
+    assert expired(2 * BROKEN_MS, ready=False) == [DATA]
 
 
 def test_a_database_that_fails_its_check_and_has_no_successor_still_waits() -> None:
