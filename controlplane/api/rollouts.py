@@ -22,6 +22,7 @@ from controlplane.reconcilers.drain import why_it_does_not_grow
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.health import health_of
 from controlplane.reconcilers.impossible_exchange import why_exchange_waits
+from controlplane.reconcilers.long_stops import why_it_serves_on
 from controlplane.reconcilers.releases import is_settled, watched_until
 from controlplane.reconcilers.replica_tasks import stops_first
 from controlplane.reconcilers.survey import Survey
@@ -118,7 +119,7 @@ def why_service_stays(survey: Survey, service: Service, release: Release) -> str
         return why_no_node(service)
     if why := why_exchange_waits(survey, survey.data_moves.exchanging(service)):
         return why
-    if why := _indirect_wait(survey, service):
+    if why := _indirect_wait(survey, service) or why_it_serves_on(survey.state, service.key):
         return why
     places = survey.kept.get(service.key, ())
     stays = next((why for place in places if (why := why_it_stays(survey, place))), "")

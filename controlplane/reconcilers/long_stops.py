@@ -24,6 +24,20 @@ def long_stops(survey: Survey, service: Service, last: Millis) -> Iterator[Milli
         yield from (min(told, end) for end in _ends(survey, before, last))
 
 
+def why_it_serves_on(state: State, key: ServiceKey) -> str:
+    """For which dependent a task of the service waits before it gets its signal; empty if none."""
+    tasks = [task for task in _tasks(state, key) if task.ready]
+    if not tasks or any(task.wanted for task in tasks):
+        return ""
+    last = next((one for one in _told_dependents(state, key) if one.node and not one.ended), None)
+    if last is None:
+        return ""
+    return (
+        f"{tasks[0].replica.name} serves until its dependent {last.replica.name} has ended its old "
+        f"task on {last.node}"
+    )
+
+
 def _ends(survey: Survey, tasks: Iterable[Task], last: Millis) -> Iterator[Millis]:
     """Until when the slow ones have been stopping, within their grace period. Before the signal,
     their requests have that period too, from about the *last* progress."""

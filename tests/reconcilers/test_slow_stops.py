@@ -5,8 +5,9 @@ from dataclasses import replace
 import pytest
 
 from controlplane.reconcilers.health import Health
+from controlplane.reconcilers.long_stops import why_it_serves_on
 from controlplane.state.tables import Task
-from orb.ids import AppKey, Millis
+from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Desired, ReleaseStatus, TaskState
 from orb.spec import Dependency, ServiceSpec
 from orb.work import Report
@@ -111,6 +112,13 @@ def test_a_database_may_wait_for_the_last_job_of_a_worker_beyond_the_deadline() 
     toy = database_behind_a_worker(stop_s=1_500)
     toy.run(1_700, step_ms=20_000)
     assert toy.release() == (3, ReleaseStatus.DONE, "")
+
+
+def test_a_waiting_database_names_the_worker_that_it_waits_for() -> None:
+    toy, db = database_behind_a_worker(stop_s=600), ServiceKey(*SHOP, "db")
+    assert "db/1 serves until its dependent worker/1 has ended" in why_it_serves_on(toy.state, db)
+    toy.run(700, step_ms=20_000)
+    assert not why_it_serves_on(toy.state, db)
 
 
 def test_a_worker_delays_the_deadline_of_a_database_only_while_it_may_stop() -> None:
