@@ -199,6 +199,8 @@ class Routes:
         targets = tuple(had.get(task.id) or target_of(state, task) for task in held)
         if running or new is None:
             self._still_answering[old.service] = None
+        if new is not None and held and not new.listens:  # added again: no task shows its ports
+            new = replace(new, listens=route_of_removed(state, held[-1]).listens)
         return replace(new or _left_of(state, old), targets=targets)
 
     def _mark_same_hosts(self, old: Route | None, new: Route | None) -> None:

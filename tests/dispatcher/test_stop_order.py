@@ -220,16 +220,18 @@ def test_services_in_a_circle_and_those_that_nobody_stops_hold_nothing_up() -> N
 
 @pytest.mark.parametrize("is_new_leader", [False, True])
 def test_a_waiting_database_keeps_its_route_if_it_is_applied_again_without_its_worker(
+    *,
     is_new_leader: bool,
 ) -> None:
     state, routes = following(web=("db",))
-    again = state.services[DB]
+    again = a_service_spec("db", task=replace(state.services[DB].spec.task, ports=()))
     apply(state, Entry(command=DeleteApp(app=WEB.owner), now=NOW), state.index + 1)
     routes.catch_up()
-    spec = AppSpec(name=DB.app, services=(again.spec,))
+    spec = AppSpec(name=DB.app, services=(again,))
     command = ApplyApp(environment=DB.environment, spec=spec)
     apply(state, Entry(command=command, now=NOW), state.index + 1)
     assert DB in state.services
     routes = Routes(state) if is_new_leader else routes
     routes.catch_up()
     assert (targets(routes)["db"], held(state, routes)) == ([DATA], [DATA])
+    assert routes.of[DB].listens
