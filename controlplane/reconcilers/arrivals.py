@@ -46,7 +46,7 @@ def arrivals(survey: Survey) -> Iterator[Arrival]:
         failed = [one for one in later if one.revision == last.revision and has_failed(place, one)]
         part = place if last.revision == place.revision else replace(place, stays_at=last.revision)
         is_given_up = has_ended_for_good(survey.state, part, survey.now)
-        if failed and (is_given_up or len(failed) >= enough):
+        if failed and (is_given_up or _has_tried(last, failed, enough)):
             yield Arrival(key, node.name, failed[-1].message or "it has failed")
         elif not is_given_up:
             yield Arrival(key, node.name, "", has_no_node)
@@ -88,6 +88,14 @@ def _has_arrived(survey: Survey, task: Task) -> bool:
 def _has_worked(task: Task) -> bool:
     """Whether an ended task has been ready, or has run until Orb stopped it."""
     return task.served_since is not None or (_has_run(task) and task.desired is not Desired.RUN)
+
+
+def _has_tried(last: Task, failed: list[Task], enough: int) -> bool:
+    """Whether *enough* starts have failed since the *last* task, or it has crashed for a while.
+    Many programs crash at first while their database moves too."""
+    if not _has_run(failed[-1]):
+        return len(failed) >= enough
+    return len(failed) > 1 and failed[-1].since - last.since > GETS_READY_MS
 
 
 def _has_run(task: Task) -> bool:

@@ -57,8 +57,11 @@ def test_it_waits_for_the_pull_after_a_stand_in():
     assert seen(toy, own) == (1, ("shop.web/1",))
 
 
-def test_it_fails_if_the_replica_crashes_before_it_is_ready():
-    toy, own = started(3)
+@pytest.mark.parametrize(("nodes", "full"), [(2, 0), (3, 0), (2, 3)])
+def test_it_fails_if_the_replica_crashes_before_it_is_ready(nodes, full):
+    toy, own = started(nodes)
+    for number in range(full):
+        toy.do(RegisterNode(facts=some_facts(f"full{number}", cpus=0.05)))
     toy.behaviour = lambda t: (
         not_ready(t)
         if t.state is not TaskState.RUNNING
@@ -66,4 +69,20 @@ def test_it_fails_if_the_replica_crashes_before_it_is_ready():
         if toy.now - t.since > 3_000
         else None
     )
+    toy.set_availability(own, Availability.DRAINING)
+    toy.run(55, step_ms=1_000)
     assert drain(toy, own) != ()
+
+
+@pytest.mark.parametrize("nodes", [2, 3, 5])
+def test_it_outlasts_a_few_crashes_while_a_database_moves_too(nodes):
+    toy, own = started(nodes)
+    until = toy.now + 15_000
+    toy.behaviour = lambda t: (
+        None
+        if t.created_at > until
+        else failed(t)
+        if t.state is TaskState.RUNNING
+        else not_ready(t)
+    )
+    assert drain(toy, own) == ()
