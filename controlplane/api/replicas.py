@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from controlplane.api.look import Filter, Look, reported
 from controlplane.reconcilers.next_steps import Next, next_step
 from controlplane.scheduler.preempt import why_displaced
+from controlplane.state.last_tasks import without_outlived
 from controlplane.state.tables import State, Task
 from orb.cluster import ReplicaView, TaskView
 from orb.errors import InvalidInput
@@ -105,7 +106,7 @@ def replica_view(look: Look, key: ReplicaKey) -> ReplicaView:
 def main_task(state: State, tasks: Iterable[Task]) -> Task | None:
     """The task that represents its replica: the one that has been ready for longest, preferably
     wanted and on a node that answers; else the newest one, preferably wanted and still running."""
-    return max(tasks, key=partial(_rank, state), default=None)
+    return max(without_outlived([*tasks]), key=partial(_rank, state), default=None)
 
 
 def message_of(look: Look, task: Task) -> str:

@@ -12,7 +12,7 @@ from controlplane.state import colocation
 from controlplane.state.cordons import is_cordoned
 from controlplane.state.former_revisions import is_off, is_outgoing
 from controlplane.state.indexes import spec_key
-from controlplane.state.last_tasks import gets_no_next_task, runs_once
+from controlplane.state.last_tasks import gets_no_next_task, last_placed, runs_once
 from controlplane.state.tables import Node, Service, Task
 from orb.ids import NodeName, ReplicaKey
 from orb.lifecycle import Desired
@@ -45,7 +45,7 @@ def _where_it_needs_more(survey: Survey, place: Place) -> list[NodeName]:
         return [home]
     if not grows(survey, place, place.service.revision):
         return []
-    last = None if nodes else _last_placed(survey, place)
+    last = None if nodes else last_placed(survey.state, place.replica.key)
     return [last.node] if last is not None and last.node else nodes
 
 
@@ -55,7 +55,7 @@ def between_tasks(survey: Survey, node: NodeName) -> Sequence[Place]:
     if not survey.between_tasks:
         survey.between_tasks.update((name, []) for name in survey.state.nodes)
         for place in chain.from_iterable(survey.kept.values()):
-            last = _last_placed(survey, place)
+            last = last_placed(survey.state, place.replica.key)
             if last is not None and not last.wanted and last.node in survey.between_tasks:
                 is_placed = any(task.node for task in place.wanted)
                 if not is_placed and (place.wanted or not is_over(place, survey.now)):
@@ -84,7 +84,7 @@ def joiners_between_tasks(survey: Survey, place: Place) -> Iterator[Task]:
         other = None if served is None else place_of(state, service, each)
         if served is None or other is None or any(task.node for task in other.wanted):
             continue
-        last = _last_placed(survey, other)
+        last = last_placed(survey.state, other.replica.key)
         was_here = last is not None and last.node in nodes and survey.keeps(service, other.replica)
         if was_here and not gets_no_next_task(state, service, each):
             yield served
@@ -137,7 +137,7 @@ def _has_ended(survey: Survey, service: Service, node: NodeName) -> bool:
 def _next_needs(survey: Survey, place: Place, node: NodeName, free: Resources) -> Resources:
     """What the next task of a replica between tasks takes of *free*: after a failure, as much as
     the last one, unless another one waits and fits. Nothing if none fits, or may use the node."""
-    state, last = survey.state, _last_placed(survey, place)
+    state, last = survey.state, last_placed(survey.state, place.replica.key)
     if last is not None and place.replica.home not in {None, node} and _is_handed_on(survey, last):
         return Resources()
     specs = [state.spec_of(task) for task in reversed(place.wanted)]
@@ -161,8 +161,3 @@ def _is_handed_on(survey: Survey, task: Task) -> bool:
         if has_it and held != moves.shared_since(other, spec_key(task), held):
             return True
     return False
-
-
-def _last_placed(survey: Survey, place: Place) -> Task | None:
-    tasks = survey.state.tasks_in(place.replica.key)
-    return next((task for task in reversed(tasks) if task.node), None)

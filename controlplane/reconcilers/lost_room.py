@@ -25,6 +25,7 @@ from controlplane.scheduler.affinity import last_served
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.last_tasks import without_outlived
 from controlplane.state.records import Cause
 from controlplane.state.tables import Service, State, Task
 from orb.ids import Millis, NodeName, ReplicaKey
@@ -61,7 +62,7 @@ def _as_before(survey: Survey, place: Place) -> Place | None:
             return None
     revision = survey.retained_revision(service)
     placed = [task for task in place.ended if task.node and not _has_only_looked(place, task)]
-    last = max(placed, key=lambda task: task.id, default=None)
+    last = max(without_outlived(placed), key=lambda task: task.id, default=None)
     if revision is None or last is None or last.revision != revision:
         return None
     new, former = service.spec.task, state.specs[service.key, revision]

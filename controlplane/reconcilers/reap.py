@@ -16,7 +16,7 @@ from controlplane.reconcilers.updated import updated_by
 from controlplane.state.commands import ReapReplicas, ReapTasks
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import good_revisions, left_by_rollback, retained_revision
-from controlplane.state.last_tasks import has_completed_work, has_succeeded
+from controlplane.state.last_tasks import has_completed_work, has_succeeded, without_outlived
 from controlplane.state.replicas import BEGINS_ANEW_RULES
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Task
@@ -70,9 +70,8 @@ def _of_use(survey: Survey, place: Place) -> Sequence[Task | None]:
 def _last_placed(place: Place) -> Task | None:
     """The last task with a node. It shows which volumes the replica has used there, also after many
     tasks that waited for the node in vain."""
-    placed = (
-        task for task in (*place.ended, *place.stopping, *place.wanted) if task.node is not None
-    )
+    tasks = without_outlived((*place.ended, *place.stopping, *place.wanted))
+    placed = (task for task in tasks if task.node is not None)
     return max(placed, key=lambda task: task.id, default=None)
 
 

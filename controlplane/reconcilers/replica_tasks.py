@@ -21,6 +21,7 @@ from controlplane.state.last_tasks import (
     not_run_on,
     only_asked,
     runs_once,
+    without_outlived,
 )
 from controlplane.state.records import Cause
 from controlplane.state.tables import Replica, Service, State, Task
@@ -73,7 +74,8 @@ class Place:
         served = [task for task in (*self.wanted, *self.stopping, *self.ended) if task.served_since]
         if any(task.revision == self.service.revision for task in served):
             return True
-        return bool(served) and max(served, key=lambda task: task.id).revision > revision
+        last = max(without_outlived(served), key=lambda task: task.id, default=None)
+        return last is not None and last.revision > revision
 
     def count(self, revision: int) -> int:
         """The number of wanted tasks of that revision."""

@@ -28,6 +28,7 @@ from controlplane.state.former_revisions import (
     spec_before,
     status_for,
 )
+from controlplane.state.last_tasks import without_outlived
 from controlplane.state.shares import is_in_steps
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Release, Replica, Service, SpecKey, State, Task
@@ -231,7 +232,7 @@ class Survey(TaskSurvey):
         fresh = self.now - NO_NODE_MS
         if not place.wanted or any(t.node is not None or t.since > fresh for t in place.wanted):
             return False
-        tasks = (*place.ended, *place.stopping, *place.wanted)
+        tasks = without_outlived((*place.ended, *place.stopping, *place.wanted))
         placed = [task for task in tasks if task.node is not None]
         is_lost = placed and max(placed, key=lambda task: task.id).state is TaskState.LOST
         if is_lost or homes.is_spare_without_node(self.state, place.replica.key):

@@ -30,7 +30,7 @@ from controlplane.state import colocation
 from controlplane.state.cordons import cordoned_home, takes
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.indexes import spec_key
-from controlplane.state.last_tasks import gets_no_next_task
+from controlplane.state.last_tasks import gets_no_next_task, last_placed, without_outlived
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Availability, NodeStatus
@@ -319,13 +319,13 @@ def has_served(state: State, key: ReplicaKey) -> bool:
 
 def was_preempted(state: State, key: ReplicaKey) -> bool:
     """Whether the last placed task of the replica had to make room for a higher priority."""
-    placed = (task for task in reversed(state.tasks_in(key)) if task.node)
-    return next((bool(task.makes_room_for) for task in placed), False)
+    last = last_placed(state, key)
+    return last is not None and bool(last.makes_room_for)
 
 
 def last_served(state: State, key: ReplicaKey) -> Task | None:
     """The newest task of the replica that has been ready."""
-    tasks = reversed(state.tasks_in(key))
+    tasks = reversed(without_outlived(state.tasks_in(key)))
     return next((task for task in tasks if task.served_since is not None), None)
 
 

@@ -16,6 +16,7 @@ from controlplane.scheduler.waiting_joiners import why_global_waits
 from controlplane.state import bound_paths, database_copies, homes, last_uses
 from controlplane.state.cordons import cordoned_home
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.last_tasks import last_placed
 from controlplane.state.left_data import creates_named_volume
 from controlplane.state.other_apps import OtherApps
 from controlplane.state.suitability import Suitability
@@ -169,7 +170,7 @@ def _find_new_services(
 
 def _has_left_room(state: State, key: ReplicaKey) -> bool:
     """Whether the last placed task of the replica was not preempted, and its node is there."""
-    last = next((task for task in reversed(state.tasks_in(key)) if task.node), None)
+    last = last_placed(state, key)
     if last is None or last.makes_room_for or last.node not in state.nodes:
         return False
     return state.nodes[last.node].status is NodeStatus.READY

@@ -17,6 +17,7 @@ from controlplane.scheduler.placement_request import PlacementRequest
 from controlplane.scheduler.room import Room
 from controlplane.scheduler.scores import best
 from controlplane.state.indexes import spec_key
+from controlplane.state.last_tasks import last_placed
 from controlplane.state.tables import State, Task
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired
@@ -44,7 +45,7 @@ def preempted_by(task: Task) -> str:
 
 def why_displaced(state: State, key: ReplicaKey) -> str:
     """For whom the last placed task of the replica was preempted; empty if it was not."""
-    last = next((task for task in reversed(state.tasks_in(key)) if task.node), None)
+    last = last_placed(state, key)
     if last is None or not last.makes_room_for:
         return ""
     other = state.tasks.get(last.makes_room_for)

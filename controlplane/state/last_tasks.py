@@ -102,23 +102,31 @@ def by_end(service: Service, ended: Sequence[Task], now: Millis | None = None) -
     return sorted(ended, key=order)
 
 
-def without_outlived(tasks: list[Task]) -> list[Task]:
+def without_outlived(tasks: Sequence[Task]) -> list[Task]:
     """The *tasks* of a replica without attempts that ended before an older task that has served.
     They are younger than that one, but do not show where the replica was last."""
     if len(tasks) < 2:
-        return tasks
+        return list(tasks)
     served = [task for task in tasks if task.served_since is not None]
-
-    def is_outlived(task: Task) -> bool:
-        return any(old.id < task.id and (not old.ended or old.since > task.since) for old in served)
-
-    return [task for task in tasks if not (_was_in_vain(task) and is_outlived(task))]
+    return [t for t in tasks if not (t.ended and any(_has_outlived(old, t) for old in served))]
 
 
-def _was_in_vain(task: Task) -> bool:
-    """Whether it has ended without having served, or is a stand-in that Orb has stopped."""
-    is_dismissed = task.cause is Cause.STAND_IN and task.desired is not Desired.RUN
-    return task.ended and (is_dismissed or task.served_since is None)
+def _has_outlived(old: Task, task: Task) -> bool:
+    """Whether *old* went on after the younger *task*. Not if it was replaced by that one, and only
+    took long to stop."""
+    if old.id >= task.id or (old.ended and old.since <= task.since):
+        return False
+    if old.desired is Desired.RUN or task.served_since is None:
+        return True
+    if old.revision < task.revision:
+        return old.successor != task.revision
+    return task.cause is Cause.STAND_IN and task.desired is not Desired.RUN
+
+
+def last_placed(state: State, key: ReplicaKey) -> Task | None:
+    """The task that shows where the replica is or was last; None if none had a node."""
+    tasks = without_outlived(state.tasks_in(key))
+    return next((task for task in reversed(tasks) if task.node), None)
 
 
 def has_completed_work(spec: ServiceSpec, task: Task) -> bool:
