@@ -21,6 +21,7 @@ class _Answer:
     login: str
     """The digest of the login that was used; empty for none."""
     at_s: float
+    temporary: bool
 
 
 class RegistryAnswers:
@@ -37,7 +38,8 @@ class RegistryAnswers:
     ) -> None:
         """Report that a registry refuses this node, or no longer does."""
         why = "" if failure is None or failure.image_unknown or failure.no_room else str(failure)
-        key, answer = (environment, host), _Answer(why, login, self._clock.monotonic())
+        temporary = bool(why and failure and failure.temporary)
+        key, answer = (environment, host), _Answer(why, login, self._clock.monotonic(), temporary)
         if self._refusals.pop(key, None) is None and not why:
             return
         if why:
@@ -58,5 +60,6 @@ class RegistryAnswers:
             why=answer.why,
             login=answer.login,
             age_seconds=int(self._clock.monotonic() - answer.at_s),
+            temporary=answer.temporary,
         )
         self._tell(pb.AgentMessage(registry_answer=told))

@@ -12,6 +12,7 @@ from orb.images import host_of, login_name, read_login
 from orb.spec import DEFAULT_ENVIRONMENT
 
 NODES_NAMED_MAX: Final = 5
+AWAY: Final = "it was away or overloaded; this is shown until a pull works there, or for an hour"
 
 
 def problems(state: State, refusals: Iterable[tuple[NodeName, Refusal]]) -> Iterator[str]:
@@ -26,11 +27,12 @@ def problems(state: State, refusals: Iterable[tuple[NodeName, Refusal]]) -> Iter
         nodes = sorted({node for node, _ in found})
         more = f" and {len(nodes) - NODES_NAMED_MAX} more" if len(nodes) > NODES_NAMED_MAX else ""
         where = "" if environment == DEFAULT_ENVIRONMENT else f" for {environment}"
+        last = ([one for _, one in found if not one.temporary] or [found[-1][1]])[-1]
+        login = f"`orbctl registry login {host}{option_for(state, environment)}`"
+        advice = AWAY if last.temporary else f"{login} stores another login"
         yield (
             f"{', '.join(nodes[:NODES_NAMED_MAX])}{more} cannot pull images from the registry "
-            f"{host} {_user(state, environment, host)}{where}: {found[-1][1].why} "
-            f"(`orbctl registry login {host}{option_for(state, environment)}` "
-            "stores another login)"
+            f"{host} {_user(state, environment, host)}{where}: {last.why} ({advice})"
         )
 
 

@@ -14,6 +14,8 @@ REFUSALS_MAX: Final = 1_000
 """Refusals that are remembered; the oldest is dropped first."""
 REMEMBERED_S: Final = 24 * 3_600.0
 """How long a refusal counts, in seconds: the node may never ask again."""
+TEMPORARY_S: Final = 3_600.0
+"""The same for a registry that was away: only the next pull would show that it is back."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +28,8 @@ class Refusal:
     login: str
     """The digest of the login that was used; empty for none."""
     at_s: float
+    temporary: bool = False
+    """Whether the registry was away or overloaded."""
 
 
 class Registries:
@@ -47,12 +51,14 @@ class Registries:
         if len(self._refusals) >= REFUSALS_MAX:
             del self._refusals[next(iter(self._refusals))]
         why, at_s = answer.why[:MESSAGE_CHARACTERS_MAX], now_s - answer.age_seconds
-        self._refusals[key] = Refusal(answer.environment, answer.host, why, login, at_s)
+        self._refusals[key] = Refusal(
+            answer.environment, answer.host, why, login, at_s, answer.temporary
+        )
 
     def refusals(self, now_s: float) -> Iterator[tuple[NodeName, Refusal]]:
         """The refusals that still apply; a changed login has not been tried yet."""
         for (node, _, _), refusal in self._refusals.items():
-            is_recent = now_s - refusal.at_s < REMEMBERED_S
+            is_recent = now_s - refusal.at_s < (TEMPORARY_S if refusal.temporary else REMEMBERED_S)
             if is_recent and refusal.login == self._login(refusal.environment, refusal.host):
                 yield node, refusal
 

@@ -395,18 +395,20 @@ class NeedLogin(_message.Message):
     def __init__(self, task: _Optional[int] = ..., host: _Optional[str] = ...) -> None: ...
 
 class RegistryAnswer(_message.Message):
-    __slots__ = ("environment", "host", "why", "login", "age_seconds")
+    __slots__ = ("environment", "host", "why", "login", "age_seconds", "temporary")
     ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     HOST_FIELD_NUMBER: _ClassVar[int]
     WHY_FIELD_NUMBER: _ClassVar[int]
     LOGIN_FIELD_NUMBER: _ClassVar[int]
     AGE_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    TEMPORARY_FIELD_NUMBER: _ClassVar[int]
     environment: str
     host: str
     why: str
     login: str
     age_seconds: int
-    def __init__(self, environment: _Optional[str] = ..., host: _Optional[str] = ..., why: _Optional[str] = ..., login: _Optional[str] = ..., age_seconds: _Optional[int] = ...) -> None: ...
+    temporary: bool
+    def __init__(self, environment: _Optional[str] = ..., host: _Optional[str] = ..., why: _Optional[str] = ..., login: _Optional[str] = ..., age_seconds: _Optional[int] = ..., temporary: _Optional[bool] = ...) -> None: ...
 
 class Login(_message.Message):
     __slots__ = ("task", "host", "content")

@@ -7,8 +7,10 @@ import pytest
 
 from agent.images import Images
 from agent.partials import Partials
+from agent.registry_answers import RegistryAnswers
 from agent.runtime.base import RuntimeFailure
-from controlplane.dispatcher.registries import REMEMBERED_S, Registries
+from controlplane.api.registries import AWAY, problems
+from controlplane.dispatcher.registries import REMEMBERED_S, TEMPORARY_S, Registries
 from controlplane.state.records import StoredSecret
 from controlplane.state.tables import State
 from orb.contents import digest_of
@@ -85,3 +87,18 @@ def test_the_refusal_of_another_login_leaves_that_of_the_present_one() -> None:
 
     registries.heard(N1, pb.RegistryAnswer(environment="default", host=HOST, login=""), 0)
     assert refused(registries, 0) == []
+
+
+def test_a_registry_that_was_away_needs_no_other_login() -> None:
+    state, told = storing(None), list[pb.AgentMessage]()
+
+    async def pull() -> None:
+        failure = RuntimeFailure("connection refused", temporary=True)
+        RegistryAnswers(told.append, LoopClock()).heard("default", HOST, "", failure)
+
+    run(pull())
+    registries = Registries(state)
+    registries.heard(N1, told[0].registry_answer, 0)
+    (line,) = problems(state, registries.refusals(0))
+    assert line.endswith(f"connection refused ({AWAY})")
+    assert refused(registries, TEMPORARY_S) == []
