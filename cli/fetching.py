@@ -1,11 +1,11 @@
-"""Waits until nodes have the new images of their replicas that stop first."""
+"""Waits until nodes have the images of replicas that stop first."""
 
 import time
 from typing import TYPE_CHECKING, Final
 
 import click
 
-from cli.formatting import plain
+from cli.formatting import duration, plain
 from cli.queries import Failed, Unreachable, Unsupported
 from cli.screen import note
 from orb.errors import Conflict, Denied, InvalidInput, OrbError, Unavailable
@@ -21,6 +21,7 @@ TELL_EVERY_S: Final = 10.0
 FETCHING: Final = "fetching images before replicas stop (--no-fetch does not wait)"
 DOWN: Final = "replicas that stop first will be down until their nodes have the new image"
 MAY_BE_DOWN: Final = "replicas that stop first may be down while their nodes get new images"
+MOVED_DOWN: Final = "replicas that stop first may be down until their next nodes have their images"
 
 no_fetch_option = click.option(
     "--no-fetch",
@@ -57,6 +58,41 @@ async def fetch_images(
     if last.done and last.missing:
         note(f"warning: {DOWN}:{_lines(last)}")
     return told_s is not None
+
+
+async def fetch_for_drain(
+    client: "Client",
+    nodes: tuple[str, ...],
+    seconds: float,
+    before_wait: "Callable[[], Awaitable[None]]",
+) -> float:
+    """Have other nodes get the images of the replicas that will stop first, for at most *seconds*;
+    return how long it waited for them. A failure is only a warning."""
+    import asyncio
+
+    from orb.v1 import control_pb2 as pb
+
+    asked, last = pb.FetchImagesRequest(drain=nodes), pb.FetchImagesReply()
+    began_s, told_s, why = time.monotonic(), None, ""
+    try:
+        async with asyncio.timeout(seconds):
+            async for last in client.channels.stream("FetchImages", asked, pb.FetchImagesReply):
+                if last.done:
+                    why = _lines(last)
+                elif told_s is None or time.monotonic() - told_s >= TELL_EVERY_S:
+                    if told_s is None:
+                        await before_wait()
+                    note(f"{FETCHING}:{_lines(last)}")
+                    told_s = time.monotonic()
+    except TimeoutError:
+        why = f" the wait for them ends after {duration(round(seconds * 1000))}{_lines(last)}"
+    except OrbError as error:
+        is_old = isinstance(error, Unsupported | InvalidInput)
+        why = " the servers are too old to fetch them" if is_old else f" {plain(error.message)}"
+        why = "" if isinstance(error, Denied) else why  # the drain is refused too
+    if why:
+        note(f"warning: {MOVED_DOWN}:{why}")
+    return 0 if told_s is None else time.monotonic() - began_s
 
 
 def question(request: "ApplyRequest", base: "AppSpec | None") -> "FetchImagesRequest":

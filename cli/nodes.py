@@ -7,7 +7,8 @@ import click
 from cli import older_servers
 from cli.completion import complete_name
 from cli.down_nodes import warn_of_down_nodes
-from cli.formatting import count, listed, now, plain, until
+from cli.fetching import fetch_for_drain
+from cli.formatting import count, duration, listed, now, plain, until
 from cli.queries import Failed, LabelChange, Query
 from cli.scope import Duration, Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen, bar, note
@@ -25,6 +26,8 @@ JOBS_MAX = 5
 """Jobs or replicas that one line names; the rest are counted."""
 DATA_MAX = 10
 """Services and apps with idle data that one line names; the rest are counted."""
+FETCH_S_MAX = 300.0
+"""The longest wait for images before a drain, in seconds."""
 
 nodes_argument = click.argument(
     "nodes",
@@ -66,6 +69,11 @@ def _set(scope: Scope, nodes: tuple[str, ...], availability: Availability, words
 @yes_option
 @click.option("-d", "--detach", is_flag=True, help="Return at once; the drain continues.")
 @click.option(
+    "--no-fetch",
+    is_flag=True,
+    help="Begin at once, as with -d: do not fetch the images of replicas that stop first.",
+)
+@click.option(
     "--job-timeout",
     type=Duration(),
     help=(
@@ -81,13 +89,15 @@ def drain(
     nodes: tuple[str, ...],
     yes: bool,
     detach: bool,
+    no_fetch: bool,
     job_timeout: float | None,
     timeout: float,
 ) -> None:
     """Move all tasks off nodes, and wait until these are empty.
 
     Each new task is ready before the old one stops. But a replica that stops first is down until
-    its new node has the image and has started it; the drain waits for that. Running jobs are not
+    its new node has the image and has started it; the drain waits for that. So the likely nodes
+    fetch such images first, for up to 5 minutes or half of --timeout. Running jobs are not
     interrupted: they finish first, or stop after --job-timeout. If only replicas are left
     whose volumes lie there, it fails and names them. Global services do not move: they stop there
     until `orbctl uncordon`, and their volumes stay. So does the data of replicas that are scaled
@@ -96,17 +106,18 @@ def drain(
     import asyncio
 
     scope.run(suggest_for_all)
-    limit = None if job_timeout is None else round(job_timeout * 1000)
     consequence = scope.run(lambda client: _consequence(client, nodes))
     scope.run(lambda client: _name_global_services(client, nodes))
     confirm(consequence, yes=yes)
 
     async def work(client: "Client") -> None:
-        if limit is not None:
+        if job_timeout is not None:
             older_servers.check_supported(await client.status(), "--job-timeout")
-        for view in await client.nodes():  # or tasks of the first node would leave for these
-            if view.name in nodes[1:] and view.availability == "active":
-                await client.set_availability(view.name, Availability.CORDONED)
+        waited = 0.0
+        if timeout and not (detach or no_fetch):
+            waited = await _fetch_first(client, nodes, min(FETCH_S_MAX, timeout / 2))
+        limit = None if job_timeout is None else round(max(0, job_timeout - waited) * 1000)
+        await _cordon(client, nodes[1:])  # or tasks of the first node would leave for these
         for node in nodes:
             await client.set_availability(node, Availability.DRAINING, job_timeout_ms=limit)
             view = await _node(client, node)
@@ -116,13 +127,54 @@ def drain(
             click.echo(f"{', '.join(nodes)}: draining")
             return
         try:
-            await finish(_until_empty(client, nodes), timeout, f"the drain of {', '.join(nodes)}")
+            what = f"the drain of {', '.join(nodes)}"
+            await finish(_until_empty(client, nodes), timeout, what, spent=waited)
         except asyncio.CancelledError:
             uncordon = f"`orbctl uncordon {' '.join(nodes)}`"
             note(f"\nStopped watching; the drain continues. {uncordon} ends it.")
             raise
 
     scope.run(work)
+
+
+async def _cordon(client: "Client", nodes: tuple[str, ...]) -> None:
+    """Cordon those that take tasks; a drain that has begun goes on."""
+    for view in await client.nodes():
+        if view.name in nodes and view.availability == "active":
+            await client.set_availability(view.name, Availability.CORDONED)
+
+
+async def _fetch_first(client: "Client", nodes: tuple[str, ...], seconds: float) -> float:
+    """Wait for the images of replicas that stop first, and return for how long. Meanwhile the nodes
+    are cordoned: tasks of another drain must not move to them. Raises Failed."""
+    import asyncio
+
+    names, is_cordoned = ", ".join(nodes), False
+    again, end = (f"`orbctl {verb} {' '.join(nodes)}" for verb in ("drain", "uncordon"))
+
+    async def before_wait() -> None:
+        nonlocal is_cordoned
+        await _cordon(client, nodes)
+        is_cordoned = True
+        limit = duration(round(seconds * 1000))
+        note(f"{names}: cordoned; the drain begins within {limit}, and not after Ctrl-C")
+
+    views = [view for view in await client.nodes() if view.name in nodes]
+    if not any(x.tasks and x.runtime == "docker" and x.availability != "draining" for x in views):
+        return 0
+    try:
+        waited = await fetch_for_drain(client, nodes, seconds, before_wait)
+    except asyncio.CancelledError:
+        cordon = f"; {end}` ends the cordon" if is_cordoned else ""
+        note(f"\nThe drain has not begun. {again} --no-fetch` begins it at once{cordon}.")
+        raise
+    for view in await client.nodes() if is_cordoned else ():
+        if view.name in nodes and view.availability == "active":
+            raise Failed(
+                f"another command has uncordoned {view.name}, so the drain has not begun",
+                remedy="`orbctl events` shows who did it",
+            )
+    return waited
 
 
 @click.command()

@@ -259,16 +259,19 @@ async def finish(
     verb: str = "orbctl status",
     *,
     accepted: bool = True,
+    spent: float = 0,
 ) -> T:
     """Wait at most *seconds* for the work. Raises StillGoing, which says *what* continues and with
-    which *verb* to follow it; also if no server answers any more, once they have *accepted* it."""
+    which *verb* to follow it; also if no server answers any more, once they have *accepted* it.
+    *spent* of these seconds are over."""
     import asyncio
 
     from cli.formatting import duration
     from cli.queries import StillGoing
 
+    left = None if seconds is None else max(0, seconds - spent)
     try:
-        async with asyncio.timeout(ONE_LOOK_S if seconds == 0 else seconds):
+        async with asyncio.timeout(ONE_LOOK_S if left == 0 else left):
             return await work
     except TimeoutError:
         waited = duration(round((seconds or 0) * 1000))

@@ -19,10 +19,13 @@ class EarlyImage:
 
     node: NodeName
     task: TaskSpec
-    is_bound: bool
+    environment: str
+    is_bound: bool = False
     """Whether no other node can take the replica."""
-    may_fail: bool
+    may_fail: bool = True
     """Whether the release goes on after a failed replica."""
+    origin: NodeName | None = None
+    """The node that the replica leaves in a drain."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +62,7 @@ def early_images(
             for key, node in _staying(state, service, new):
                 if node in nodes and all(suitability.suits(x.task.placement, node) for x in group):
                     is_bound = has_one_place or _stays_with_data(state, key, new)
-                    early = EarlyImage(node, new.task, is_bound, may_fail)
+                    early = EarlyImage(node, new.task, environment, is_bound, may_fail)
                     found[node, pin] = max(found.get((node, pin), early), early, key=_urgency)
     return [found[key] for key in sorted(found)]
 

@@ -1,9 +1,10 @@
-"""Has nodes get the new images of replicas that stop first, before `apply` or `undo` stops them.
+"""Has nodes get the images of replicas that stop first, before a release or drain stops them.
 
 Nothing is written to the log. A node that is left out gets its image when its task needs it.
 """
 
 import asyncio
+from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
@@ -13,6 +14,7 @@ from typing import Final
 from controlplane.api.checks import check_undo
 from controlplane.api.early_images import EarlyImage, early_images, places
 from controlplane.api.former_images import SEARCH_WITHIN_S, check_former_images
+from controlplane.api.moving_images import moving_images
 from controlplane.api.requests import apply_command, undo_command
 from controlplane.dispatcher import logins
 from controlplane.dispatcher.image_questions import HERE_WITHIN_S
@@ -44,6 +46,10 @@ HELPERS_MAX: Final = 3
 """Nodes of each kind that pull an image in turn for those that cannot."""
 NAMED_MAX: Final = 5
 """Missing images in one message."""
+DRAIN_IMAGES_MAX: Final = 100
+"""Images that are fetched before a drain; each counts once for each node."""
+DRAIN_PULL_S: Final = 30.0
+"""After a pull of this length, the node that is to be drained sends the image."""
 
 
 @dataclass(eq=False, slots=True)
@@ -84,29 +90,34 @@ async def fetch_images(
 ) -> None:
     """Bring the images, and report which are missing. Raises InvalidInput, and what an undo
     would raise anyway."""
-    if request.HasField("undo"):
+    fetch: _Fetch
+    if request.drain:
+        fetch = _ForDrain(images, state, moving_images(state, {*map(NodeName, request.drain)}))
+        groups = await fetch.lacking(SEARCH_WITHIN_S)
+    elif request.HasField("undo"):
         undo = undo_command(request.undo)
         if (then := restored.target(state, undo)) is None:
             return
-        fetch = _Fetch(images, state, undo.app.environment, then.spec)
+        fetch = _ForRelease(images, state, undo.app.environment, then.spec)
         if groups := await fetch.lacking(SEARCH_WITHIN_S):  # an undo is urgent
             await check_former_images(state, images, undo)
             await check_undo(state, undo)
     else:
         apply = apply_command(pb.ApplyRequest(environment=request.environment, spec=request.spec))
-        fetch = _Fetch(images, state, apply.environment, apply.spec)
+        fetch = _ForRelease(images, state, apply.environment, apply.spec)
         groups = await fetch.lacking(HERE_WITHIN_S)
     await fetch.run(groups, one_at_a_time(write))
 
 
-class _Fetch:
-    """The images of one release."""
+class _Fetch(ABC):
+    """The images of one command."""
 
-    def __init__(self, images: Images, state: State, environment: str, spec: AppSpec) -> None:
+    _OLD_AGENT = ""
+    """What is said of a node whose agent cannot fetch."""
+
+    def __init__(self, images: Images, state: State, wanted: Sequence[EarlyImage]) -> None:
         self._images = images
         self._state = state
-        self._environment = environment
-        self._spec = spec
         self._platforms = {
             name: (node.facts.os, node.facts.arch)
             for name, node in sorted(state.nodes.items())
@@ -115,8 +126,7 @@ class _Fetch:
         }
         """Also of nodes whose agents have not found a new leader yet."""
         self._missing = dict.fromkeys(
-            _Need(one, self._platforms[one.node])
-            for one in early_images(state, environment, spec, self._platforms)
+            _Need(one, self._platforms[one.node]) for one in wanted if one.node in self._platforms
         )
         self._pulls = asyncio.Semaphore(PULLS_AT_ONCE)
         self._copies = asyncio.Semaphore(COPIES_AT_ONCE)
@@ -141,19 +151,14 @@ class _Fetch:
         for need in self._missing:
             need.why = need.why or f"it has not arrived within {WITHIN_S / 60:.0f} minutes"
         if self._missing:
-            # Meanwhile the app may have changed, or the agents may have left for another leader.
-            still = early_images(
-                self._state, self._environment, self._spec, {*self._images.nodes()}
-            )
-            kept = {(one.node, one.task.container.image_digest) for one in still}
-            fatal = (one for group in groups for one in self._fatal(group))
-            reply = self._reply([one for one in fatal if (one.early.node, one.pin) in kept])
+            reply = self._reply(self._failing(groups))
             reply.done = True
             await write(reply)
 
     async def lacking(self, within_s: float) -> list[list[_Need]]:
         """The images that nodes say they lack, grouped by image and platform."""
-        needs, groups = list(self._missing), dict[tuple[str, tuple[str, str]], list[_Need]]()
+        needs = [need for need in self._missing if not need.why]
+        groups = dict[tuple[str, tuple[str, str]], list[_Need]]()
         lacks = await asyncio.gather(*(self._look(need, within_s) for need in needs))
         for need, lack in zip(needs, lacks, strict=True):
             if lack:
@@ -168,25 +173,20 @@ class _Fetch:
             found = await self._images.questions.ask(need.early.node, question, within_s=within_s)
         except Unavailable as error:
             found = agent_pb2.ImageFound(why=error.message)
+        if not (found.pin or found.lack or found.why):
+            found.why = self._OLD_AGENT
         need.why = need.why or found.why
         if found.pin or not (found.lack or found.why):
             self._missing.pop(need, None)
         return agent_pb2.LACK_UNSPECIFIED if found.pin else found.lack
 
+    @abstractmethod
     async def _get(self, needs: Sequence[_Need]) -> None:
         """Bring one image to nodes of one platform."""
-        await run_all(*(self._pull(need) for need in needs if need.may_pull))
-        needs = [need for need in needs if need.needs_copy or not need.may_pull]
-        if not needs:
-            return
-        sources, unsure = await self._find_sources(needs)
-        for need in needs:
-            need.needs_copy = bool(sources or not unsure)
-            if not sources:
-                why = f"{unsure[0]} may get it and pass it on" if unsure else "no other node has it"
-                need.why = "; ".join(filter(None, (need.why, why)))
-        if sources:
-            await run_all(*(self._copy(need, sources) for need in needs))
+
+    @abstractmethod
+    def _failing(self, groups: list[list[_Need]]) -> list[_Need]:
+        """The missing images because of which the command should not go on."""
 
     async def _pull(self, need: _Need) -> None:
         async with self._pulls:
@@ -203,11 +203,11 @@ class _Fetch:
 
     async def _pull_on(self, node: NodeName, need: _Need) -> agent_pb2.ImageFound:
         # `status` must not name a helper for a registry that its own tasks may never need.
-        environment = self._environment if node == need.early.node else ""
+        environment = need.early.environment if node == need.early.node else ""
         question = agent_pb2.AskImage(
             pin=need.pin,
             platform=need.early.task.placement.platform,
-            login=logins.stored(self._state, self._environment, host_of(need.image)),
+            login=logins.stored(self._state, need.early.environment, host_of(need.image)),
             fetch=agent_pb2.FetchImage(image=need.image, environment=environment),
         )
         try:
@@ -223,6 +223,59 @@ class _Fetch:
         holders = self._images.holders(need.pin)
         suiting = (one for one in holders if self._platforms.get(one) == need.platform)
         return list(holders if is_identity(need.pin) else suiting)
+
+    async def _copy(self, need: _Need, sources: list[NodeName]) -> None:
+        """Copy the image from the *sources*, which take turns, and add the node to them."""
+        failures: list[Exception] = []
+        async with self._turns[need.early.node], self._copies:
+            while lack := await self._look(need):
+                if lack == agent_pb2.LACK_MISSING:
+                    if len(failures) == COPY_TRIES:
+                        need.refuses_copy = all(isinstance(x, Unavailable) for x in failures)
+                        need.why = "; ".join(filter(None, (need.why, str(failures[-1]))))
+                        return
+                    sources.append(sources.pop(0))
+                    ends = sources[-1], need.early.node
+                    try:
+                        await self._images.bring_early(need.pin, need.image, ends)
+                    except (SourceFailed, Unavailable) as error:
+                        failures.append(error)
+                    else:
+                        sources.append(need.early.node)
+                        del self._missing[need]
+                        return
+                await asyncio.sleep(PAUSE_S)
+
+    def _reply(self, fatal: Sequence[_Need]) -> pb.FetchImagesReply:
+        named = list(dict.fromkeys([*fatal, *self._missing]))[:NAMED_MAX]
+        missing = [
+            pb.MissingImage(node=x.early.node, image=x.image, why=x.why, fails_release=x in fatal)
+            for x in named
+        ]
+        return pb.FetchImagesReply(missing=missing, count=len(self._missing))
+
+
+class _ForRelease(_Fetch):
+    """The images of one release."""
+
+    def __init__(self, images: Images, state: State, environment: str, spec: AppSpec) -> None:
+        super().__init__(images, state, early_images(state, environment, spec, state.nodes))
+        self._environment = environment
+        self._spec = spec
+
+    async def _get(self, needs: Sequence[_Need]) -> None:
+        await run_all(*(self._pull(need) for need in needs if need.may_pull))
+        needs = [need for need in needs if need.needs_copy or not need.may_pull]
+        if not needs:
+            return
+        sources, unsure = await self._find_sources(needs)
+        for need in needs:
+            need.needs_copy = bool(sources or not unsure)
+            if not sources:
+                why = f"{unsure[0]} may get it and pass it on" if unsure else "no other node has it"
+                need.why = "; ".join(filter(None, (need.why, why)))
+        if sources:
+            await run_all(*(self._copy(need, sources) for need in needs))
 
     async def _find_sources(self, needs: Sequence[_Need]) -> tuple[list[NodeName], list[NodeName]]:
         """Nodes that can send the image, and nodes that may still pull it during the release. If
@@ -274,27 +327,12 @@ class _Fetch:
                 users += found.used + ([] if found.is_bound else found.suiting)
         return list(dict.fromkeys(helpers)), list(dict.fromkeys(users))
 
-    async def _copy(self, need: _Need, sources: list[NodeName]) -> None:
-        """Copy the image from the *sources*, which take turns, and add the node to them."""
-        failures: list[Exception] = []
-        async with self._turns[need.early.node], self._copies:
-            while lack := await self._look(need):
-                if lack == agent_pb2.LACK_MISSING:
-                    if len(failures) == COPY_TRIES:
-                        need.refuses_copy = all(isinstance(x, Unavailable) for x in failures)
-                        need.why = "; ".join(filter(None, (need.why, str(failures[-1]))))
-                        return
-                    sources.append(sources.pop(0))
-                    ends = sources[-1], need.early.node
-                    try:
-                        await self._images.bring_early(need.pin, need.image, ends)
-                    except (SourceFailed, Unavailable) as error:
-                        failures.append(error)
-                    else:
-                        sources.append(need.early.node)
-                        del self._missing[need]
-                        return
-                await asyncio.sleep(PAUSE_S)
+    def _failing(self, groups: list[list[_Need]]) -> list[_Need]:
+        # Meanwhile the app may have changed, or the agents may have left for another leader.
+        still = early_images(self._state, self._environment, self._spec, {*self._images.nodes()})
+        kept = {(one.node, one.task.container.image_digest) for one in still}
+        fatal = (one for group in groups for one in self._fatal(group))
+        return [one for one in fatal if (one.early.node, one.pin) in kept]
 
     def _fatal(self, needs: Sequence[_Need]) -> list[_Need]:
         """Those of one image and platform by which the release would fail. A replica that can move
@@ -312,10 +350,45 @@ class _Fetch:
             or (not has_source and (need.early.is_bound or not is_mixed))
         ]
 
-    def _reply(self, fatal: Sequence[_Need]) -> pb.FetchImagesReply:
-        named = list(dict.fromkeys([*fatal, *self._missing]))[:NAMED_MAX]
-        missing = [
-            pb.MissingImage(node=x.early.node, image=x.image, why=x.why, fails_release=x in fatal)
-            for x in named
-        ]
-        return pb.FetchImagesReply(missing=missing, count=len(self._missing))
+
+class _ForDrain(_Fetch):
+    """The images of replicas that move. Their present nodes have them, so no other is searched."""
+
+    _OLD_AGENT = "its agent is too old to fetch images ahead"
+
+    async def lacking(self, within_s: float) -> list[list[_Need]]:
+        for need in list(self._missing)[DRAIN_IMAGES_MAX:]:
+            need.why = f"a drain fetches at most {DRAIN_IMAGES_MAX} images ahead"
+        return await super().lacking(within_s)
+
+    async def _get(self, needs: Sequence[_Need]) -> None:
+        await run_all(*map(self._bring, needs))
+
+    async def _bring(self, need: _Need) -> None:
+        is_slow = False
+        try:
+            async with asyncio.timeout(DRAIN_PULL_S):
+                if need.may_pull:
+                    await self._pull(need)
+        except TimeoutError:  # the agent goes on with it
+            is_slow, need.why = True, "the pull is slow"
+        if need in self._missing and (source := await self._source(need)):
+            await self._copy(need, [source])
+        if need in self._missing and is_slow:
+            await self._pull(need)
+        if need in self._missing:
+            need.why = need.why or f"{need.early.origin} cannot send it"
+
+    async def _source(self, need: _Need) -> NodeName | None:
+        """The node that the replica leaves, if that has the image for the platform."""
+        asked = filter(None, [need.early.origin])
+        question = agent_pb2.AskImage(pin=need.pin)
+        for node, found in await self._images.questions.ask_all(asked, question):
+            if found.pin:
+                self._images.hold(need.pin, node, found.identity)
+                return node if node in self._sources(need) else None
+        return None
+
+    def _failing(self, groups: list[list[_Need]]) -> list[_Need]:
+        del groups
+        return []

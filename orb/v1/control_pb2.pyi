@@ -436,14 +436,16 @@ class ImageAnswer(_message.Message):
     def __init__(self, pin: _Optional[str] = ..., platform: _Optional[str] = ..., why: _Optional[str] = ..., received: _Optional[bool] = ...) -> None: ...
 
 class FetchImagesRequest(_message.Message):
-    __slots__ = ("environment", "spec", "undo")
+    __slots__ = ("environment", "spec", "undo", "drain")
     ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     UNDO_FIELD_NUMBER: _ClassVar[int]
+    DRAIN_FIELD_NUMBER: _ClassVar[int]
     environment: str
     spec: _types_pb2.AppSpec
     undo: UndoRequest
-    def __init__(self, environment: _Optional[str] = ..., spec: _Optional[_Union[_types_pb2.AppSpec, _Mapping]] = ..., undo: _Optional[_Union[UndoRequest, _Mapping]] = ...) -> None: ...
+    drain: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, environment: _Optional[str] = ..., spec: _Optional[_Union[_types_pb2.AppSpec, _Mapping]] = ..., undo: _Optional[_Union[UndoRequest, _Mapping]] = ..., drain: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class FetchImagesReply(_message.Message):
     __slots__ = ("missing", "count", "done")

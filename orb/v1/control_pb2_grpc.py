@@ -334,7 +334,7 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def FetchImages(self, request, context):
-        """Before an Apply: has nodes get the new images of their replicas that stop first. Changes nothing
+        """Before a release or drain: has nodes get the images of replicas that stop first. Changes nothing
         in the state. Gives up after ten minutes. Ends without a message if no node lacks an image.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

@@ -1,0 +1,95 @@
+"""What `drain` does if other nodes lack the images of replicas that stop first."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import cast
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from cli.fetching import MOVED_DOWN, fetch_for_drain
+from cli.nodes import _fetch_first
+from cli.queries import Failed
+from orb.errors import Unavailable
+from orb.lifecycle import Availability
+from orb.v1 import control_pb2 as pb
+from tests.cli.conftest import Orbctl
+from tests.cli.fake_control import FakeCluster, a_node_view
+from tests.virtual_time import run
+
+LACKING = pb.FetchImagesReply(missing=[pb.MissingImage(node="n2", image="db:2")])
+
+
+@pytest.fixture(autouse=True)
+def with_engine(cluster: FakeCluster) -> None:
+    cluster.nodes = [a_node_view("n1", runtime="docker"), a_node_view("n2")]
+    cluster.interrupted_at = "Watch"
+
+
+def changes(cluster: FakeCluster) -> list[int]:
+    asked = cast("list[pb.SetAvailabilityRequest]", cluster.asked("SetAvailability"))
+    return [one.availability for one in asked]
+
+
+def a_client(*states: str, error: Exception | None = None, seconds: float = 0) -> Mock:
+    """Its servers say that an image is on its way; n1 has the *states* in turn."""
+
+    async def stream(*_: object) -> AsyncIterator[pb.FetchImagesReply]:
+        yield LACKING
+        await asyncio.sleep(seconds)
+        if error:
+            raise error
+
+    views = [[a_node_view("n1", runtime="docker", availability=one)] for one in states]
+    client = Mock(nodes=AsyncMock(side_effect=views), set_availability=AsyncMock())
+    client.channels.stream = stream
+    return client
+
+
+@pytest.mark.parametrize("option", ["-d", "--no-fetch", "--timeout=0s"])
+def test_an_urgent_drain_does_not_fetch(orbctl: Orbctl, cluster: FakeCluster, option: str) -> None:
+    cluster.fetches = [LACKING]
+    orbctl("drain", "n1", "-y", option)
+    assert (cluster.asked("FetchImages"), changes(cluster)) == ([], [Availability.DRAINING])
+
+
+def test_older_servers_are_named_and_drain(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    assert f"{MOVED_DOWN}: the servers are too old" in orbctl("drain", "n1", "-y").stderr
+    assert changes(cluster) == [Availability.DRAINING]
+
+
+def test_a_missing_image_is_named_and_the_drain_begins(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.fetches = [pb.FetchImagesReply(missing=LACKING.missing, done=True)]
+    assert f"{MOVED_DOWN}:\n  db:2 on n2\n" in orbctl("drain", "n1", "-y").stderr
+    assert changes(cluster) == [Availability.DRAINING]
+
+
+def test_ctrl_c_says_that_nothing_is_drained(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.fetches, cluster.interrupted_at = [LACKING], "FetchImages"
+    result = orbctl("drain", "n1", "-y")
+    assert (result.exit_code, changes(cluster)) == (130, [])
+    assert "The drain has not begun. `orbctl drain n1 --no-fetch`" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("error", "seconds", "why"),
+    [(None, 999, "the wait for them ends after 1m"), (Unavailable("no leader"), 0, "no leader")],
+)
+def test_a_wait_that_fails_is_a_warning(
+    capsys: pytest.CaptureFixture[str], error: Exception | None, seconds: float, why: str
+) -> None:
+    run(fetch_for_drain(a_client(error=error, seconds=seconds), ("n1",), 60, AsyncMock()))
+    assert f"warning: {MOVED_DOWN}: {why}" in capsys.readouterr().err
+
+
+def test_the_node_is_cordoned_during_the_wait() -> None:
+    client = a_client("active", "active", "cordoned")
+    run(_fetch_first(client, ("n1",), 60))
+    client.set_availability.assert_awaited_once_with("n1", Availability.CORDONED)
+
+
+def test_uncordon_during_the_wait_calls_the_drain_off() -> None:
+    with pytest.raises(Failed, match="another command has uncordoned n1"):
+        run(_fetch_first(a_client("active", "active", "active"), ("n1",), 60))
