@@ -20,6 +20,7 @@ from controlplane.state import (
     replicas,
     room,
     scaling,
+    tasks,
     written_volumes,
 )
 from controlplane.state.commands import (
@@ -199,7 +200,8 @@ def delete(state: State, stamp: Stamp, command: DeleteApp) -> Answer:
     services = [state.services[ServiceKey(*app.key, name)] for name in names]
     own_copies.note(state, services)
     left_folders.remember(state, app.key, services)
-    told = sum(releases.drop(state, stamp, one, "the app was deleted") for one in services)
+    idle = tasks.idle_among(state, services)
+    told = sum(releases.drop(state, stamp, one, "the app was deleted", idle) for one in services)
     indexes.tie(state, app.key)
     del state.apps[app.key]
     for release in list(state.releases[app.key].values()):

@@ -237,13 +237,16 @@ def roll_again(state: State, stamp: Stamp, release: Release) -> None:
     set_status(state, stamp, release, ReleaseStatus.ROLLING, "")
 
 
-def drop(state: State, stamp: Stamp, service: Service, reason: str) -> int:
-    """Delete a service and stop its tasks; returns how many."""
+def drop(
+    state: State, stamp: Stamp, service: Service, reason: str, idle: Mapping[str, ServiceSpec]
+) -> int:
+    """Delete a service and stop its tasks; returns how many. *idle* is `tasks.idle_among` all that
+    are deleted together."""
     held = [
         task for replica in state.replicas_in(service.key) for task in state.tasks_in(replica.key)
     ]
     told = tasks.stop_these(state, stamp, held, reason)
-    tasks.note_removal(state, held, service)
+    tasks.note_removal(state, held, service, idle)
     homes.remember(state, service)
     indexes.drop_service(state, service)
     return told
@@ -300,11 +303,13 @@ def _take_effect(
 
 
 def _remove(state: State, stamp: Stamp, release: Release, names: Iterable[str]) -> None:
-    for name in list(names):
-        service = state.services[ServiceKey(*release.app, name)]
+    keys = [ServiceKey(*release.app, name) for name in names]
+    idle = tasks.idle_among(state, (state.services[key] for key in keys))
+    for key in keys:
+        service = state.services[key]
         removed_work.remember(state, release.number, service)
         unused_folders.note_removed(state, service)
-        drop(state, stamp, service, f"release {release.number} removes the service")
+        drop(state, stamp, service, f"release {release.number} removes the service", idle)
 
 
 def _let_go(state: State, stamp: Stamp, done: Release) -> None:

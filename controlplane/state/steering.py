@@ -145,9 +145,10 @@ def remove_predecessors(state: State, stamp: Stamp, command: RemovePredecessors)
         return Refused(f"release {command.release} is not waiting to remove {', '.join(names)}")
     services = [state.services[ServiceKey(*app.key, name)] for name in names]
     last_uses.note_running(state, services)
+    idle = tasks.idle_among(state, services)
     for service in services:
         unused_folders.note_removed(state, service)
-        releases.drop(state, stamp, service, f"release {app.release} removes the service")
+        releases.drop(state, stamp, service, f"release {app.release} removes the service", idle)
     outgoing = tuple(name for name in app.outgoing if name not in names)
     successors = {old: new for old, new in app.successors.items() if old not in names}
     state.apps[app.key] = replace(app, outgoing=outgoing, successors=successors)

@@ -1,6 +1,6 @@
 """Tasks: creation, placement, stop, loss and deletion."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from controlplane.state import (
@@ -29,15 +29,16 @@ from controlplane.state.drafts import changed
 from controlplane.state.former_revisions import retained_revision
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import TASKS_MAX, Node, Service, State, Task
+from orb.combined_specs import needed_by
 from orb.ids import AppKey, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Actor, Desired, TaskState, may_move
-from orb.spec import REPLICAS_MAX, PublishMode, TaskSpec
+from orb.spec import REPLICAS_MAX, PublishMode, ServiceSpec, TaskSpec
 
 NO_TASK: Final = TaskId(0)
 NEEDS_RULES: Final = 2
 """Since these rules, tasks of a removed service store its dependencies."""
 PLACE_RULES: Final = 3
-"""Since these rules, they also store the place of its address."""
+"""Since these rules, they also store the place of its address, and indirect dependencies."""
 IDS_BY_TIME_RULES: Final = 3
 """Since these rules, ids of tasks grow with the time. Before, they followed from the log's index: a
 server that continued with older data gave new tasks the ids of tasks that still ran."""
@@ -245,10 +246,26 @@ def stop_these(
     return len(told)
 
 
-def note_removal(state: State, tasks: Iterable[Task], service: Service) -> None:
+def idle_among(state: State, services: Iterable[Service]) -> Mapping[str, ServiceSpec]:
+    """The specs of the services without a running task, such as a completed migration. After their
+    removal, no task may be left to store their dependencies."""
+
+    def runs(service: Service) -> bool:
+        tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+        return any(task.state is TaskState.RUNNING for task in tasks)
+
+    idle = (one for one in services if state.rules >= PLACE_RULES and not runs(one))
+    return {one.key.service: one.spec for one in idle}
+
+
+def note_removal(
+    state: State, tasks: Iterable[Task], service: Service, idle: Mapping[str, ServiceSpec]
+) -> None:
     """Store what a new leader must know of a removed service: its dependencies, which outlive its
-    tasks, and its address."""
+    tasks, and its address. It also needs what the *idle* ones of its dependencies need."""
     needs = tuple(one.service for one in service.spec.depends_on)
+    more = [one.service for name in needed_by(needs, idle) for one in idle[name].depends_on]
+    needs += tuple(sorted(set(more).difference(needs)))
     place = service.place if state.rules >= PLACE_RULES else 0
     for task in tasks if (needs or place) and state.rules >= NEEDS_RULES else ():
         now = state.tasks[task.id]
