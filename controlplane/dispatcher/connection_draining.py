@@ -234,11 +234,18 @@ class Handover:
         routes = self._routes
         if leaving.version is None and routes.index >= leaving.index:
             own = [task] if task.ports else []
-            joined = [one for one in _joined(self._state, task) if one.id in routes.left]
+            joined = [one for one in _joined(self._state, task) if self._has_left(one)]
             leaving.drained = (*own, *joined)
             versions = (routes.left.get(one.id, routes.version) for one in leaving.drained)
             leaving.version = max(versions, default=routes.version)
         return leaving.version
+
+    def _has_left(self, task: Task) -> bool:
+        """Whether the task is in no route. It may have left under an earlier leader."""
+        route = self._routes.of.get(task.replica.owner)
+        if task.id in self._routes.left or route is None:
+            return True
+        return all(one.task != task.id for one in route.targets)
 
     def _forget(self) -> list[Task]:
         """Drop tasks that get no requests any more. Returns the sidecars among them that are still

@@ -72,3 +72,15 @@ def test_it_is_told_to_stop_if_a_successor_waits_for_its_room() -> None:
     indexes.put_task(scene.state, successor)
     assert [scene.released(), scene.released()] == [[11], []]
     assert not scene.handover.holds(scene.state.tasks[TaskId(11)])
+
+
+def test_it_waits_under_a_new_leader_too() -> None:
+    before = with_sidecars(2)
+    before.stop(11)
+    scene = Scene(before.state)
+    scene.connect("n1")
+    assert scene.handover.holds(scene.state.tasks[TaskId(11)])
+    scene.say("n1", 101, settled=100, busy=(1,))
+    assert scene.released() == []
+    scene.say("n1", 101)
+    assert scene.released() == [11]
