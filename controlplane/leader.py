@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
+from controlplane.leadership import Leadership
 from controlplane.metrics.advice import Advice
 from controlplane.metrics.latest import Latest, Totals
 from controlplane.metrics.workloads import Workloads
@@ -74,16 +75,6 @@ Schedule = Callable[[State, Millis], Placement]
 
 
 @dataclass(frozen=True, slots=True)
-class Leadership:
-    """An uninterrupted term of leadership."""
-
-    term: int
-    since: Millis
-    """Silence of nodes before this time is ignored. It advances after a pause of this process or a
-    jump of its clock."""
-
-
-@dataclass(frozen=True, slots=True)
 class _EmptyPlacement:
     """The result of a scheduler that failed."""
 
@@ -136,13 +127,14 @@ class Leader:
     @property
     def view(self) -> View:
         """The input of decisions at this moment; if this server does not lead, only the state."""
-        since = Millis(0) if self._leadership is None else self._leadership.since
+        term = self._leadership or Leadership(0, Millis(0), Millis(0))
         if why := self._why_data_waits():
             self._data_waited_at = self._clock.now()
         return View(
             state=self._state,
             heard=self._heard,
-            leading_since=since,
+            leading_since=term.since,
+            watching_since=term.watching_since,
             why_data_waits=why,
             data_waited_at=self._data_waited_at,
             traffic=self._measured(),
@@ -268,7 +260,8 @@ class Leader:
         because they had no time to connect."""
         self._step_down("a new term has begun")
         await self._agreement.barrier()
-        self._leadership = Leadership(term, self._clock.now())
+        now = self._clock.now()
+        self._leadership = Leadership(term, now, now)
         _log.info("this server leads", term=term)
 
     def _step_down(self, why: str) -> None:
@@ -315,7 +308,7 @@ class Leader:
             else:
                 _log.warning("the clock of this server jumped", milliseconds=jump_ms)
             self._heard.clear()
-            self._leadership = Leadership(self._leadership.term, now[0])
+            self._leadership = self._leadership.after_gap(ran_ms + abs(jump_ms), now[0])
 
     async def _propose(self, commands: Sequence[Single]) -> None:
         """Propose the commands in order. Refusals are ignored: the next pass decides again."""

@@ -23,8 +23,9 @@ from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.health import health_of
 from controlplane.reconcilers.impossible_exchange import why_exchange_waits
 from controlplane.reconcilers.long_stops import why_it_serves_on
-from controlplane.reconcilers.releases import is_settled, watched_until
+from controlplane.reconcilers.releases import is_settled
 from controlplane.reconcilers.replica_tasks import stops_first
+from controlplane.reconcilers.steps import watched_until
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
 from controlplane.reconcilers.taken_room import taken_room
@@ -358,7 +359,7 @@ def _watched_ms(
         return 0
     if not is_watched(look.state, release, service):
         return 0
-    until = max(watched_until(look.state, service), result_awaited_until(survey, service))
+    until = max(watched_until(survey, service), result_awaited_until(survey, service))
     return max(0, until - look.now)
 
 

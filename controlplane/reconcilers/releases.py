@@ -36,6 +36,7 @@ from controlplane.reconcilers.steps import (
     settling_ms,
     size,
     wanted_new,
+    watched_until,
 )
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.taken_room import taken_room
@@ -48,8 +49,8 @@ from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.releases import ENDS_STEPS_RULES
 from controlplane.state.restored import is_restored
 from controlplane.state.shares import is_in_steps, steps_of, weight_of, weights
-from controlplane.state.tables import Release, Service, State
-from orb.ids import AppKey, Millis, ServiceKey
+from controlplane.state.tables import Release, Service
+from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction
 
@@ -371,7 +372,7 @@ def _is_settled_except_failed(survey: Survey, release: Release, service: Service
 def _is_being_watched(survey: Survey, release: Release, services: Sequence[Service]) -> bool:
     """Whether a new task is in its monitoring period or yet to come, or a migration runs."""
     return any(
-        survey.now < watched_until(survey.state, service)
+        survey.now < watched_until(survey, service)
         or survey.now < result_awaited_until(survey, service)
         or _leaves_a_doubt(survey, service)
         or awaited_nodes(survey, service)
@@ -388,11 +389,3 @@ def _leaves_a_doubt(survey: Survey, service: Service) -> bool:
     if service.spec.rollout is None or survey.now >= most:
         return False
     return judge_view(survey.view, service).is_doubtful
-
-
-def watched_until(state: State, service: Service) -> Millis:
-    """When the newest task of the newest revision has been ready for long enough. Each step was
-    already observed, unless a person promoted it early."""
-    if service.spec.is_job or is_in_steps(service):
-        return Millis(0)
-    return Millis(newest_ready(state, service) + settling_ms(service))

@@ -6,9 +6,11 @@ from typing import Final
 from controlplane.reconcilers.failing import has_failed_with_newest, is_watched
 from controlplane.reconcilers.gate import judge_view
 from controlplane.reconcilers.replica_tasks import Place, has_completed
+from controlplane.reconcilers.silent_nodes import RECONNECT_MS, SUSPECT_AFTER_MS
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unreachable import judge_reach
+from controlplane.routing.traffic import WINDOW_MS
 from controlplane.state.commands import AdvanceRollout
 from controlplane.state.shares import is_at_last_step, is_in_steps, steps_of
 from controlplane.state.sidecars import missing_sidecar
@@ -104,7 +106,7 @@ def _why_observed(survey: Survey, service: Service, spec: RolloutSpec, reached_a
     """Why a step that needs no approval is complete; empty if it is not."""
     if not wanted_new(survey, service):
         return "it was left out: the only replica has a sidecar that cannot run twice"
-    if survey.now < _watched_until(survey, spec, reached_at):
+    if survey.now < _baked_at(survey, spec, reached_at):
         return ""
     reach = judge_reach(survey, service)
     if (reach.is_doubtful or reach.worse) and _is_watched(survey, service):
@@ -127,14 +129,34 @@ def _has_been_seen(survey: Survey, service: Service) -> bool:
     return _is_reached(survey, service) and survey.now >= newest + settling_ms(service)
 
 
-def _watched_until(survey: Survey, spec: RolloutSpec, reached_at: Millis) -> Millis:
+def _baked_at(survey: Survey, spec: RolloutSpec, reached_at: Millis) -> Millis:
     """When a step has been observed for long enough. A new leader lacks the proxies' measurements,
     so it observes for a full bake time itself, at most once."""
     end, since = reached_at + spec.bake_ms, survey.view.leading_since
-    is_measured = spec.gate.errors is not None or spec.gate.p99_ms is not None
-    if is_measured and since > reached_at:
+    if _has_gate(spec) and since > reached_at:
         end = min(since, end) + spec.bake_ms
-    return Millis(end)
+    return Millis(max(end, _seen_at(survey, spec, spec.bake_ms)))
+
+
+def watched_until(survey: Survey, service: Service) -> Millis:
+    """When the newest task of the newest revision has been ready for long enough. Each step was
+    already observed, unless a person promoted it early."""
+    if service.spec.is_job or is_in_steps(service):
+        return Millis(0)
+    ready, watch_ms = newest_ready(survey.state, service), settling_ms(service)
+    seen_at = _seen_at(survey, service.spec.rollout, watch_ms) if ready else 0
+    return Millis(max(ready + watch_ms, seen_at))
+
+
+def _seen_at(survey: Survey, spec: RolloutSpec | None, watch_ms: int) -> int:
+    """When this leader has seen enough itself: the time to watch may have passed without a leader.
+    A gate needs counts; else it is enough that each node has reported or is suspect."""
+    most = WINDOW_MS if spec is not None and _has_gate(spec) else RECONNECT_MS + SUSPECT_AFTER_MS
+    return survey.view.watching_since + min(watch_ms, most)
+
+
+def _has_gate(spec: RolloutSpec) -> bool:
+    return spec.gate.errors is not None or spec.gate.p99_ms is not None
 
 
 def settling_ms(service: Service) -> int:

@@ -117,6 +117,8 @@ class View:
     leading_since: Millis = Millis(0)
     """The start of this server's leadership. Nodes not heard since then count as heard at that
     time, so a change of leader costs no node its tasks."""
+    watching_since: Millis = Millis(0)
+    """The same, but short pauses of this server and small jumps of its clock do not advance it."""
     why_data_waits: str = ""
     """Why no task with data that several nodes reach may start after a recovery, if that is so."""
     data_waited_at: Millis = Millis(0)

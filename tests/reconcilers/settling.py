@@ -95,6 +95,7 @@ class Toy:
                 state=self.state,
                 heard=self.heard,
                 leading_since=self.leading_since,
+                watching_since=self.leading_since,
                 why_data_waits=self.why_data_waits,
                 data_waited_at=self.data_waited_at,
                 traffic=self.traffic,

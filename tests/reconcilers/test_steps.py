@@ -167,17 +167,17 @@ def test_a_gate_rolls_back_within_the_bake_time_and_only_the_step_has_met_it() -
     assert toy.release() == (3, S.DONE, "")
 
 
-@pytest.mark.parametrize(("falls", "bakes"), [(0, 20), (1, 30), (9, 40)])
+@pytest.mark.parametrize(("falls", "bakes"), [(0, 200), (1, 300), (9, 400)])
 def test_a_new_leader_measures_a_step_anew_but_no_rollout_waits_for_ever(
     falls: int, bakes: int
 ) -> None:
     toy = a_toy()
-    toy.apply_app(web("app:v2"))
+    toy.apply_app(web("app:v2", rollout=replace(CANARY, bake_ms=Millis(200_000))))
     toy.run(1)
     for _ in range(falls):
-        toy.run(10)
+        toy.run(100, step_ms=1_000)
         toy.leading_since = toy.now  # and what the one before was told is lost
-    toy.run(60)
+    toy.run(210, step_ms=1_000)
     told = [event for event in toy.state.events if event.kind == "rollout.step"]
     reached, over = told[:2]
     assert over.message.startswith("web: step 1 of 3 is good")

@@ -192,6 +192,7 @@ class Control:
             state=self.state,
             heard=self._heard,
             leading_since=self._leading_since,
+            watching_since=self._leading_since,
             traffic=self.measure(),
             gains=self._gains,
         )
