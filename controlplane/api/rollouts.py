@@ -120,7 +120,7 @@ def why_service_stays(survey: Survey, service: Service, release: Release) -> str
         return why_no_node(service)
     if why := why_exchange_waits(survey, survey.data_moves.exchanging(service)):
         return why
-    if why := _indirect_wait(survey, service) or why_it_serves_on(survey.state, service.key):
+    if why := _indirect_wait(survey, service) or why_it_serves_on(survey, service.key):
         return why
     places = survey.kept.get(service.key, ())
     stays = next((why for place in places if (why := why_it_stays(survey, place))), "")

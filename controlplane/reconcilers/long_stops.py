@@ -6,8 +6,8 @@ from typing import Final
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.tables import Service, State, Task
-from orb.ids import Millis, ServiceKey
-from orb.lifecycle import Desired, TaskState
+from orb.ids import AppKey, Millis, ServiceKey
+from orb.lifecycle import Desired, ReleaseStatus, TaskState
 
 LONG_STOP_MS: Final = Millis(60_000)
 """An old task that may take longer to stop does not use up the deadline of its successor."""
@@ -20,16 +20,30 @@ def long_stops(survey: Survey, service: Service, last: Millis) -> Iterator[Milli
     yield from _ends(survey, first, last)
     if first:
         told = max(survey.now if one.state is TaskState.RUNNING else one.since for one in first)
-        before = _told_dependents(survey.state, service.key)
+        before = _told_dependents(survey, service.key)
         yield from (min(told, end) for end in _ends(survey, before, last))
 
 
-def why_it_serves_on(state: State, key: ServiceKey) -> str:
+def last_awaited(survey: Survey, app: AppKey) -> Iterator[Task]:
+    """For each update of a rolling release, the slow dependent that has ended last. Only that task
+    shows how long the update has waited, so it must not be reaped yet."""
+    state = survey.state
+    for name in state.services_of_app.get(app, ()):
+        service = state.services[ServiceKey(*app, name)]
+        if survey.status_for(service) is not ReleaseStatus.ROLLING:
+            continue
+        if any(_stopping_first(survey, service)):
+            ended = (one for one in _told_dependents(survey, service.key) if one.ended)
+            slow = (one for one in ended if one.since > service.since and _is_slow(state, one))
+            yield from sorted(slow, key=lambda task: task.since)[-1:]
+
+
+def why_it_serves_on(survey: Survey, key: ServiceKey) -> str:
     """For which dependent a task of the service waits before it gets its signal; empty if none."""
-    tasks = [task for task in _tasks(state, key) if task.ready]
+    tasks = [task for task in _tasks(survey.state, key) if task.ready]
     if not tasks or any(task.wanted for task in tasks):
         return ""
-    last = next((one for one in _told_dependents(state, key) if one.node and not one.ended), None)
+    last = next((one for one in _told_dependents(survey, key) if one.node and not one.ended), None)
     if last is None:
         return ""
     return (
@@ -42,10 +56,14 @@ def _ends(survey: Survey, tasks: Iterable[Task], last: Millis) -> Iterator[Milli
     """Until when the slow ones have been stopping, within their grace period. Before the signal,
     their requests have that period too, from about the *last* progress."""
     for task in tasks:
-        most = survey.state.spec_of(task).container.stop_ms_max
-        if most > LONG_STOP_MS:
+        if _is_slow(survey.state, task):
+            most = survey.state.spec_of(task).container.stop_ms_max
             began = task.since if task.state is TaskState.STOPPING else last
             yield task.since if task.ended else Millis(min(survey.now, began + most))
+
+
+def _is_slow(state: State, task: Task) -> bool:
+    return state.spec_of(task).container.stop_ms_max > LONG_STOP_MS
 
 
 def _stopping_first(survey: Survey, service: Service) -> Iterator[Task]:
@@ -57,16 +75,26 @@ def _stopping_first(survey: Survey, service: Service) -> Iterator[Task]:
         yield from (task for task in holders_of_data(survey, service) if not task.wanted)
 
 
-def _told_dependents(state: State, key: ServiceKey) -> Iterator[Task]:
-    """The tasks that are to stop, of services that depend on this one, also through others."""
-    others = [ServiceKey(*key.owner, name) for name in state.services_of_app.get(key.owner, ())]
-    found = [key]
+def _told_dependents(survey: Survey, key: ServiceKey) -> Iterator[Task]:
+    """The tasks that are to stop, of services that depend on this one, also through others. Those
+    of removed services count too."""
+    state, app = survey.state, key.owner
+    needs = {
+        name: [one.service for one in state.services[ServiceKey(*app, name)].spec.depends_on]
+        for name in state.services_of_app.get(app, ())
+    }
+    removed: dict[str, list[Task]] = {}
+    for task in survey.swept.orphans:
+        if task.replica.owner.owner == app and task.replica.owner not in state.services:
+            removed.setdefault(task.replica.service, []).append(task)
+            needs.setdefault(task.replica.service, []).extend(task.needs)
+    found = [key.service]
     for needed in found:
-        for other in others:
-            needs = (one.service for one in state.services[other].spec.depends_on)
-            if needed.service in needs and other not in found:
-                found.append(other)
-                yield from (task for task in _tasks(state, other) if task.desired is Desired.STOP)
+        for name, used in needs.items():
+            if needed in used and name not in found:
+                found.append(name)
+                tasks = removed.get(name) or _tasks(state, ServiceKey(*app, name))
+                yield from (task for task in tasks if task.desired is Desired.STOP)
 
 
 def _tasks(state: State, key: ServiceKey) -> Iterator[Task]:

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from controlplane.reconcilers.arrivals import drained_task
+from controlplane.reconcilers.long_stops import last_awaited
 from controlplane.reconcilers.replica_tasks import (
     Place,
     has_completed,
@@ -29,12 +30,15 @@ READABLE_AT_ZERO_MAX: Final = 3
 
 def reap(survey: Survey) -> Iterator[ReapTasks | ReapReplicas]:
     """Delete ended tasks and replicas that are no longer needed."""
-    tasks = list(_old_tasks(survey))
-    if tasks:
-        yield ReapTasks(tasks=tuple(tasks))
-    replicas = list(_unwanted(survey))
-    if replicas:
-        yield ReapReplicas(replicas=tuple(replicas))
+    old, unwanted = list(_old_tasks(survey)), list(_unwanted(survey))
+    keys = (*unwanted, *(survey.state.tasks[task].replica for task in old))
+    apps = dict.fromkeys(key.owner.owner for key in keys)
+    kept = {task.id: task.replica for app in apps for task in last_awaited(survey, app)}
+    if tasks := tuple(task for task in old if task not in kept):
+        yield ReapTasks(tasks=tasks)
+    stay = kept.values() if survey.state.rules >= BEGINS_ANEW_RULES else ()  # see `_is_readable`
+    if replicas := tuple(key for key in unwanted if key not in stay):
+        yield ReapReplicas(replicas=replicas)
 
 
 def _old_tasks(survey: Survey) -> Iterator[TaskId]:

@@ -6,13 +6,15 @@ import pytest
 
 from controlplane.reconcilers.health import Health
 from controlplane.reconcilers.long_stops import why_it_serves_on
+from controlplane.reconcilers.survey import look
 from controlplane.state.tables import Task
+from controlplane.state.view import View
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Desired, ReleaseStatus, TaskState
 from orb.spec import Dependency, ServiceSpec
 from orb.work import Report
 from tests.factories import a_service_spec, a_volume
-from tests.reconcilers.settling import Toy
+from tests.reconcilers.settling import Toy, runs_well
 from tests.reconcilers.test_health import health
 
 SHOP = AppKey("default", "shop")
@@ -96,35 +98,71 @@ class Ordered(Slow):
         return None if task.desired is Desired.STOP and is_needed else Toy._step(self, task)
 
 
-def database_behind_a_worker(stop_s: int) -> Ordered:
+def dependent(image: str = "app:v1", name: str = "worker", replicas: int = 2) -> ServiceSpec:
+    spec = worker(image, HALF_AN_HOUR)
+    task = replace(spec.task, container=replace(spec.task.container, mounts=()))
+    needs = (Dependency(service="db"),)
+    return replace(spec, name=name, replicas=replicas, task=task, depends_on=needs)
+
+
+CHANGES = {
+    "updated": (dependent("app:v2"),),
+    "renamed": (dependent(name="jobs"),),
+    "scaled down": (dependent(replicas=1),),
+    "removed": (),
+}
+
+
+def database_behind_a_worker(stop_s: int, change: str) -> Ordered:
     toy = Ordered()
     toy.stop_s = stop_s
-    for of_db, of_worker in ((1, 1), (1, 2), (2, 2)):
-        spec = worker(f"app:v{of_worker}", HALF_AN_HOUR)
-        task = replace(spec.task, container=replace(spec.task.container, mounts=()))
-        spec = replace(spec, task=task, depends_on=(Dependency(service="db"),))
-        toy.apply_app(replace(worker(f"db:v{of_db}", 10), name="db"), spec)
+    for of_db, others in ((1, (dependent(),)), (1, CHANGES[change]), (2, CHANGES[change])):
+        toy.apply_app(replace(worker(f"db:v{of_db}", 10), name="db"), *others)
         toy.run(60, step_ms=2_000)
     return toy
 
 
-def test_a_database_may_wait_for_the_last_job_of_a_worker_beyond_the_deadline() -> None:
-    toy = database_behind_a_worker(stop_s=1_500)
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_database_may_wait_for_the_last_job_of_a_worker_beyond_the_deadline(change: str) -> None:
+    toy = database_behind_a_worker(1_500, change)
     toy.run(1_700, step_ms=20_000)
     assert toy.release() == (3, ReleaseStatus.DONE, "")
+    assert {task.replica for task in toy.state.tasks.values()} == set(toy.state.replicas)
+    assert len(toy.state.replicas) == 1 + sum(one.replicas for one in CHANGES[change])
 
 
-def test_a_waiting_database_names_the_worker_that_it_waits_for() -> None:
-    toy, db = database_behind_a_worker(stop_s=600), ServiceKey(*SHOP, "db")
-    assert "db/1 serves until its dependent worker/1 has ended" in why_it_serves_on(toy.state, db)
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_waiting_database_names_the_worker_that_it_waits_for(change: str) -> None:
+    toy = database_behind_a_worker(600, change)
+
+    def why() -> str:
+        return why_it_serves_on(look(View(state=toy.state), toy.now), ServiceKey(*SHOP, "db"))
+
+    assert "db/1 serves until its dependent worker/" in why()
     toy.run(700, step_ms=20_000)
-    assert not why_it_serves_on(toy.state, db)
+    assert not why()
 
 
-def test_a_worker_delays_the_deadline_of_a_database_only_while_it_may_stop() -> None:
-    toy = database_behind_a_worker(stop_s=86_400)
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_worker_delays_the_deadline_of_a_database_only_while_it_may_stop(change: str) -> None:
+    toy = database_behind_a_worker(86_400, change)
     toy.run(HALF_AN_HOUR + 600, step_ms=20_000)
     assert toy.state.releases[SHOP][3].status is ReleaseStatus.FAILED
+
+
+@pytest.mark.parametrize("change", ["scaled down", "removed"])
+def test_a_worker_returns_while_its_ended_task_is_kept_for_the_deadline(change: str) -> None:
+    toy = database_behind_a_worker(300, change)
+    toy.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.RUNNING) if task.replica.service == "db" else None
+    )
+    toy.run(300, step_ms=10_000)
+    assert any(task.ended and task.replica.service == "worker" for task in toy.state.tasks.values())
+    toy.behaviour = runs_well
+    toy.apply_app(replace(worker("db:v3", 10), name="db"), dependent())
+    toy.run(120, step_ms=2_000)
+    assert toy.release() == (4, ReleaseStatus.DONE, "")
+    assert sum(task.ready for task in toy.state.tasks.values()) == 3
 
 
 def handed_over(stop_s: int, *others: ServiceSpec) -> Slow:
