@@ -39,6 +39,7 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
         _gets_data_on_unfit_node(state, service, task)
         or _has_no_node_with_its_sharers(state, task.replica)
         or _has_no_room_with_its_sharers(state, task.replica)
+        or (most and _joins_full_node(state, service.spec.task, task))
     ):
         return True
     shared = set() if home else _homes_of_sharers(state, task.replica)
@@ -51,6 +52,12 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
         and _has_room(state, service.spec.task, task.replica, node)
         for node in state.nodes.values()
     )
+
+
+def _joins_full_node(state: State, spec: TaskSpec, task: Task) -> bool:
+    joined = (one for key in colocation.leaders(state, task.replica) for one in state.tasks_in(key))
+    nodes = (state.nodes[one.node] for one in joined if one.wanted and one.node)
+    return any(not has_place(state, spec, task, node, task.replica) for node in nodes)
 
 
 def _gets_data_on_unfit_node(state: State, service: Service, task: Task) -> bool:
