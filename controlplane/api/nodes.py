@@ -13,7 +13,7 @@ from controlplane.reconcilers.arrivals import Arrival
 from controlplane.reconcilers.drain import is_awaited, why_it_is_kept
 from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.scheduler.process_nodes import PROCESSES
-from controlplane.state import homes
+from controlplane.state import colocation, homes
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.tables import Node, State, Task
 from orb.cluster import Amounts, NodeView
@@ -190,8 +190,7 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
     needed = [key for key in returning if not _is_spare(look.state, key)]
     tied = [task for task in tasks if homes.ties_to_node(look.state, task)]
     movable = [task for task in tasks if task not in tied]
-    waits = dict(_waiting(look, movable)) if movable else {}
-    waits.update(_stopped_in_vain(look, node))
+    waits = _without_node(look, node, movable)
     if bound := [*(task.replica for task in tied), *needed]:
         names = listed([key.name for key in bound])
         yield f"the volumes of {names} lie there{_way_out(look, node, bound)}"
@@ -295,19 +294,31 @@ def _scaling(look: Look, counts: Mapping[ServiceKey, int]) -> str:
     return " and ".join(f"`{command}`" for command in words.values())
 
 
-def _waiting(look: Look, tasks: Sequence[Task]) -> Iterator[tuple[str, str]]:
+def _without_node(look: Look, node: Node, movable: Sequence[Task]) -> dict[str, str]:
+    """Why no other node takes replicas. A sidecar that waits for a moving container is left out."""
+    moving = {one.replica for one in _arrivals(look, node)}
+    moving |= {task.replica for task in look.state.tasks_at(node.name) if not task.wanted}
+    waiting = _waiting(look, movable) if movable else ()
+    return {
+        key.name: why
+        for key, why in (*waiting, *_stopped_in_vain(look, node))
+        if moving.isdisjoint(colocation.leaders(look.state, key))
+    }
+
+
+def _waiting(look: Look, tasks: Sequence[Task]) -> Iterator[tuple[ReplicaKey, str]]:
     """The replicas whose replacements have no node or would find none, with the reasons."""
     seen = look.survey
     for task in tasks:
         if why := _why_it_waits(look, task.replica) or why_it_is_kept(seen, task):
-            yield task.replica.name, why
+            yield task.replica, why
 
 
-def _stopped_in_vain(look: Look, node: Node) -> Iterator[tuple[str, str]]:
+def _stopped_in_vain(look: Look, node: Node) -> Iterator[tuple[ReplicaKey, str]]:
     """The replicas that the drain has stopped and that find no node, with the reasons."""
     for one in _arrivals(look, node):
         if one.has_no_node:
-            yield one.replica.name, _why_it_waits(look, one.replica) or "it waits for a node"
+            yield one.replica, _why_it_waits(look, one.replica) or "it waits for a node"
 
 
 def _why_it_waits(look: Look, key: ReplicaKey) -> str:

@@ -90,6 +90,31 @@ def test_it_waits_for_the_sidecar_of_a_service_that_has_pulled_for_long() -> Non
     assert seen(toy, own) == (1, ("shop.side/1",))
 
 
+class SlowWeb(Real):
+    """The tasks of `web` take 30 s to stop."""
+
+    def _step(self, task: Task) -> Report | None:
+        if task.replica.service == "web" and not task.wanted:
+            if task.state is not TaskState.STOPPING:
+                return Report(task=task.id, state=TaskState.STOPPING)
+            if self.now - task.since < 30_000:
+                return None
+        return super()._step(task)
+
+
+def test_a_sidecar_that_waits_for_a_slow_stop_is_no_obstacle() -> None:
+    toy = SlowWeb(nodes=2)
+    release(toy, WEB, SIDE)
+    own = NodeName(toy.where("web/1")[0])
+    toy.set_availability(own, Availability.DRAINING)
+    for _ in range(12):
+        toy.run(5, step_ms=5_000)
+        look = replace(a_look(toy.state), now=toy.now)
+        look = replace(look, pending=dict.fromkeys(toy.state.unplaced, "why"))
+        assert not node_view(look, toy.state.nodes[own]).obstacles
+    assert seen(toy, own) == (0, ())
+
+
 def test_it_does_not_wait_for_a_replica_that_was_preempted_before() -> None:
     toy, low = Real(nodes=2), replace(BIG, priority=Priority.LOW, replicas=2)
     release(toy, low)
