@@ -11,6 +11,7 @@ from cli.screen import note
 from orb.errors import Conflict, Denied, InvalidInput, OrbError, Unavailable
 
 if TYPE_CHECKING:
+    from asyncio import Event
     from collections.abc import Awaitable, Callable
 
     from cli.client import Client
@@ -65,25 +66,32 @@ async def fetch_for_drain(
     nodes: tuple[str, ...],
     seconds: float,
     before_wait: "Callable[[], Awaitable[None]]",
+    hurry: "Event",
 ) -> float:
-    """Have other nodes get the images of the replicas that will stop first, for at most *seconds*;
-    return how long it waited for them. A failure is only a warning."""
+    """Have other nodes get the images of the replicas that will stop first, for at most *seconds*
+    or until *hurry* is set; return how long it waited for them. A failure is only a warning."""
     import asyncio
 
+    from orb.concurrency import run_until_first_ends
     from orb.v1 import control_pb2 as pb
 
     asked, last = pb.FetchImagesRequest(drain=nodes), pb.FetchImagesReply()
-    began_s, told_s, why = time.monotonic(), None, ""
+    began_s, why = time.monotonic(), ""
+    told_s: float | None = None
+
+    async def follow() -> None:
+        nonlocal last, told_s
+        async for last in client.channels.stream("FetchImages", asked, pb.FetchImagesReply):
+            if not last.done and (told_s is None or time.monotonic() - told_s >= TELL_EVERY_S):
+                if told_s is None:
+                    await before_wait()
+                note(f"{FETCHING}:{_lines(last)}")
+                told_s = time.monotonic()
+
     try:
         async with asyncio.timeout(seconds):
-            async for last in client.channels.stream("FetchImages", asked, pb.FetchImagesReply):
-                if last.done:
-                    why = _lines(last)
-                elif told_s is None or time.monotonic() - told_s >= TELL_EVERY_S:
-                    if told_s is None:
-                        await before_wait()
-                    note(f"{FETCHING}:{_lines(last)}")
-                    told_s = time.monotonic()
+            await run_until_first_ends(follow(), hurry.wait())
+        why = _lines(last) if last.done or hurry.is_set() else ""
     except TimeoutError:
         why = f" the wait for them ends after {duration(round(seconds * 1000))}{_lines(last)}"
     except OrbError as error:

@@ -10,8 +10,10 @@ from cli.down_nodes import warn_of_down_nodes
 from cli.fetching import fetch_for_drain
 from cli.formatting import count, duration, listed, now, plain, until
 from cli.queries import Failed, LabelChange, Query
+from cli.safe_output import outlast_readers
 from cli.scope import Duration, Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen, bar, note
+from cli.signals import postponed_end
 from cli.suggestions import in_scope, suggest_for_all
 from orb.cluster import NodeView
 from orb.constraints import check_label
@@ -20,6 +22,8 @@ from orb.lifecycle import Availability
 from orb.spec import DEFAULT_ENVIRONMENT
 
 if TYPE_CHECKING:
+    from asyncio import Event
+
     from cli.client import Client
 
 JOBS_MAX = 5
@@ -113,13 +117,15 @@ def drain(
     async def work(client: "Client") -> None:
         if job_timeout is not None:
             older_servers.check_supported(await client.status(), "--job-timeout")
+        outlast_readers()
         waited = 0.0
-        if timeout and not (detach or no_fetch):
-            waited = await _fetch_first(client, nodes, min(FETCH_S_MAX, timeout / 2))
-        limit = None if job_timeout is None else round(max(0, job_timeout - waited) * 1000)
-        await _cordon(client, nodes[1:])  # or tasks of the first node would leave for these
+        with postponed_end() as hurry:  # a drain outlasts orbctl, so it must have begun
+            if timeout and not (detach or no_fetch):
+                waited = await _fetch_first(client, nodes, min(FETCH_S_MAX, timeout / 2), hurry)
+            await _begin(client, nodes, None if job_timeout is None else job_timeout - waited)
+            if hurry.is_set():
+                note(f"{', '.join(nodes)}: the drain has just begun, and continues without orbctl")
         for node in nodes:
-            await client.set_availability(node, Availability.DRAINING, job_timeout_ms=limit)
             view = await _node(client, node)
             warn_of_last_images(view)
             warn_of_idle_data(view)
@@ -137,6 +143,13 @@ def drain(
     scope.run(work)
 
 
+async def _begin(client: "Client", nodes: tuple[str, ...], job_s: float | None) -> None:
+    limit = None if job_s is None else round(max(0, job_s) * 1000)
+    await _cordon(client, nodes[1:])  # or tasks of the first node would leave for these
+    for node in nodes:
+        await client.set_availability(node, Availability.DRAINING, job_timeout_ms=limit)
+
+
 async def _cordon(client: "Client", nodes: tuple[str, ...]) -> None:
     """Cordon those that take tasks; a drain that has begun goes on."""
     for view in await client.nodes():
@@ -144,7 +157,9 @@ async def _cordon(client: "Client", nodes: tuple[str, ...]) -> None:
             await client.set_availability(view.name, Availability.CORDONED)
 
 
-async def _fetch_first(client: "Client", nodes: tuple[str, ...], seconds: float) -> float:
+async def _fetch_first(
+    client: "Client", nodes: tuple[str, ...], seconds: float, hurry: "Event"
+) -> float:
     """Wait for the images of replicas that stop first, and return for how long. Meanwhile the nodes
     are cordoned: tasks of another drain must not move to them. Raises Failed."""
     import asyncio
@@ -162,8 +177,10 @@ async def _fetch_first(client: "Client", nodes: tuple[str, ...], seconds: float)
     views = [view for view in await client.nodes() if view.name in nodes]
     if not any(x.tasks and x.runtime == "docker" and x.availability != "draining" for x in views):
         return 0
+    if any(x.tasks and x.state != "ready" for x in views):
+        return 0  # its replicas may be down already
     try:
-        waited = await fetch_for_drain(client, nodes, seconds, before_wait)
+        waited = await fetch_for_drain(client, nodes, seconds, before_wait, hurry)
     except asyncio.CancelledError:
         cordon = f"; {end}` ends the cordon" if is_cordoned else ""
         note(f"\nThe drain has not begun. {again} --no-fetch` begins it at once{cordon}.")

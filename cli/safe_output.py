@@ -5,6 +5,7 @@ Colours pass, and end with their line. Other control characters are shown instea
 
 import codecs
 import contextlib
+import errno
 import io
 import os
 import re
@@ -75,8 +76,9 @@ class HarmlessStream(io.TextIOBase):
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
         self._is_styled = False
+        self._was_terminal = stream.isatty()
         self.needs_reader = True
-        """Whether a write raises BrokenPipeError once the reader of a pipe has gone."""
+        """Whether a write raises OSError once the reader of a pipe, or the terminal, has gone."""
 
     @property
     def buffer(self) -> BinaryIO:
@@ -131,8 +133,9 @@ class HarmlessStream(io.TextIOBase):
     def _sending(self) -> Iterator[None]:
         try:
             yield
-        except BrokenPipeError:
-            if self.needs_reader:
+        except OSError as error:
+            is_closed = self._was_terminal and error.errno == errno.EIO
+            if self.needs_reader or not (is_closed or isinstance(error, BrokenPipeError)):
                 raise
 
     def isatty(self) -> bool:

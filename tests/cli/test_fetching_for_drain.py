@@ -1,6 +1,11 @@
 """What `drain` does if other nodes lack the images of replicas that stop first."""
 
 import asyncio
+import io
+import os
+import signal
+import subprocess
+import sys
 from collections.abc import AsyncIterator
 from typing import cast
 from unittest.mock import AsyncMock, Mock
@@ -10,6 +15,7 @@ import pytest
 from cli.fetching import MOVED_DOWN, fetch_for_drain
 from cli.nodes import _fetch_first
 from cli.queries import Failed
+from cli.safe_output import HarmlessStream
 from orb.errors import Unavailable
 from orb.lifecycle import Availability
 from orb.v1 import control_pb2 as pb
@@ -80,16 +86,69 @@ def test_ctrl_c_says_that_nothing_is_drained(orbctl: Orbctl, cluster: FakeCluste
 def test_a_wait_that_fails_is_a_warning(
     capsys: pytest.CaptureFixture[str], error: Exception | None, seconds: float, why: str
 ) -> None:
-    run(fetch_for_drain(a_client(error=error, seconds=seconds), ("n1",), 60, AsyncMock()))
+    client = a_client(error=error, seconds=seconds)
+    run(fetch_for_drain(client, ("n1",), 60, AsyncMock(), asyncio.Event()))
     assert f"warning: {MOVED_DOWN}: {why}" in capsys.readouterr().err
 
 
 def test_the_node_is_cordoned_during_the_wait() -> None:
     client = a_client("active", "active", "cordoned")
-    run(_fetch_first(client, ("n1",), 60))
+    run(_fetch_first(client, ("n1",), 60, asyncio.Event()))
     client.set_availability.assert_awaited_once_with("n1", Availability.CORDONED)
 
 
 def test_uncordon_during_the_wait_calls_the_drain_off() -> None:
     with pytest.raises(Failed, match="another command has uncordoned n1"):
-        run(_fetch_first(a_client("active", "active", "active"), ("n1",), 60))
+        run(_fetch_first(a_client("active", "active", "active"), ("n1",), 60, asyncio.Event()))
+
+
+def test_a_silent_node_does_not_wait_for_the_images_of_another(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.nodes[1:] = [a_node_view("n2", state="suspect", tasks=1), a_node_view("n3")]
+    cluster.fetches = [LACKING]
+    orbctl("drain", "n1", "n2", "-y")
+    assert (cluster.asked("FetchImages"), changes(cluster)[-1]) == ([], Availability.DRAINING)
+
+
+ENDED_IN_WAIT = """
+import asyncio, os, signal, sys
+from cli import channels, main
+from orb.v1 import control_pb2 as pb
+
+async def stream(*_):
+    yield pb.FetchImagesReply(missing=[pb.MissingImage(node="n2", image="db:2")])
+    os.kill(os.getpid(), number)
+    await asyncio.Event().wait()
+
+number = int(sys.argv[1])
+signal.signal(number, signal.SIG_DFL)
+channels.Channels.stream = stream
+main.main(["drain", "n1", "-y"])
+"""
+
+
+@pytest.mark.usefixtures("orbctl")
+@pytest.mark.parametrize(("number", "lost"), [(signal.SIGTERM, "nothing"), (signal.SIGHUP, "pipe")])
+def test_the_drain_begins_if_orbctl_is_ended_during_the_wait(
+    cluster: FakeCluster, number: int, lost: str
+) -> None:
+    cluster.nodes[0] = a_node_view("n1", runtime="docker", availability="cordoned")
+    reader, writer = os.pipe()
+    os.close(reader)
+    words = [sys.executable, "-c", ENDED_IN_WAIT, str(int(number))]
+    stderr = writer if lost == "pipe" else subprocess.PIPE
+    result = subprocess.run(words, stderr=stderr, check=False, timeout=60)
+    os.close(writer)
+    assert result.returncode == -number
+    assert changes(cluster) == [Availability.DRAINING]
+    assert lost == "pipe" or b"the drain has just begun" in result.stderr
+
+
+def test_a_closed_terminal_does_not_end_the_wait() -> None:
+    outer, inner = os.openpty()
+    with io.TextIOWrapper(io.FileIO(inner, "w"), encoding="utf-8") as terminal:
+        stream = HarmlessStream(terminal)
+        stream.needs_reader = False
+        os.close(outer)
+        print("fetching", file=stream, flush=True)

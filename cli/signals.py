@@ -1,0 +1,36 @@
+"""Lets a command finish a step before SIGTERM or SIGHUP ends it."""
+
+import contextlib
+import signal
+import threading
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    import asyncio
+    from collections.abc import Iterator
+
+
+@contextlib.contextmanager
+def postponed_end() -> "Iterator[asyncio.Event]":
+    """Hold these signals back until the `with` block ends; the event tells it to hurry. A signal
+    that is ignored, as under `nohup`, stays so. An error of the block ends the command instead."""
+    import asyncio
+
+    loop, hurry, received = asyncio.get_running_loop(), asyncio.Event(), list[int]()
+
+    def hold(number: int) -> None:
+        received.append(number)
+        hurry.set()
+
+    is_main = threading.current_thread() is threading.main_thread()
+    numbers = (signal.SIGTERM, signal.SIGHUP) if is_main else ()
+    held = [number for number in numbers if signal.getsignal(number) is signal.SIG_DFL]
+    for number in held:
+        loop.add_signal_handler(number, hold, number)
+    try:
+        yield hurry
+    finally:
+        for number in held:
+            loop.remove_signal_handler(number)
+    if received:
+        signal.raise_signal(received[0])
