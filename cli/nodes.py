@@ -73,9 +73,9 @@ def _set(scope: Scope, nodes: tuple[str, ...], availability: Availability, words
 @yes_option
 @click.option("-d", "--detach", is_flag=True, help="Return at once; the drain continues.")
 @click.option(
-    "--no-fetch",
-    is_flag=True,
-    help="Begin at once, as with -d: do not fetch the images of replicas that stop first.",
+    "--fetch/--no-fetch",
+    default=None,
+    help="First fetch the images of replicas that stop first. Default: only without -y and -d.",
 )
 @click.option(
     "--job-timeout",
@@ -93,15 +93,15 @@ def drain(
     nodes: tuple[str, ...],
     yes: bool,
     detach: bool,
-    no_fetch: bool,
+    fetch: bool | None,
     job_timeout: float | None,
     timeout: float,
 ) -> None:
     """Move all tasks off nodes, and wait until these are empty.
 
     Each new task is ready before the old one stops. But a replica that stops first is down until
-    its new node has the image and has started it; the drain waits for that. So the likely nodes
-    fetch such images first, for up to 5 minutes or half of --timeout. Running jobs are not
+    its new node has the image and has started it; the drain waits for that. With --fetch, the likely
+    nodes get such images first, for up to 5 minutes or half of --timeout. Running jobs are not
     interrupted: they finish first, or stop after --job-timeout. If only replicas are left
     whose volumes lie there, it fails and names them. Global services do not move: they stop there
     until `orbctl uncordon`, and their volumes stay. So does the data of replicas that are scaled
@@ -113,6 +113,7 @@ def drain(
     consequence = scope.run(lambda client: _consequence(client, nodes))
     scope.run(lambda client: _name_global_services(client, nodes))
     confirm(consequence, yes=yes)
+    fetches = not (yes or detach) if fetch is None else fetch  # a script may have little time
 
     async def work(client: "Client") -> None:
         if job_timeout is not None:
@@ -120,7 +121,7 @@ def drain(
         outlast_readers()
         waited = 0.0
         with postponed_end() as hurry:  # a drain outlasts orbctl, so it must have begun
-            if timeout and not (detach or no_fetch):
+            if timeout and fetches:
                 waited = await _fetch_first(client, nodes, min(FETCH_S_MAX, timeout / 2), hurry)
             await _begin(client, nodes, None if job_timeout is None else job_timeout - waited)
             if hurry.is_set():

@@ -12,6 +12,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from cli import scope
 from cli.fetching import MOVED_DOWN, fetch_for_drain
 from cli.nodes import _fetch_first
 from cli.queries import Failed
@@ -52,15 +53,34 @@ def a_client(*states: str, error: Exception | None = None, seconds: float = 0) -
     return client
 
 
-@pytest.mark.parametrize("option", ["-d", "--no-fetch", "--timeout=0s"])
-def test_an_urgent_drain_does_not_fetch(orbctl: Orbctl, cluster: FakeCluster, option: str) -> None:
-    cluster.fetches = [LACKING]
-    orbctl("drain", "n1", "-y", option)
-    assert (cluster.asked("FetchImages"), changes(cluster)) == ([], [Availability.DRAINING])
+@pytest.mark.parametrize(
+    ("options", "fetches"),
+    [
+        ("", 1),
+        ("-y --fetch", 1),
+        ("-d --fetch", 1),
+        ("-y", 0),
+        ("-d", 0),
+        ("--no-fetch", 0),
+        ("--timeout=0s", 0),
+    ],
+)
+def test_scripts_and_urgent_drains_fetch_only_if_asked(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    options: str,
+    fetches: int,
+) -> None:
+    monkeypatch.setattr(scope, "sys", Mock(stdin=Mock(isatty=lambda: True)))
+    cluster.fetches = [pb.FetchImagesReply(done=True)]
+    orbctl("drain", "n1", *options.split(), given="y\n")
+    assert len(cluster.asked("FetchImages")) == fetches
+    assert changes(cluster) == [Availability.DRAINING]
 
 
 def test_older_servers_are_named_and_drain(orbctl: Orbctl, cluster: FakeCluster) -> None:
-    assert f"{MOVED_DOWN}: the servers are too old" in orbctl("drain", "n1", "-y").stderr
+    assert f"{MOVED_DOWN}: the servers are too old" in orbctl("drain", "n1", "-y", "--fetch").stderr
     assert changes(cluster) == [Availability.DRAINING]
 
 
@@ -68,13 +88,13 @@ def test_a_missing_image_is_named_and_the_drain_begins(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
     cluster.fetches = [pb.FetchImagesReply(missing=LACKING.missing, done=True)]
-    assert f"{MOVED_DOWN}:\n  db:2 on n2\n" in orbctl("drain", "n1", "-y").stderr
+    assert f"{MOVED_DOWN}:\n  db:2 on n2\n" in orbctl("drain", "n1", "-y", "--fetch").stderr
     assert changes(cluster) == [Availability.DRAINING]
 
 
 def test_ctrl_c_says_that_nothing_is_drained(orbctl: Orbctl, cluster: FakeCluster) -> None:
     cluster.fetches, cluster.interrupted_at = [LACKING], "FetchImages"
-    result = orbctl("drain", "n1", "-y")
+    result = orbctl("drain", "n1", "-y", "--fetch")
     assert (result.exit_code, changes(cluster)) == (130, [])
     assert "The drain has not begun. `orbctl drain n1 --no-fetch`" in result.stderr
 
@@ -107,7 +127,7 @@ def test_a_silent_node_does_not_wait_for_the_images_of_another(
 ) -> None:
     cluster.nodes[1:] = [a_node_view("n2", state="suspect", tasks=1), a_node_view("n3")]
     cluster.fetches = [LACKING]
-    orbctl("drain", "n1", "n2", "-y")
+    orbctl("drain", "n1", "n2", "-y", "--fetch")
     assert (cluster.asked("FetchImages"), changes(cluster)[-1]) == ([], Availability.DRAINING)
 
 
@@ -124,7 +144,7 @@ async def stream(*_):
 number = int(sys.argv[1])
 signal.signal(number, signal.SIG_DFL)
 channels.Channels.stream = stream
-main.main(["drain", "n1", "-y"])
+main.main(["drain", "n1", "-y", "--fetch"])
 """
 
 
