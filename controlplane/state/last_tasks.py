@@ -5,6 +5,7 @@ that the scheduler refuses, because of a sidecar that will never run again.
 """
 
 from collections.abc import Container, Iterable, Sequence
+from operator import attrgetter
 
 from controlplane.state.bound_paths import NODES_MAX
 from controlplane.state.finishing import is_meant_to_end
@@ -103,23 +104,27 @@ def by_end(service: Service, ended: Sequence[Task], now: Millis | None = None) -
 
 
 def without_outlived(tasks: Sequence[Task]) -> list[Task]:
-    """The *tasks* of a replica without attempts that ended before an older task that has served.
-    They are younger than that one, but do not show where the replica was last."""
-    if len(tasks) < 2:
-        return list(tasks)
-    served = [task for task in tasks if task.served_since is not None]
-    return [t for t in tasks if not (t.ended and any(_has_outlived(old, t) for old in served))]
+    """The *tasks* of a replica, oldest first, without attempts that ended before an older task that
+    has served. They are younger than that one, but do not show where the replica was last. A task
+    that was replaced outlives none that follow its replacement, however long it takes to stop."""
+    kept: list[Task] = []
+    served = None
+    for task in sorted(tasks, key=attrgetter("id")):
+        if served is None or not _has_outlived(served, task):
+            kept.append(task)
+            served = served if task.served_since is None else task
+    return kept
 
 
 def _has_outlived(old: Task, task: Task) -> bool:
-    """Whether *old* went on after the younger *task*. Not if it was replaced by that one, and only
-    took long to stop."""
-    if old.id >= task.id or (old.ended and old.since <= task.since):
+    """Whether *old* went on after the younger *task*. Not if it was replaced by that revision or
+    an earlier one, and only took long to stop."""
+    if not task.ended or (old.ended and old.since <= task.since):
         return False
     if old.desired is Desired.RUN or task.served_since is None:
         return True
     if old.revision < task.revision:
-        return old.successor != task.revision
+        return not 0 < old.successor <= task.revision
     return task.cause is Cause.STAND_IN and task.desired is not Desired.RUN
 
 

@@ -10,13 +10,13 @@ from controlplane.state.commands import ApplyApp, RegisterNode, UndoRelease
 from controlplane.state.last_tasks import without_outlived
 from controlplane.state.tables import Task
 from orb.ids import Millis
-from orb.lifecycle import Availability, TaskState
+from orb.lifecycle import Availability, Desired, TaskState
 from orb.spec import FailureAction, Priority, RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder
 from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.factories import a_replica_key, a_service_spec, an_app_spec, some_facts, some_resources
 from tests.reconcilers.settling import failed, runs_well
-from tests.reconcilers.test_joiners import Real, breaks
+from tests.reconcilers.test_joiners import Real, breaks, newest
 
 SLOW = RestartPolicy(delay_ms=Millis(5_000))
 PAUSES = UpdateConfig(order=UpdateOrder.STOP_FIRST, failure_action=FailureAction.PAUSE)
@@ -196,3 +196,32 @@ def test_a_replaced_task_that_stops_slowly_is_not_the_last_one() -> None:
     toy.run(1)
     assert (toy.state.tasks[old].ended, toy.state.tasks[new].ended) == (False, True)
     assert toy.state.tasks[new] in without_outlived(toy.state.tasks_in(KEY))
+
+
+class Lingers(Real):
+    """The first task finishes a long job before it stops."""
+
+    def _step(self, task: Task) -> Report | None:
+        lingers = task.id == min(self.state.tasks) and task.desired is Desired.STOP
+        return None if lingers else super()._step(task)
+
+
+@pytest.mark.parametrize(("drains", "releases"), [(False, 2), (False, 6), (True, 1), (True, 2)])
+def test_it_keeps_its_room_while_a_task_of_long_ago_still_stops(
+    *, drains: bool, releases: int
+) -> None:
+    toy = Lingers(nodes=3)
+    toy.apply_app(api())
+    wait(toy)
+    if drains:
+        toy.set_availability("n1", Availability.DRAINING)
+        wait(toy)
+    for number in range(releases):
+        toy.apply_app(api(f"app:w{number}"))
+        wait(toy)
+    other(toy, "fills")
+    other(toy, "waits")
+    before = serving(toy)
+    toy.behaviour = breaks(newest(toy, "api/1").id)
+    wait(toy)
+    assert serving(toy) == before != []
