@@ -100,9 +100,9 @@ def drain(
     """Move all tasks off nodes, and wait until these are empty.
 
     Each new task is ready before the old one stops. But a replica that stops first is down until
-    its new node has the image and has started it; the drain waits for that. With --fetch, the likely
-    nodes get such images first, for up to 5 minutes or half of --timeout. Running jobs are not
-    interrupted: they finish first, or stop after --job-timeout. If only replicas are left
+    its new node has the image and has started it; the drain waits for that. With --fetch, the
+    likely nodes get such images first, for up to 5 minutes or half of --timeout. Running jobs are
+    not interrupted: they finish first, or stop after --job-timeout. If only replicas are left
     whose volumes lie there, it fails and names them. Global services do not move: they stop there
     until `orbctl uncordon`, and their volumes stay. So does the data of replicas that are scaled
     down or have ended, and of deleted apps: a warning names them.
