@@ -70,6 +70,7 @@ def _excused(
 ) -> dict[ServiceKey, None]:
     """The late services that are slow for a good reason, and those that depend on them."""
     until = max(_keeps_open_until(survey, service) for service in services)
+    until = max(until, survey.view.watching_since)  # a new leader watches the release again
     slow = [one for one in late if _may_be_slow(survey, one) or _recovers(survey, one, until)]
     return _with_dependents(survey, late, slow)
 

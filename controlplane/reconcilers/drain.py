@@ -23,6 +23,7 @@ from controlplane.reconcilers.replica_tasks import (
     replacements,
     stops_first,
 )
+from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.surplus_tasks import lasting_parts
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
@@ -60,7 +61,8 @@ def is_awaited(survey: Survey, task: Task) -> bool:
         return False
     if not runs_once(service.spec) or not survey.is_leaving(task):
         return False
-    is_late = node.jobs_until is not None and survey.now >= node.jobs_until
+    until = node.jobs_until
+    is_late = until is not None and survey.now >= max(until, informed_at(survey))
     return not (is_late and node.availability is Availability.DRAINING)
 
 

@@ -28,6 +28,7 @@ from controlplane.reconcilers.fitting import finds_data
 from controlplane.reconcilers.gate import judge_view
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.replica_tasks import Place, has_completed, is_over
+from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.split_data import why_it_cannot_join
 from controlplane.reconcilers.steps import (
     BAKES_MAX,
@@ -194,6 +195,7 @@ def _has_recovered(survey: Survey, release: Release) -> bool:
         return False  # its steps would stay open, and the older version would return
     has_recovered = all(has_converged(survey, service) for service in services) and all(
         survey.now >= newest_ready(survey.state, service) + watch_ms(service)
+        and survey.now >= informed_at(survey, watch_ms(service))
         and not _has_old(survey, service)
         for service in services
     )

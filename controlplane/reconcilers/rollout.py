@@ -31,6 +31,7 @@ from controlplane.reconcilers.replica_tasks import (
 )
 from controlplane.reconcilers.replicas import exchanges_replicas
 from controlplane.reconcilers.restart import nodes_to_avoid
+from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.steps import size, wanted_new
 from controlplane.reconcilers.stuck_sidecars import without_held
 from controlplane.reconcilers.surplus_tasks import is_joined, may_replace, overtaken_by_update
@@ -374,4 +375,4 @@ def _pause_until(survey: Survey, service: Service) -> Millis:
         for task in survey.state.tasks_in(replica.key)
         if task.wanted and task.revision == service.revision and task.ready_since is not None
     ]
-    return Millis(max(times, default=0) + delay)
+    return max(Millis(max(times) + delay), informed_at(survey, delay)) if times else Millis(0)

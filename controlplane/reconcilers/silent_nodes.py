@@ -40,6 +40,8 @@ BRAKE_AFTER_MS: Final = Millis(SUSPECT_AFTER_MS - HEARTBEAT_EVERY_MS)
 apart: when the first is suspect, the last one has been silent for this long."""
 RECONNECT_MS: Final = Millis(2_000)
 """The time for agents to find a new leader, before silence counts."""
+REPORTED_AFTER_MS: Final = Millis(RECONNECT_MS + SUSPECT_AFTER_MS)
+"""After this time under a new leader, each node has reported or is suspect."""
 
 UNACKNOWLEDGED_AFTER_MS: Final = Millis(10_000)
 """How long a node that answers may leave an assignment unacknowledged."""
@@ -243,3 +245,9 @@ def may_have_stand_in(service: Service) -> bool:
     spec = service.spec
     has_data = service.is_stateful or sole_writers.folders(service, spec.task)
     return not (has_data or spec.is_global or runs_once(spec))
+
+
+def informed_at(survey: Survey, wait_ms: int = REPORTED_AFTER_MS) -> Millis:
+    """The earliest end of a wait of that length: it may have passed without a leader, and tasks may
+    have ended meanwhile."""
+    return Millis(survey.view.watching_since + min(wait_ms, REPORTED_AFTER_MS))

@@ -6,7 +6,7 @@ from typing import Final
 from controlplane.reconcilers.failing import has_failed_with_newest, is_watched
 from controlplane.reconcilers.gate import judge_view
 from controlplane.reconcilers.replica_tasks import Place, has_completed
-from controlplane.reconcilers.silent_nodes import RECONNECT_MS, SUSPECT_AFTER_MS
+from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unreachable import judge_reach
@@ -151,8 +151,9 @@ def watched_until(survey: Survey, service: Service) -> Millis:
 def _seen_at(survey: Survey, spec: RolloutSpec | None, watch_ms: int) -> int:
     """When this leader has seen enough itself: the time to watch may have passed without a leader.
     A gate needs counts; else it is enough that each node has reported or is suspect."""
-    most = WINDOW_MS if spec is not None and _has_gate(spec) else RECONNECT_MS + SUSPECT_AFTER_MS
-    return survey.view.watching_since + min(watch_ms, most)
+    if spec is not None and _has_gate(spec):
+        return survey.view.watching_since + min(watch_ms, WINDOW_MS)
+    return informed_at(survey, watch_ms)
 
 
 def _has_gate(spec: RolloutSpec) -> bool:

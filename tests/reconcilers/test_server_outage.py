@@ -5,14 +5,17 @@ from dataclasses import replace
 import pytest
 
 from controlplane.leadership import GAP_MS_MAX, Leadership
+from controlplane.state.commands import SetAvailability
+from controlplane.state.tables import Task
 from controlplane.state.view import Measured
 from orb.ids import Millis
-from orb.lifecycle import ReleaseStatus
-from orb.spec import UpdateConfig
+from orb.lifecycle import Availability, ReleaseStatus, TaskState
+from orb.spec import Mode, UpdateConfig, UpdateOrder
 from orb.traffic import RolloutSpec
+from orb.work import Report
 from tests.factories import NOW
-from tests.reconcilers.settling import Toy, failed
-from tests.reconcilers.test_steps import CANARY, SHOP, WEB, a_toy, web
+from tests.reconcilers.settling import Toy, failed, runs_well
+from tests.reconcilers.test_steps import CANARY, GOES_ON, SHOP, WEB, a_toy, versions, web
 
 ROLLOUTS = [replace(CANARY, steps=(100,)), replace(CANARY, steps=())]
 
@@ -58,3 +61,72 @@ def test_short_pauses_of_the_leader_do_not_keep_a_release_open() -> None:
     term, later = Leadership(1, NOW, NOW), Millis(NOW + 60_000)
     assert term.after_gap(GAP_MS_MAX, later) == Leadership(1, later, NOW)
     assert term.after_gap(GAP_MS_MAX + 1, later) == Leadership(1, later, later)
+
+
+def pass_without_leader(toy: Toy, seconds: int) -> None:
+    toy.now = toy.leading_since = Millis(toy.now + seconds * 1_000)
+
+
+@pytest.mark.parametrize(
+    ("starts_s", "status"), [(200, ReleaseStatus.DONE), (400, ReleaseStatus.FAILED)]
+)
+def test_after_a_power_cut_a_watched_version_has_its_whole_deadline(
+    starts_s: int, status: ReleaseStatus
+) -> None:
+    toy = after_an_outage(RolloutSpec(deadline_ms=Millis(300_000)))
+    had, ready_at = set(toy.state.tasks), toy.now + starts_s * 1_000
+
+    def boots(task: Task) -> Report | None:
+        if task.id in had:
+            return failed(task)
+        return Report(task=task.id, state=TaskState.RUNNING, ready=toy.now >= ready_at)
+
+    toy.behaviour = boots
+    toy.run(320, step_ms=2_500)
+    assert toy.state.releases[SHOP][2].status is status
+
+
+@pytest.mark.parametrize("crashes", [True, False])
+def test_a_failed_release_recovers_only_once_the_agents_have_reported(crashes: bool) -> None:
+    toy = a_toy(web(rollout=None))
+    update = replace(GOES_ON, monitor_ms=Millis(60_000), parallelism=5)
+    toy.apply_app(web("app:v2", rollout=None, update=update))
+    toy.run(10)
+    toy.behaviour = failed
+    toy.settle()
+    toy.behaviour = runs_well
+    toy.run(20)
+    assert (versions(toy), toy.release()[1]) == ({2: 5}, ReleaseStatus.FAILED)
+    pass_without_leader(toy, 70)
+    toy.behaviour = failed if crashes else runs_well
+    toy.run(5)
+    assert toy.release()[1] is (ReleaseStatus.FAILED if crashes else ReleaseStatus.DONE)
+
+
+@pytest.mark.parametrize("crashes", [True, False])
+def test_the_last_old_replica_does_not_stop_before_the_agents_have_reported(crashes: bool) -> None:
+    update = UpdateConfig(delay_ms=Millis(60_000), order=UpdateOrder.STOP_FIRST)
+    toy = a_toy(web(replicas=2, rollout=None, update=update))
+    toy.apply_app(web("app:v2", replicas=2, rollout=None, update=update))
+    toy.run(10)
+    [old] = (task.id for task in toy.state.tasks.values() if task.wanted and task.revision == 1)
+    pass_without_leader(toy, 70)
+    toy.behaviour = lambda task: failed(task) if crashes and task.revision == 2 else None
+    toy.run(5)
+    assert toy.state.tasks[old].wanted is crashes
+
+
+@pytest.mark.parametrize("has_completed", [True, False])
+def test_a_drain_does_not_repeat_a_job_that_has_completed_meanwhile(has_completed: bool) -> None:
+    toy = Toy()
+    toy.apply_app(web(replicas=1, rollout=None, mode=Mode.REPLICATED_JOB))
+    toy.run(5)
+    [job] = toy.state.tasks.values()
+    assert job.node is not None
+    limit = Millis(60_000)
+    toy.do(SetAvailability(node=job.node, availability=Availability.DRAINING, job_timeout_ms=limit))
+    pass_without_leader(toy, 70)
+    if has_completed:
+        toy.behaviour = lambda task: Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+    toy.run(5)
+    assert len(toy.state.tasks) == (1 if has_completed else 2)
