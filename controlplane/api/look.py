@@ -47,6 +47,8 @@ class Look:
     """What agents measured recently."""
     advice: Advice = field(default_factory=Advice)
     heard: Mapping[NodeName, Millis] = field(default_factory=dict)
+    watching_since: Millis = Millis(0)
+    """Since when this leader has watched releases itself."""
     follows_outage: bool = False
     """Whether this server leads, and has known no leader for some time before: tasks may have
     ended meanwhile. Not after an ordinary change of leader."""

@@ -129,6 +129,7 @@ class Reading:
             usage=parts.dispatcher.usage,
             clocks=parts.dispatcher.clocks,
             heard=view.heard,
+            watching_since=view.watching_since,
             follows_outage=self._follows_outage and agreement.role is Role.LEADER,
             metrics=parts.leader.metrics,
             advice=parts.leader.advice,

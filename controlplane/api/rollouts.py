@@ -25,7 +25,7 @@ from controlplane.reconcilers.impossible_exchange import why_exchange_waits
 from controlplane.reconcilers.long_stops import why_it_serves_on
 from controlplane.reconcilers.releases import is_settled
 from controlplane.reconcilers.replica_tasks import stops_first
-from controlplane.reconcilers.steps import watched_until
+from controlplane.reconcilers.steps import baked_at, watched_until
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
 from controlplane.reconcilers.taken_room import taken_room
@@ -80,7 +80,8 @@ def rollouts(look: Look, wanted: Filter) -> Iterator[RolloutView]:
 
 
 def _survey(look: Look) -> Survey:
-    return survey_of(View(state=look.state, why_data_waits=look.why_data_waits), look.now)
+    why, since = look.why_data_waits, look.watching_since
+    return survey_of(View(state=look.state, why_data_waits=why, watching_since=since), look.now)
 
 
 def _held_by_brake(survey: Survey, service: Service, release: Release) -> str:
@@ -323,7 +324,7 @@ def _while_updated(
         done = count.completed >= count.desired
         return "" if done else _how_far(look, service, count)
     if is_in_steps(service):
-        return _at_step(look, service, count)
+        return _at_step(look, survey, service, count)
     if count.updated < count.desired:
         return f"{count.updated} of {count.desired} updated"
     if not is_watched(look.state, release, service):
@@ -372,7 +373,7 @@ def _how_far(look: Look, service: Service, count: Count) -> str:
     return f"step {service.rollout.step + 1} of {step_count(service)}, {share} % of the requests"
 
 
-def _at_step(look: Look, service: Service, count: Count) -> str:
+def _at_step(look: Look, survey: Survey, service: Service, count: Count) -> str:
     rollout, spec = service.rollout, service.spec.rollout
     share = _how_far(look, service, count)
     note = remarks(look.state, service, look.now)
@@ -382,7 +383,7 @@ def _at_step(look: Look, service: Service, count: Count) -> str:
     if spec.approve:
         name = service.key.app + option_for(look.state, service.key.environment)
         return f"{share}: waits for `orbctl rollout promote {name}`"
-    left = rollout.reached_at + spec.bake_ms - look.now
+    left = baked_at(survey, spec, rollout.reached_at) - look.now
     if left <= 0:
         return f"{share}: watched longer because the numbers are not conclusive"
     return f"{share}: watched for another {-(-left // 1000)} s"

@@ -106,7 +106,7 @@ def _why_observed(survey: Survey, service: Service, spec: RolloutSpec, reached_a
     """Why a step that needs no approval is complete; empty if it is not."""
     if not wanted_new(survey, service):
         return "it was left out: the only replica has a sidecar that cannot run twice"
-    if survey.now < _baked_at(survey, spec, reached_at):
+    if survey.now < baked_at(survey, spec, reached_at):
         return ""
     reach = judge_reach(survey, service)
     if (reach.is_doubtful or reach.worse) and _is_watched(survey, service):
@@ -129,7 +129,7 @@ def _has_been_seen(survey: Survey, service: Service) -> bool:
     return _is_reached(survey, service) and survey.now >= newest + settling_ms(service)
 
 
-def _baked_at(survey: Survey, spec: RolloutSpec, reached_at: Millis) -> Millis:
+def baked_at(survey: Survey, spec: RolloutSpec, reached_at: Millis) -> Millis:
     """When a step has been observed for long enough. A new leader lacks the proxies' measurements,
     so it observes for a full bake time itself, at most once."""
     end, since = reached_at + spec.bake_ms, survey.view.leading_since

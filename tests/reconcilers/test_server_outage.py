@@ -87,7 +87,7 @@ def test_after_a_power_cut_a_watched_version_has_its_whole_deadline(
 
 
 @pytest.mark.parametrize("crashes", [True, False])
-def test_a_failed_release_recovers_only_once_the_agents_have_reported(crashes: bool) -> None:
+def test_a_failed_release_recovers_only_once_the_agents_have_reported(*, crashes: bool) -> None:
     toy = a_toy(web(rollout=None))
     update = replace(GOES_ON, monitor_ms=Millis(60_000), parallelism=5)
     toy.apply_app(web("app:v2", rollout=None, update=update))
@@ -104,7 +104,9 @@ def test_a_failed_release_recovers_only_once_the_agents_have_reported(crashes: b
 
 
 @pytest.mark.parametrize("crashes", [True, False])
-def test_the_last_old_replica_does_not_stop_before_the_agents_have_reported(crashes: bool) -> None:
+def test_the_last_old_replica_does_not_stop_before_the_agents_have_reported(
+    *, crashes: bool
+) -> None:
     update = UpdateConfig(delay_ms=Millis(60_000), order=UpdateOrder.STOP_FIRST)
     toy = a_toy(web(replicas=2, rollout=None, update=update))
     toy.apply_app(web("app:v2", replicas=2, rollout=None, update=update))
@@ -117,7 +119,7 @@ def test_the_last_old_replica_does_not_stop_before_the_agents_have_reported(cras
 
 
 @pytest.mark.parametrize("has_completed", [True, False])
-def test_a_drain_does_not_repeat_a_job_that_has_completed_meanwhile(has_completed: bool) -> None:
+def test_a_drain_does_not_repeat_a_job_that_has_completed_meanwhile(*, has_completed: bool) -> None:
     toy = Toy()
     toy.apply_app(web(replicas=1, rollout=None, mode=Mode.REPLICATED_JOB))
     toy.run(5)
