@@ -309,6 +309,8 @@ def _leaders_in_the_way(survey: Survey, task: Task) -> list[Task]:
     if not first or survey.data_home(key) is not None:
         return []
     there = [each for lead in first for each in state.tasks_in(lead) if each.wanted]
+    if any(map(survey.is_leaving, there)):
+        return []  # `drain` moves them, and knows which room only looks free
     nodes = {each.node: None for each in there if each.node is not None}
     settled = all(survey.now - each.created_at > REGROUP_AFTER_MS for each in there)
     if len(nodes) != 1 or not settled or not all(_is_full(state, task, name) for name in nodes):
