@@ -148,6 +148,9 @@ class Handover:
         settled = _Settled(waited_for)
         self._served.clear()
         for task_id, leaving in list(self.leaving.items()):
+            if task_id in self._routes.order.waiting:  # a dependent has begun to stop since
+                del self.leaving[task_id]  # it is back in the routes, and will leave them anew
+                continue
             task = self._state.tasks[task_id]
             version = self._version(task, leaving)
             if version is None or (leaving.drained and oldest is not None and oldest < version):

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.dispatcher.connection_draining import Handover
 from controlplane.dispatcher.routes import Routes
 from controlplane.dispatcher.stop_order import BROKEN_MS, SLACK_MS
 from controlplane.state import indexes
@@ -11,8 +12,9 @@ from controlplane.state.apply import apply
 from controlplane.state.commands import ApplyApp, DeleteApp, Entry
 from controlplane.state.tables import RULES, State
 from orb.container import Hook
-from orb.ids import Millis, TaskId
+from orb.ids import Millis, NodeName, TaskId
 from orb.lifecycle import Desired, NodeStatus, TaskState
+from orb.routes import Seen
 from orb.spec import AppSpec, ContainerSpec, Dependency
 from tests.dispatcher.traffic_scene import fall_silent, move, proxied, serving
 from tests.factories import NOW, a_service, a_service_key, a_service_spec, a_state_with
@@ -68,6 +70,24 @@ def test_a_database_serves_until_its_app_has_ended() -> None:
     assert targets(routes) == {"db": [], "web": []}
     assert [task.id for task in routes.freed] == [DATA]
     assert held(state, routes) == []
+
+
+def test_a_database_that_returns_to_the_routes_leaves_them_again_before_it_stops() -> None:
+    state, routes = following(web=("db",))
+    handover = Handover(state, routes)
+    handover.connected(NodeName("n1"), NOW)
+    move(state, DATA, desired=Desired.STOP)
+    routes.catch_up()
+    assert (handover.holds(state.tasks[DATA]), handover.release(NOW)) == (True, [])
+    move(state, APP, desired=Desired.STOP)
+    routes.catch_up()
+    handover.heard(NodeName("n1"), Seen(version=routes.version, settled=routes.version))
+    assert (targets(routes)["db"], handover.release(NOW)) == ([DATA], [])
+    move(state, APP, state=TaskState.STOPPED)
+    routes.catch_up()
+    assert (handover.holds(state.tasks[DATA]), handover.release(NOW)) == (True, [])
+    handover.heard(NodeName("n1"), Seen(version=routes.version, settled=routes.version))
+    assert handover.release(NOW) == [state.tasks[DATA]]
 
 
 def test_services_of_a_deleted_app_are_found_until_its_last_task_has_ended() -> None:
