@@ -7,12 +7,13 @@ import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from typing import cast
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from cli import scope
+from cli import nodes, scope
 from cli.fetching import MOVED_DOWN, fetch_for_drain
 from cli.nodes import _fetch_first
 from cli.queries import Failed
@@ -77,6 +78,22 @@ def test_scripts_and_urgent_drains_fetch_only_if_asked(
     orbctl("drain", "n1", *options.split(), given="y\n")
     assert len(cluster.asked("FetchImages")) == fetches
     assert changes(cluster) == [Availability.DRAINING]
+
+
+@pytest.mark.parametrize(("waited", "left_ms"), [(20, 40_000), (90, 0)])
+def test_the_wait_counts_towards_the_time_of_jobs(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    waited: float,
+    left_ms: int,
+) -> None:
+    servers = tuple(replace(one, version="0.2.0") for one in cluster.status.servers)
+    cluster.status = replace(cluster.status, servers=servers)
+    monkeypatch.setattr(nodes, "fetch_for_drain", AsyncMock(return_value=waited))
+    orbctl("drain", "n1", "-y", "-d", "--fetch", "--job-timeout", "1m")
+    asked = cast("list[pb.SetAvailabilityRequest]", cluster.asked("SetAvailability"))
+    assert [one.job_timeout_ms for one in asked] == [left_ms]
 
 
 def test_older_servers_are_named_and_drain(orbctl: Orbctl, cluster: FakeCluster) -> None:

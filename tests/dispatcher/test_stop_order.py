@@ -255,3 +255,13 @@ def test_a_waiting_database_keeps_its_route_if_it_is_applied_again_without_its_w
     routes.catch_up()
     assert (targets(routes)["db"], held(state, routes)) == ([DATA], [DATA])
     assert routes.of[DB].listens
+
+
+def test_of_two_removed_services_with_one_address_the_later_one_keeps_it() -> None:
+    state, _ = following(web=("db",))
+    state.rules = RULES
+    apply(state, Entry(command=DeleteApp(app=WEB.owner), now=NOW), state.index + 1)
+    move(state, APP, place=state.tasks[DATA].place)
+    routes = Routes(state)
+    routes.catch_up()
+    assert {key.service: route.place for key, route in routes.of.items()} == {"db": 2, "web": 0}
