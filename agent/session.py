@@ -13,6 +13,7 @@ from agent.link import Exchange, Link, LinkBroken, LinkDenied
 from agent.named_servers import NamedServers
 from agent.session_parts import SessionParts
 from agent.streams import STREAMS, Streams
+from agent.witness import Witness
 from orb.concurrency import run_until_first_ends, run_until_set
 from orb.errors import Conflict, OrbError
 from orb.logs import Logger
@@ -84,6 +85,7 @@ class Session:
         self._warned_at = -WARN_EVERY_MS / 1000
         self._has_warned_of_cluster = False
         """Whether it was logged that the servers belong to another cluster than this machine."""
+        self._witness = Witness()
         self.server = ""
         """The server of the current session; empty: there is none."""
 
@@ -162,7 +164,7 @@ class Session:
         facts = self._parts.machine.facts
         call = link.session()
         streams = Streams(link, self._parts.runtime, self._parts.images, self._parts.clock)
-        intake = Intake()
+        intake, self._witness = Intake(), Witness()
         try:
             patience = FIRST_ANSWER_SECONDS * 2 ** min(self._silences, PATIENCE_DOUBLINGS_MAX)
             async with asyncio.timeout(patience):
@@ -176,6 +178,7 @@ class Session:
                 self._send_changes(link, call, facts, intake),
                 self._receive(link, call, first, intake, streams),
                 self._parts.former_volumes.run(),
+                self._witness.run(),
             )
         finally:
             call.cancel()
@@ -252,7 +255,9 @@ class Session:
                 self._parts.metrics.soon.set()
 
     async def _send_measurements(self, call: SessionCall) -> None:
-        """Send the version of the applied routes, the request counts, and the usage."""
+        """Send the version of the applied routes, the request counts, and other observations."""
+        if (reached := self._witness.news()) is not None:
+            await _send(call, pb.AgentMessage(reached=reached))
         if (seen := self._parts.network.news()) is not None:
             await _send(call, pb.AgentMessage(seen=to_message(seen, types_pb2.Seen)))
         traffic, waiting = self._parts.network.traffic(), self._parts.network.waiting()
@@ -294,7 +299,7 @@ class Session:
                     await self._parts.network.ready()
                     await self._parts.meshing.ready()
                     self._take(message.assignments, intake)
-                case "routes" | "blocks" | "mesh":
+                case "routes" | "blocks" | "mesh" | "try_tasks":
                     self._take_addresses(message)
                 case "contents":
                     self._parts.contents.take(message.contents.contents)
@@ -309,11 +314,13 @@ class Session:
             message = await call.receive()
 
     def _take_addresses(self, message: pb.ServerMessage) -> None:
-        """Accept routes, the container network, or this node's blocks."""
+        """Accept routes, the container network, endpoints to try, or this node's blocks."""
         if message.HasField("routes"):
             self._parts.network.take(message.routes)
         elif message.HasField("mesh"):
             self._parts.meshing.take(message.mesh)
+        elif message.HasField("try_tasks"):
+            self._witness.take(message.try_tasks)
         else:
             self._parts.blocks.take(message.blocks.blocks, message.blocks.network)
 

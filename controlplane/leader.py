@@ -1,7 +1,7 @@
 """While this server leads, runs the reconcilers and the scheduler, and proposes their commands."""
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final, Protocol
@@ -97,6 +97,8 @@ class Leader:
     ) -> None:
         self.pending: Mapping[TaskId, str] = {}
         """Why each task without a node waits, as of the last pass."""
+        self.reached: Callable[[], Collection[TaskId]] = tuple
+        """Returns `View.reached`."""
         self.metrics: Final = Latest()
         self.advice: Final = Advice()
         self.totals: Final = Totals(state)
@@ -133,6 +135,7 @@ class Leader:
         return View(
             state=self._state,
             heard=self._heard,
+            reached=self.reached(),
             leading_since=term.since,
             watching_since=term.watching_since,
             why_data_waits=why,

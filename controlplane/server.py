@@ -132,6 +132,7 @@ class Server:
         scheduler = Scheduler(lambda: self._dispatcher.belonging.volumes, self._why_data_waits)
         self._leader = Leader(self._log, state, scheduler.schedule, clock, self._why_data_waits)
         self._dispatcher = Dispatcher(self._log, state, proposer, self._leader, clock)
+        self._leader.reached = self._dispatcher.witnesses.reached
         self._keeper = self._make_keeper()
         history = Store(None if config.in_memory else config.data, config.metrics_mib * MIB)
         parts = Parts(

@@ -68,6 +68,11 @@ def database_volumes(task: TaskSpec) -> Iterator[Mount]:
             yield one
 
 
+def database_mounts(task: TaskSpec) -> list[Mount]:
+    """The volumes and binds in which it surely has a database."""
+    return [*_of_server(task, MountKind.VOLUME), *_of_server(task, MountKind.BIND)]
+
+
 def share_database(one: TaskSpec, other: TaskSpec) -> bool:
     """Whether both surely are databases with the same bound folder."""
     return not {*_own_folders(one)}.isdisjoint(_own_folders(other))

@@ -22,6 +22,8 @@ REPORT_FOLDERS_MAX: Final = 1_000
 """Folders with data in a report, as above."""
 REPORTS_PER_MESSAGE_MAX: Final = 500
 """Reports in one message of an agent; the rest goes into the next."""
+TRIED_ENDPOINTS_MAX: Final = 256
+"""Endpoints of tasks on silent nodes that an agent tries at once; more wait for the next round."""
 UNCONNECTED_MAX: Final = 256
 """Addresses on LANs, and containers on closed bridges, in a heartbeat; `status` misses others."""
 

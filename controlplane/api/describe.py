@@ -25,6 +25,7 @@ from controlplane.reconcilers.dependencies import awaited
 from controlplane.scheduler import explain_task
 from controlplane.state import scaling
 from controlplane.state.agent_versions import has_first_agent
+from controlplane.state.kept_databases import kept_on
 from controlplane.state.records import Cause
 from controlplane.state.tables import RELEASES_PER_APP_MAX, Service, Task
 from orb.cluster import EventView, NodeView, ReleaseView, ReplicaView, ServiceView, TaskView
@@ -212,7 +213,8 @@ def _of_node(look: Look, name: NodeName) -> Iterator[str]:
         )
         yield f"it has missed its heartbeats: it gets no new tasks, and its replicas {what}"
     elif node.status is NodeStatus.DOWN:
-        yield "it has been silent for so long that its tasks count as lost"
+        yield from (kept := list(kept_on(look.state, name, look.now)))
+        yield f"it has been silent for so long that its {'other ' * bool(kept)}tasks count as lost"
     if node.availability is Availability.CORDONED:
         yield "it gets no new tasks: it is cordoned"
     elif node.availability is Availability.DRAINING:

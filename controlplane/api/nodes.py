@@ -14,6 +14,7 @@ from controlplane.reconcilers.drain import is_awaited, why_it_is_kept
 from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.scheduler.process_nodes import PROCESSES
 from controlplane.state import colocation, homes
+from controlplane.state.kept_databases import kept_on
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.tables import Node, State, Task
 from orb.cluster import Amounts, NodeView
@@ -217,6 +218,7 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
             f"{_scaling(look, dict.fromkeys(idle, 1))} copies it"
         )
     yield from _held_by_brake(look, node)
+    yield from kept_on(look.state, node.name, look.now)
     yield from _held_by_engine(look, node, tied)
     if movable and not any(other.schedulable for other in look.state.nodes.values()):
         yield f"no node takes {_names(movable)}"

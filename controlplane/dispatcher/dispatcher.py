@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Final, Protocol
+from typing import Final
 
 from controlplane.dispatcher.assignments import is_news, must_register
 from controlplane.dispatcher.background import keep_running
@@ -14,6 +14,7 @@ from controlplane.dispatcher.collector import Collector, Propose
 from controlplane.dispatcher.foreign_agents import Belonging
 from controlplane.dispatcher.images import Images
 from controlplane.dispatcher.lags import EVERY_S, Lags
+from controlplane.dispatcher.listener import Listener
 from controlplane.dispatcher.lost_changes import NOTHING, WHY, LostChanges, Obeyed
 from controlplane.dispatcher.mesh import Mesh
 from controlplane.dispatcher.messages import Encoder
@@ -23,6 +24,7 @@ from controlplane.dispatcher.sessions import UNDATED, Certified, Claim, Session,
 from controlplane.dispatcher.traffic import Traffic
 from controlplane.dispatcher.unhealthy import Unhealthy
 from controlplane.dispatcher.unknown_tasks import UnknownTasks
+from controlplane.dispatcher.witnesses import Witnesses
 from controlplane.raft.log import Log, LogStatus, Role
 from controlplane.routing.traffic import counted_revisions
 from controlplane.state.blocks import unknown_blocks
@@ -30,7 +32,7 @@ from controlplane.state.tables import RULES, State
 from orb import telemetry
 from orb.clock import Clock
 from orb.errors import NotLeader, Unavailable
-from orb.ids import Millis, NodeName, ServiceKey
+from orb.ids import NodeName, ServiceKey
 from orb.lifecycle import TaskState
 from orb.logs import Logger
 from orb.metrics import MetricsReport
@@ -49,31 +51,6 @@ _START: Final = telemetry.Histogram(
 )
 
 
-class Listener(Protocol):
-    """Receives reports that must not go into the log."""
-
-    def heard(self, node: NodeName, now: Millis) -> None:
-        """A node has sent a heartbeat."""
-        ...
-
-    def measured(self, traffic: Sequence[Counts], now: Millis, node: NodeName) -> None:
-        """The proxy of a node has counted these requests since its last report."""
-        ...
-
-    def waited(self, services: Sequence[ServiceKey], now: Millis) -> None:
-        """Requests wait at a proxy for these services, which have no ready task."""
-        ...
-
-    def metered(self, node: NodeName, report: MetricsReport, now: Millis) -> None:
-        """A node reports the usage of itself and its tasks."""
-        ...
-
-    def waiting(self, service: ServiceKey, amount: float | None, most: int | None) -> None:
-        """The amount of work that waits for a service (None if unknown), and the number of replicas
-        beyond which more are of no use."""
-        ...
-
-
 class Dispatcher:
     """The sessions with agents, and the messages that pass through them."""
 
@@ -90,6 +67,7 @@ class Dispatcher:
         self.lost: Final = LostChanges(state, clock)
         self.names: Final = NodeNames(state, clock)
         self.unknown: Final = UnknownTasks(state, clock)
+        self.witnesses: Final = Witnesses(state, self.sessions, clock)
         self.usage: dict[NodeName, Usage] = {}
         """The current usage of the machines of connected agents."""
         self.clocks: dict[NodeName, int] = {}
@@ -119,6 +97,7 @@ class Dispatcher:
             "sweep": self._sweep,
             "lags": self._ask_for_lags,
             "mesh": self._tell_mesh,
+            "witnesses": self.witnesses.run,
             "collector": self._collector.run,
             "images": self.images.run,
             "image-needs": self.images.needs.run,

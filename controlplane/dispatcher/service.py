@@ -223,6 +223,8 @@ class _SessionStream:
             dispatcher.waited(to_record(key, ServiceKey, kind) for key in waiting)
         elif kind == "mesh":
             dispatcher.mesh.heard(session.node, message.mesh)
+        elif kind == "reached":
+            dispatcher.witnesses.heard(session.node, message.reached.tasks)
         elif kind == "metrics":
             self._take_metrics(message.metrics)
         else:

@@ -4,6 +4,7 @@ from controlplane.reconcilers.replica_tasks import Place, stops_first
 from controlplane.reconcilers.silent_nodes import should_brake
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.colocation import all_leaders
+from controlplane.state.kept_databases import may_be_kept
 from controlplane.state.nodes import BRAKED_RULES
 from controlplane.state.tables import Release, Task
 from orb.ids import Millis
@@ -19,19 +20,26 @@ def is_braked(survey: Survey, place: Place) -> bool:
     return is_silent and stops_first(survey.state, place)
 
 
-def serves_without_engine(survey: Survey, place: Place) -> bool:
-    """Whether a ready task must stop first, but its engine does not answer. Telling it to stop
-    would only take away its requests."""
-    nodes = (survey.node_of(task) for task in place.wanted if task.ready)
-    return any(node and node.facts.trouble for node in nodes) and stops_first(survey.state, place)
+def cannot_stop(survey: Survey, place: Place) -> bool:
+    """Whether a ready task must stop first, but its engine does not answer, or it is a database
+    whose agent does not. Telling it to stop would only take away its requests."""
+    is_cut_off = any(_is_cut_off(survey, task) for task in place.wanted if task.ready)
+    return is_cut_off and stops_first(survey.state, place)
+
+
+def _is_cut_off(survey: Survey, task: Task) -> bool:
+    node = survey.node_of(task)
+    if node is not None and node.facts.trouble:
+        return True
+    return task.node in survey.silent and may_be_kept(survey.state, task)
 
 
 def keeps_its_turn(survey: Survey, place: Place) -> bool:
-    """Whether the replica is braked, serves without an engine, or has data on a silent node. If
+    """Whether the replica is braked, cannot stop, or has data on a silent node. If
     another one stopped in its place, a database could lose its majority."""
     if any(task.node in survey.silent for task in place.wanted) and place.service.is_stateful:
         return survey.may_start(place.service, place.replica)
-    return is_braked(survey, place) or serves_without_engine(survey, place)
+    return is_braked(survey, place) or cannot_stop(survey, place)
 
 
 def joins_braked(survey: Survey, task: Task) -> bool:

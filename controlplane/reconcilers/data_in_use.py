@@ -13,6 +13,7 @@ from controlplane.state.former_revisions import (
     own_name,
     volumes_of,
 )
+from controlplane.state.kept_databases import may_be_kept
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey
 from orb.lifecycle import Desired, NodeStatus
@@ -198,7 +199,11 @@ def _holders(
 
 def _is_away(survey: Survey, task: Task) -> bool:
     node = survey.node_of(task)
-    return node is None or node.status is NodeStatus.DOWN
+    return node is None or (node.status is NodeStatus.DOWN and not _is_kept(survey, task))
+
+
+def _is_kept(survey: Survey, task: Task) -> bool:
+    return not task.ended and may_be_kept(survey.state, task)
 
 
 def _comes_back(survey: Survey, service: Service, task: Task) -> bool:
@@ -220,12 +225,12 @@ def _named_for(service: Service, task: Task) -> str:
 def _held(survey: Survey, service: Service, task: Task) -> Iterator[str]:
     """The data of a stopping task, by the names that *service* may use for it. Folders and
     explicitly named volumes have the same name in all apps. Every node has the folders, so others
-    can use them elsewhere while the task's node is silent."""
+    can use them elsewhere while the task's node is silent, unless it is a database."""
     spec, node = survey.state.spec_of(task), survey.node_of(task)
     if task.replica.owner.owner == service.key.owner:
         yield from volumes_of(spec)
     yield from _own_names(spec)
-    if node is not None and node.status is NodeStatus.READY:
+    if node is not None and (node.status is NodeStatus.READY or _is_kept(survey, task)):
         yield from written_paths(spec)
 
 

@@ -4,9 +4,9 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from controlplane.reconcilers.braked import (
+    cannot_stop,
     is_braked,
     joins_braked,
-    serves_without_engine,
     without_brake,
 )
 from controlplane.reconcilers.data_in_use import holders_of_data
@@ -26,6 +26,7 @@ from controlplane.reconcilers.unmet_placement import why_no_node
 from controlplane.reconcilers.updated import watch_ms
 from controlplane.scheduler.affinity import tasks_joining
 from controlplane.state.former_revisions import earlier_spec
+from controlplane.state.kept_databases import is_kept, why_kept
 from controlplane.state.last_tasks import has_succeeded, runs_once
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import arrivals, missing_sidecar
@@ -330,10 +331,12 @@ def why_it_stays(survey: Survey, place: Place) -> str:
 
 
 def awaited_engine(survey: Survey, place: Place) -> str:
-    """Which outdated task, or sidecar of one, stays until its engine answers; empty if none. A
-    sidecar moves only once the new task is ready."""
+    """Which outdated task, or sidecar of one, stays until its engine or agent answers; empty if
+    none. A sidecar moves only once the new task is ready."""
     state, service = survey.state, place.service
     old = [task for task in place.wanted if task.revision != service.revision]
+    if kept := [task for task in old if is_kept(state, task, survey.now)]:
+        return why_kept(place.replica.key.name, kept[0].node)
     old = [task for task in old if (node := survey.node_of(task)) and node.facts.trouble]
     if not old or service.opened != service.revision:
         return ""
@@ -341,7 +344,7 @@ def awaited_engine(survey: Survey, place: Place) -> str:
         old += [state.tasks[one] for one in tasks_joining(state, (task.id for task in old))]
     for task in old:
         found = place_of(state, state.services[task.replica.owner], task.replica)
-        if found is not None and serves_without_engine(survey, found):
+        if found is not None and cannot_stop(survey, found):
             return f"{task.replica.name} waits for the engine of {task.node} to answer"
     return ""
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final
 
-from controlplane.reconcilers.braked import serves_without_engine
+from controlplane.reconcilers.braked import cannot_stop
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.drain_plan import DrainPlan, Move
 from controlplane.reconcilers.fitting import (
@@ -258,7 +258,7 @@ def _to_move(survey: Survey, leaving: Sequence[Place], plan: DrainPlan) -> Itera
             continue
         if has_to_stop_first and (plan.is_full or _follows_later(survey, place)):
             continue
-        if serves_without_engine(survey, place):
+        if cannot_stop(survey, place):
             continue
         if has_to_stop_first and why_it_fits_nowhere(survey, place, place.revision):
             continue

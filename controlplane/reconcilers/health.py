@@ -11,6 +11,7 @@ from controlplane.reconcilers.replica_tasks import Place, is_over
 from controlplane.reconcilers.steps import newest_ready, settling_ms, size
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.preempt import why_displaced
+from controlplane.state.kept_databases import is_kept, why_kept
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Service, Task
@@ -78,6 +79,9 @@ def _watched_until(survey: Survey, service: Service) -> Millis:
 
 def _why_failing(survey: Survey, place: Place) -> str:
     """Why a replica will not become ready by itself; empty if it may."""
+    for task in (*place.wanted, *place.stopping):
+        if is_kept(survey.state, task, survey.now):
+            return why_kept(place.replica.key.name, task.node)
     return next(_reasons(survey, place), "")
 
 

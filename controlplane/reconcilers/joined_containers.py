@@ -6,7 +6,7 @@ from functools import cache
 from itertools import chain
 from typing import Final
 
-from controlplane.reconcilers.braked import serves_without_engine
+from controlplane.reconcilers.braked import cannot_stop
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.fitting import takes_all, why_it_fits_nowhere
 from controlplane.reconcilers.replica_tasks import (
@@ -64,7 +64,7 @@ def joiners(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
         successors = [_successor(survey, leader) for leader in leaders]
         beside = waiting or tuple(task.id for task in successors if task is not None)
         is_bound = any(cannot_follow(survey.state, task, beside) for task in living)
-        must_wait = survey.now < next_try_at(place) or serves_without_engine(survey, found)
+        must_wait = survey.now < next_try_at(place) or cannot_stop(survey, found)
         if len(beside) < len(leaders) or is_bound or must_wait:
             continue
         stops = must_stop(survey, found)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 
-from controlplane.reconcilers.braked import is_braked, keeps_its_turn, serves_without_engine
+from controlplane.reconcilers.braked import cannot_stop, is_braked, keeps_its_turn
 from controlplane.reconcilers.deadlines import allowed_ms, may_end
 from controlplane.reconcilers.drain import beside_moves, together_beside_moves
 from controlplane.reconcilers.failing import gets_another_try, has_failed_with_newest
@@ -101,7 +101,7 @@ def _withdrawn(survey: Survey, chosen: Sequence[Place]) -> Iterator[Place]:
             continue
         if not service.stops_first or survey.now >= _pause_until(survey, service):
             for place in to_replace(survey, service, places):
-                if not (is_braked(survey, place) or serves_without_engine(survey, place)):
+                if not (is_braked(survey, place) or cannot_stop(survey, place)):
                     yield place
 
 

@@ -1,7 +1,8 @@
 """Detects nodes that do not answer (suspect, down, ready again), and brakes when most are silent.
 
 Stateless replicas on a suspect node get a second task elsewhere at once, and so do those that have
-ended with their engine. Tasks are lost if their node is down or gone, or never accepted them.
+ended with their engine. Tasks are lost if their node is down or gone, or never accepted them;
+a database is kept while it accepts connections.
 """
 
 from collections.abc import Collection, Iterator
@@ -23,6 +24,7 @@ from controlplane.state import colocation, sole_writers
 from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.commands import COPIES_MAX, CreateTasks, LoseTasks, SetNodeStatus
 from controlplane.state.finishing import may_still_finish
+from controlplane.state.kept_databases import may_be_kept, with_joined
 from controlplane.state.last_tasks import runs_once
 from controlplane.state.own_commands import SetBrake
 from controlplane.state.records import Cause
@@ -155,8 +157,20 @@ def losses(survey: Survey) -> Iterator[LoseTasks]:
         node = state.nodes.get(name)
         if node is None or node.status is NodeStatus.DOWN:
             why = f"node {name} is {'gone' if node is None else 'down'}"
-            yield LoseTasks(tasks=tuple(state.tasks_on_node[name]), reason=why)
+            kept = () if node is None else {task.id for task in _kept(survey, node)}
+            if lost := tuple(task for task in state.tasks_on_node[name] if task not in kept):
+                yield LoseTasks(tasks=lost, reason=why)
     yield from _unacknowledged(survey)
+
+
+def _kept(survey: Survey, node: Node) -> Iterator[Task]:
+    """The databases that may still run on a node that is down, with their sidecars. A new leader
+    must ask first, and during the brake there may be nobody to ask."""
+    state = survey.state
+    is_unknown = state.brake_since is not None or silence_of(survey, node) <= DOWN_AFTER_MS
+    for task in state.tasks_at(node.name):
+        if (is_unknown or task.id in survey.view.reached) and may_be_kept(state, task):
+            yield from with_joined(state, task)
 
 
 def _unacknowledged(survey: Survey) -> Iterator[LoseTasks]:

@@ -3,8 +3,9 @@
 from collections.abc import Iterable
 
 from controlplane.scheduler.placement_request import PlacementRequest
+from controlplane.state.kept_databases import may_be_shared
 from controlplane.state.tables import State, Task
-from orb.spec import Mount, MountKind
+from orb.spec import MountKind
 from orb.work import written_paths
 
 
@@ -22,9 +23,5 @@ def writes_shared_data(state: State, task: Task) -> bool:
     spec, service = state.spec_of(task), state.services.get(task.replica.owner)
     if service is not None and service.stops_first and written_paths(spec):
         return True
-    return any(_may_be_shared(mount) and not mount.read_only for mount in spec.container.mounts)
-
-
-def _may_be_shared(mount: Mount) -> bool:
-    is_external = mount.volume is not None and mount.volume.external
-    return mount.kind is MountKind.VOLUME and (is_external or not mount.is_local)
+    volumes = (one for one in spec.container.mounts if one.kind is MountKind.VOLUME)
+    return any(may_be_shared(one) and not one.read_only for one in volumes)

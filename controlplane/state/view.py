@@ -114,6 +114,8 @@ class View:
     state: State
     heard: Mapping[NodeName, Millis] = field(default_factory=dict)
     """The time of each node's last heartbeat, since this server leads."""
+    reached: Collection[TaskId] = ()
+    """The databases on silent nodes to which other nodes have lately connected."""
     leading_since: Millis = Millis(0)
     """The start of this server's leadership. Nodes not heard since then count as heard at that
     time, so a change of leader costs no node its tasks."""

@@ -22,7 +22,7 @@ LACK_PULL_FAILED: Lack
 LACK_REGISTRY_AWAY: Lack
 
 class AgentMessage(_message.Message):
-    __slots__ = ("hello", "heartbeat", "reports", "facts", "needs", "seen", "traffic", "need_image", "need_login", "image_found", "registry_answer", "held_images", "metrics", "mesh")
+    __slots__ = ("hello", "heartbeat", "reports", "facts", "needs", "seen", "traffic", "need_image", "need_login", "image_found", "registry_answer", "held_images", "metrics", "mesh", "reached")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     REPORTS_FIELD_NUMBER: _ClassVar[int]
@@ -37,6 +37,7 @@ class AgentMessage(_message.Message):
     HELD_IMAGES_FIELD_NUMBER: _ClassVar[int]
     METRICS_FIELD_NUMBER: _ClassVar[int]
     MESH_FIELD_NUMBER: _ClassVar[int]
+    REACHED_FIELD_NUMBER: _ClassVar[int]
     hello: Hello
     heartbeat: Heartbeat
     reports: Reports
@@ -51,7 +52,8 @@ class AgentMessage(_message.Message):
     held_images: HeldImages
     metrics: _types_pb2.MetricsReport
     mesh: MeshPart
-    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., reports: _Optional[_Union[Reports, _Mapping]] = ..., facts: _Optional[_Union[_types_pb2.NodeFacts, _Mapping]] = ..., needs: _Optional[_Union[Needs, _Mapping]] = ..., seen: _Optional[_Union[_types_pb2.Seen, _Mapping]] = ..., traffic: _Optional[_Union[TrafficReport, _Mapping]] = ..., need_image: _Optional[_Union[NeedImage, _Mapping]] = ..., need_login: _Optional[_Union[NeedLogin, _Mapping]] = ..., image_found: _Optional[_Union[ImageFound, _Mapping]] = ..., registry_answer: _Optional[_Union[RegistryAnswer, _Mapping]] = ..., held_images: _Optional[_Union[HeldImages, _Mapping]] = ..., metrics: _Optional[_Union[_types_pb2.MetricsReport, _Mapping]] = ..., mesh: _Optional[_Union[MeshPart, _Mapping]] = ...) -> None: ...
+    reached: ReachedTasks
+    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., reports: _Optional[_Union[Reports, _Mapping]] = ..., facts: _Optional[_Union[_types_pb2.NodeFacts, _Mapping]] = ..., needs: _Optional[_Union[Needs, _Mapping]] = ..., seen: _Optional[_Union[_types_pb2.Seen, _Mapping]] = ..., traffic: _Optional[_Union[TrafficReport, _Mapping]] = ..., need_image: _Optional[_Union[NeedImage, _Mapping]] = ..., need_login: _Optional[_Union[NeedLogin, _Mapping]] = ..., image_found: _Optional[_Union[ImageFound, _Mapping]] = ..., registry_answer: _Optional[_Union[RegistryAnswer, _Mapping]] = ..., held_images: _Optional[_Union[HeldImages, _Mapping]] = ..., metrics: _Optional[_Union[_types_pb2.MetricsReport, _Mapping]] = ..., mesh: _Optional[_Union[MeshPart, _Mapping]] = ..., reached: _Optional[_Union[ReachedTasks, _Mapping]] = ...) -> None: ...
 
 class Hello(_message.Message):
     __slots__ = ("facts", "reports", "cluster", "blocks", "recoveries", "index")
@@ -102,7 +104,7 @@ class Reports(_message.Message):
     def __init__(self, reports: _Optional[_Iterable[_Union[_types_pb2.Report, _Mapping]]] = ...) -> None: ...
 
 class ServerMessage(_message.Message):
-    __slots__ = ("assignments", "start_logs", "start_exec", "stop_stream", "contents", "routes", "start_send_image", "start_receive_image", "ask_image", "login", "no_image", "unneeded_images", "welcome", "start_search", "blocks", "mesh")
+    __slots__ = ("assignments", "start_logs", "start_exec", "stop_stream", "contents", "routes", "start_send_image", "start_receive_image", "ask_image", "login", "no_image", "unneeded_images", "welcome", "start_search", "blocks", "mesh", "try_tasks")
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
     START_LOGS_FIELD_NUMBER: _ClassVar[int]
     START_EXEC_FIELD_NUMBER: _ClassVar[int]
@@ -119,6 +121,7 @@ class ServerMessage(_message.Message):
     START_SEARCH_FIELD_NUMBER: _ClassVar[int]
     BLOCKS_FIELD_NUMBER: _ClassVar[int]
     MESH_FIELD_NUMBER: _ClassVar[int]
+    TRY_TASKS_FIELD_NUMBER: _ClassVar[int]
     assignments: Assignments
     start_logs: StartLogs
     start_exec: StartExec
@@ -135,7 +138,30 @@ class ServerMessage(_message.Message):
     start_search: StartSearch
     blocks: Blocks
     mesh: Mesh
-    def __init__(self, assignments: _Optional[_Union[Assignments, _Mapping]] = ..., start_logs: _Optional[_Union[StartLogs, _Mapping]] = ..., start_exec: _Optional[_Union[StartExec, _Mapping]] = ..., stop_stream: _Optional[_Union[StopStream, _Mapping]] = ..., contents: _Optional[_Union[Contents, _Mapping]] = ..., routes: _Optional[_Union[Routes, _Mapping]] = ..., start_send_image: _Optional[_Union[StartSendImage, _Mapping]] = ..., start_receive_image: _Optional[_Union[StartReceiveImage, _Mapping]] = ..., ask_image: _Optional[_Union[AskImage, _Mapping]] = ..., login: _Optional[_Union[Login, _Mapping]] = ..., no_image: _Optional[_Union[NoImage, _Mapping]] = ..., unneeded_images: _Optional[_Union[UnneededImages, _Mapping]] = ..., welcome: _Optional[_Union[Welcome, _Mapping]] = ..., start_search: _Optional[_Union[StartSearch, _Mapping]] = ..., blocks: _Optional[_Union[Blocks, _Mapping]] = ..., mesh: _Optional[_Union[Mesh, _Mapping]] = ...) -> None: ...
+    try_tasks: TryTasks
+    def __init__(self, assignments: _Optional[_Union[Assignments, _Mapping]] = ..., start_logs: _Optional[_Union[StartLogs, _Mapping]] = ..., start_exec: _Optional[_Union[StartExec, _Mapping]] = ..., stop_stream: _Optional[_Union[StopStream, _Mapping]] = ..., contents: _Optional[_Union[Contents, _Mapping]] = ..., routes: _Optional[_Union[Routes, _Mapping]] = ..., start_send_image: _Optional[_Union[StartSendImage, _Mapping]] = ..., start_receive_image: _Optional[_Union[StartReceiveImage, _Mapping]] = ..., ask_image: _Optional[_Union[AskImage, _Mapping]] = ..., login: _Optional[_Union[Login, _Mapping]] = ..., no_image: _Optional[_Union[NoImage, _Mapping]] = ..., unneeded_images: _Optional[_Union[UnneededImages, _Mapping]] = ..., welcome: _Optional[_Union[Welcome, _Mapping]] = ..., start_search: _Optional[_Union[StartSearch, _Mapping]] = ..., blocks: _Optional[_Union[Blocks, _Mapping]] = ..., mesh: _Optional[_Union[Mesh, _Mapping]] = ..., try_tasks: _Optional[_Union[TryTasks, _Mapping]] = ...) -> None: ...
+
+class TryTasks(_message.Message):
+    __slots__ = ("endpoints",)
+    ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
+    endpoints: _containers.RepeatedCompositeFieldContainer[TaskEndpoint]
+    def __init__(self, endpoints: _Optional[_Iterable[_Union[TaskEndpoint, _Mapping]]] = ...) -> None: ...
+
+class TaskEndpoint(_message.Message):
+    __slots__ = ("task", "address", "port")
+    TASK_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    PORT_FIELD_NUMBER: _ClassVar[int]
+    task: int
+    address: str
+    port: int
+    def __init__(self, task: _Optional[int] = ..., address: _Optional[str] = ..., port: _Optional[int] = ...) -> None: ...
+
+class ReachedTasks(_message.Message):
+    __slots__ = ("tasks",)
+    TASKS_FIELD_NUMBER: _ClassVar[int]
+    tasks: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, tasks: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class MeshPart(_message.Message):
     __slots__ = ("endpoint", "port", "key", "machine", "networks", "version", "mtu", "trouble", "peers", "same", "number")

@@ -48,6 +48,7 @@ class Toy:
     """Nodes that beat but take no assignment."""
     behaviour: Callable[[Task], Report | None] = runs_well
     heard: dict[NodeName, Millis] = field(default_factory=dict)
+    reached: Collection[TaskId] = ()
     leading_since: Millis = NOW
     why_data_waits: str = ""
     data_waited_at: Millis = Millis(0)
@@ -94,6 +95,7 @@ class Toy:
             view = View(
                 state=self.state,
                 heard=self.heard,
+                reached=self.reached,
                 leading_since=self.leading_since,
                 watching_since=self.leading_since,
                 why_data_waits=self.why_data_waits,

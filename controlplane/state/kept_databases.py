@@ -1,0 +1,106 @@
+"""Finds the databases that are not given up with their node while they accept connections.
+
+A container outlives its agent. A replacement would run beside it on files that nodes share, and
+destroy them. With local files there is no replacement, and giving it up would only take away its
+requests.
+"""
+
+from collections.abc import Iterator
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from typing import Final
+
+from controlplane.state import colocation
+from controlplane.state.tables import State, Task
+from orb.data_folders import database_mounts
+from orb.ids import Millis, NodeName
+from orb.lifecycle import NodeStatus
+from orb.spec import Mount, MountKind
+
+PORTS_MAX: Final = 8
+"""Ports of one task that are tried; higher ones are not. An image may name some that are closed."""
+LOST_WITHIN_MS: Final = Millis(2_000)
+"""The time that the leader may need to give up the tasks of a node that it has found down."""
+
+Endpoint = tuple[str, int]
+"""An IP address and a TCP port."""
+
+
+def may_be_kept(state: State, task: Task) -> bool:
+    """Whether the task is a database that other nodes can try, and that could run twice on its
+    files or is the only replica."""
+    mounts = database_mounts(state.spec_of(task)) if task.ports else []
+    service = state.services.get(task.replica.owner)
+    if not mounts or (service and service.spec.is_global) or not endpoints(state, task):
+        return False
+    is_alone = service is not None and service.spec.replicas == 1 and task.wanted
+    return is_alone or any(map(may_be_shared, mounts))
+
+
+def may_be_shared(mount: Mount) -> bool:
+    """Whether several nodes may reach the data of a volume or a bind."""
+    is_external = mount.volume is not None and mount.volume.external
+    return mount.kind is MountKind.BIND or is_external or not mount.is_local
+
+
+def with_joined(state: State, task: Task) -> Iterator[Task]:
+    """The task, and those on its node that joined containers connect with it."""
+    yield task
+    if task.replica.owner in state.services:
+        for key in colocation.joined(state, task.replica):
+            yield from (one for one in state.tasks_in(key) if one.node == task.node and one.wanted)
+
+
+def is_kept(state: State, task: Task, now: Millis) -> bool:
+    """Whether the task has not been given up although its node is down."""
+    node = None if task.node is None else state.nodes.get(task.node)
+    if node is None or node.status is not NodeStatus.DOWN or task.ended:
+        return False
+    return abs(now - node.status_since) >= LOST_WITHIN_MS and may_be_kept(state, task)
+
+
+def why_kept(name: str, node: NodeName | None) -> str:
+    """What a person must know about the replica with that *name*."""
+    return (
+        f"{name} still accepts connections on {node}, whose agent does not answer, so it is not "
+        f"stopped or replaced; start that agent, or switch {node} off"
+    )
+
+
+def kept_on(state: State, node: NodeName, now: Millis) -> Iterator[str]:
+    """`why_kept` for each such database of the node."""
+    for task in state.tasks_at(node) if state.nodes[node].status is NodeStatus.DOWN else ():
+        if is_kept(state, task, now):
+            yield why_kept(f"{task.replica.app}.{task.replica.name}", node)
+
+
+def endpoints(state: State, task: Task) -> list[Endpoint]:
+    """Where other nodes reach the task: directly, and at the ports of its node."""
+    node = None if task.node is None else state.nodes.get(task.node)
+    if node is None:
+        return []
+    ports = sorted((one for one in task.ports if one.protocol == "tcp"), key=lambda p: p.container)
+    found: dict[Endpoint, None] = {}
+    for port in ports[:PORTS_MAX]:
+        if port.direct:
+            found[port.direct, port.container] = None
+        if port.host and (address := _from_outside(port.address, node.facts.address)):
+            found[address, port.host] = None
+    return list(found)
+
+
+def _from_outside(bound: str, of_node: str) -> str:
+    """The address of a port for other nodes; empty if it has none. Any other address than that of
+    the node, such as one of loopback or of a bridge, could lead to another program there."""
+    address, own = _parsed(bound), _parsed(of_node)
+    if address is None or address.is_unspecified:
+        return "" if own is None else of_node
+    is_of_node = not address.is_loopback if own is None else address == own
+    return bound if is_of_node else ""
+
+
+def _parsed(text: str) -> IPv4Address | IPv6Address | None:
+    """None for a host name."""
+    try:
+        return ip_address(text)
+    except ValueError:
+        return None

@@ -1,0 +1,161 @@
+"""A database that still accepts connections is not given up with its agent."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.api.look import Filter
+from controlplane.api.rollouts import rollouts
+from controlplane.api.status import status
+from controlplane.scheduler.place import Scheduler
+from controlplane.state.commands import RegisterNode, RemoveNode
+from controlplane.state.kept_databases import endpoints
+from orb.lifecycle import Availability, TaskState
+from orb.spec import Mount, MountKind, VolumeSpec
+from orb.work import BoundPort, Report
+from tests.api.looks import a_look
+from tests.factories import a_service_spec
+from tests.reconcilers.settling import Toy
+
+TARGET = "/var/lib/postgresql/data"
+OPTIONS = {"type": "nfs", "o": "addr=files", "device": ":/data"}
+LOCAL = Mount(kind=MountKind.VOLUME, target=TARGET, source="data")
+NFS = replace(LOCAL, volume=VolumeSpec(name="data", driver_opts=OPTIONS))
+BIND = Mount(kind=MountKind.BIND, target=TARGET, source="/mnt/data")
+PORT = BoundPort(container=5432, host=30000, address="", direct="10.216.0.2")
+OLD = ["db/1@n1 r1 RUNNING"]
+WHY = (
+    "db/1 still accepts connections on n1, whose agent does not answer, so it is not stopped or "
+    "replaced; start that agent, or switch n1 off"
+)
+each_mount = pytest.mark.parametrize("mount", [NFS, BIND, LOCAL], ids=["nfs", "bind", "local"])
+
+
+class Cluster(Toy):
+    def _place(self):
+        return list(Scheduler().schedule(self.state, self.now).commands)
+
+    def look(self):
+        return replace(a_look(self.state), now=self.now)
+
+
+def listens(task):
+    return Report(task=task.id, state=TaskState.RUNNING, ready=True, ports=(PORT,))
+
+
+def a_database(mount=NFS, name="db", image="postgres:16", replicas=1):
+    return a_service_spec(name, replicas=replicas, image=image, mounts=(mount,))
+
+
+def without_agent(*services, nodes=3):
+    """The agent of n1 has stopped a minute ago, and its tasks still accept connections."""
+    cluster = Cluster(nodes=nodes, behaviour=listens)
+    cluster.apply_app(*services)
+    cluster.run(30, 2_000)
+    cluster.silent = ["n1"]
+    cluster.reached = list(cluster.state.tasks_on_node["n1"])
+    cluster.run(60, 2_000)
+    return cluster
+
+
+@each_mount
+def test_it_is_neither_replaced_nor_restarted(mount):
+    cluster = without_agent(a_database(mount))
+    assert cluster.living() == OLD
+    cluster.silent = []
+    cluster.run(30)
+    assert (cluster.living(), len(cluster.state.tasks)) == (OLD, 1)
+
+
+def test_it_is_replaced_once_nobody_reaches_it():
+    cluster = without_agent(a_database())
+    cluster.reached = ()
+    cluster.run(2)
+    assert cluster.living() == ["db/1@n2 r1 RUNNING"]
+
+
+def test_it_is_replaced_once_its_node_is_forgotten():
+    cluster = without_agent(a_database())
+    cluster.do(RemoveNode(node="n1"))
+    cluster.run(2)
+    assert cluster.living() == ["db/1@n2 r1 RUNNING"]
+
+
+def test_another_program_is_replaced_because_it_finds_no_service_without_its_agent():
+    cluster = without_agent(a_database(replace(NFS, target="/uploads"), "web", "blog:1"))
+    assert cluster.living() == ["web/1@n2 r1 RUNNING"]
+
+
+def test_a_new_leader_has_time_to_ask():
+    cluster = without_agent(a_database())
+    cluster.leading_since, cluster.heard, cluster.reached = cluster.now, {}, ()
+    cluster.run(15)
+    assert cluster.living() == OLD
+    cluster.run(5)
+    assert cluster.living() == ["db/1@n2 r1 RUNNING"]
+
+
+def test_it_stays_while_there_is_nobody_to_ask():
+    cluster = without_agent(a_database())
+    cluster.silent = ["n1", "n2", "n3"]
+    cluster.run(10)
+    cluster.reached = ()
+    cluster.run(60, 2_000)
+    assert cluster.living() == OLD
+
+
+@each_mount
+def test_an_update_waits_for_the_agent_and_says_so(mount):
+    cluster = without_agent(a_database(mount))
+    cluster.apply_app(a_database(mount, image="postgres:17"))
+    cluster.run(60, 2_000)
+    assert cluster.living() == OLD
+    assert [one.cause for one in rollouts(cluster.look(), Filter())] == [WHY]
+    cluster.silent = []
+    cluster.run(30, 2_000)
+    assert cluster.living() == ["db/1@n1 r2 RUNNING"]
+
+
+@each_mount
+def test_a_drain_does_not_take_away_its_requests(mount):
+    cluster = without_agent(a_database(mount))
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(60, 2_000)
+    assert cluster.living() == OLD
+
+
+@pytest.mark.parametrize("mount", [NFS, BIND], ids=["nfs", "bind"])
+@pytest.mark.parametrize("name", ["db", "renamed"])
+def test_no_successor_starts_after_it_was_told_to_stop(mount, name):
+    cluster = without_agent(a_database(mount))
+    cluster.apply_app(a_database(mount, replicas=0))
+    cluster.run(20, 2_000)
+    cluster.apply_app(a_database(mount, name))
+    cluster.run(60, 2_000)
+    assert [one for one in cluster.living() if "RUNNING" in one] == ["db/1@n1 r1 STOP RUNNING"]
+
+
+def test_status_says_what_to_do():
+    problems = status(without_agent(a_database()).look(), Filter()).problems
+    assert [one for one in problems if "db" in one] == [f"shop.{WHY}"]
+
+
+@pytest.mark.parametrize(
+    ("of_node", "bound", "tried"),
+    [
+        ("10.0.0.1", "10.0.0.1", ["10.0.0.1"]),
+        ("10.0.0.1", "::", ["10.0.0.1"]),
+        ("10.0.0.1", "127.0.0.1", []),
+        ("10.0.0.1", "172.17.0.1", []),
+        ("127.0.0.1", "127.0.0.1", ["127.0.0.1"]),
+        ("n1.example", "10.0.0.1", ["10.0.0.1"]),
+        ("n1.example", "127.0.0.1", []),
+        ("n1.example", "", []),
+    ],
+)
+def test_only_addresses_that_lead_to_its_node_are_tried(of_node, bound, tried):
+    cluster = without_agent(a_database())
+    (task,) = cluster.state.tasks.values()
+    cluster.do(RegisterNode(facts=replace(cluster.state.nodes["n1"].facts, address=of_node)))
+    task = replace(task, ports=(replace(PORT, address=bound), replace(PORT, protocol="udp")))
+    assert endpoints(cluster.state, task) == [("10.216.0.2", 5432), *((at, 30000) for at in tried)]
