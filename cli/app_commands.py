@@ -166,6 +166,8 @@ def wait(scope: Scope, *, name: str, number: int | None, timeout: float) -> None
                 f"there is no app {app!r} in the environment {environment!r}",
                 remedy="`orbctl get services` shows the apps",
             )
+        is_done = any(view.number == number and view.status == "done" for view in found)
+        ended = "completed" if is_done else "followed by another one"
         if number is None:
             warn_of_rollback(found[0])
         elif all(view.number != number for view in found):
@@ -175,8 +177,6 @@ def wait(scope: Scope, *, name: str, number: int | None, timeout: float) -> None
                 remedy=f"`orbctl rollout history {app}` lists them",
             )
         elif back := later_rollback(found, number):
-            is_done = any(view.number == number and view.status == "done" for view in found)
-            ended = "completed" if is_done else "followed by another one"
             raise Failed(
                 f"release {number} of {app} was {ended}, but release {back.number} has rolled "
                 "it back",
@@ -184,7 +184,7 @@ def wait(scope: Scope, *, name: str, number: int | None, timeout: float) -> None
             )
         elif undo := later_undo(found, number):
             raise Failed(
-                f"release {number} of {app} was completed, but release {undo.number} has undone it",
+                f"release {number} of {app} was {ended}, but release {undo.number} has undone it",
                 remedy=f"`orbctl rollout history {app}` shows who did that",
             )
         awaited = AppliedRelease(app=app, release=number or found[0].number, changed=False)

@@ -182,9 +182,10 @@ def later_rollback(releases: Sequence[ReleaseView], number: int) -> ReleaseView 
 
 
 def later_undo(releases: Sequence[ReleaseView], number: int) -> ReleaseView | None:
-    """The `undo` that took back a completed release, unless a later return has brought it back."""
+    """The `undo` that took back a release after it was completed or replaced, unless a later return
+    has brought it back."""
     own = next((view for view in releases if view.number == number), None)
-    if own is None or own.status != "done":
+    if own is None or own.status not in {"done", "superseded"}:
         return None
     without: dict[int, ReleaseView | None] = {}  # by release: the undo because of which it lacks it
     undo = None

@@ -264,6 +264,21 @@ def test_a_completed_release_has_failed_while_a_person_has_undone_it(
     assert (result.exit_code, result.stderr.partition("\n")[0]) == (1 if error else 0, error)
 
 
+@pytest.mark.parametrize(("undone", "code"), [("web", 1), ("api", 0)])
+def test_a_release_that_another_one_has_completed_can_be_undone_too(
+    orbctl: Orbctl, cluster: FakeCluster, undone: str, code: int
+) -> None:
+    it_is_done(cluster)
+    cluster.releases = [
+        a_release_view(4, restores=1, parts=(undone,)),
+        a_release_view(3, current=False, parts=("api",)),
+        a_release_view(2, current=False, parts=("web",), status="superseded"),
+    ]
+    result = orbctl("wait", "--release", "2")
+    error = "error: release 2 of shop was followed by another one, but release 4 has undone it"
+    assert (result.exit_code, result.stderr.partition("\n")[0]) == (code, error if code else "")
+
+
 @pytest.mark.parametrize(
     ("own", "later", "code"), [("web", "api", 1), ("web", "web", 0), ("db", "api", 0)]
 )
