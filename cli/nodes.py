@@ -306,7 +306,9 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
         _check_not_ended(draining, begun)
         for view in draining:
             most[view.name] = max(most.get(view.name, 0), view.tasks)
-        lines = [_line(view, most[view.name], bars=screen.live) for view in draining]
+        # The count of a drain that has failed would include the replicas that are down.
+        counted = [view for view in draining if view.tasks > view.tied_tasks or not view.obstacles]
+        lines = [_line(view, most[view.name], bars=screen.live) for view in counted]
         lines += [_awaited(view) for view in draining if view.jobs]
         lines += [_moving(view) for view in draining if view.moving]
         is_empty = not any(view.tasks or view.obstacles for view in draining)

@@ -408,7 +408,7 @@ def test_a_drain_ends_when_only_replicas_with_local_data_are_left(
     drained = a_node_view("n1", tasks=tasks, tied_tasks=tasks, obstacles=(why,))
     cluster.nodes = [drained, a_node_view("n2")]
     result = orbctl("drain", "n1", "-y")
-    assert result.exit_code == 1
+    assert (result.exit_code, result.stdout) == (1, ""), "a replica that is down has not moved"
     assert result.stderr == (
         f"error: n1 cannot be drained: {why}\n  → if these services may stop on all nodes, stop "
         "them and run `orbctl drain n1` again; `orbctl uncordon n1` ends the drain\n"
