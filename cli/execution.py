@@ -53,7 +53,8 @@ async def _converse(stream: "Stream", query: "ExecQuery", first: object) -> int:
     with contextlib.ExitStack() as stack:
         changes: asyncio.Queue[pb.ExecInput] = asyncio.Queue(terminal.CHUNKS_WAITING_MAX)
         if query.tty and sys.stdin.isatty():
-            stack.enter_context(terminal.raw())
+            if query.stdin:  # or Ctrl-C would reach neither orbctl nor the command
+                stack.enter_context(terminal.raw())
             stack.enter_context(terminal.on_resize(lambda: _resized(changes)))
         async with asyncio.TaskGroup() as group:
             feeds = [group.create_task(_send(stream, changes))]

@@ -25,6 +25,8 @@ CHUNKS_WAITING_MAX: Final = 16
 """Chunks of input in the queue; at the limit, stdin is not read."""
 LINE_BYTES_MAX: Final = 4095
 """A terminal drops the rest of a longer line."""
+CELLS_MAX: Final = 10_000
+"""Servers refuse more rows or columns. Scripts set a huge COLUMNS to keep lines whole."""
 PASTE_SECONDS: Final = 0.2
 """Input that follows within this time belongs to the same paste."""
 
@@ -32,7 +34,7 @@ PASTE_SECONDS: Final = 0.2
 def size() -> tuple[int, int]:
     """Rows and columns of the terminal."""
     columns, rows = shutil.get_terminal_size()
-    return rows, columns
+    return min(rows, CELLS_MAX), min(columns, CELLS_MAX)
 
 
 @contextlib.contextmanager

@@ -6,13 +6,21 @@ import os
 import socket
 import subprocess
 import sys
+import termios
+import tty
+from collections.abc import Iterator
 from pathlib import Path
+from threading import Event
 from types import SimpleNamespace
+from typing import cast
 
 import pytest
 
 from cli import terminal
 from orb.errors import OrbError
+from orb.v1 import control_pb2 as pb
+from tests.cli.conftest import PATIENT_ORBCTL, Orbctl
+from tests.cli.fake_control import FakeCluster
 
 ORBCTL = (sys.executable, "-m", "cli.main")
 
@@ -146,3 +154,34 @@ def test_a_terminal_that_was_closed_is_not_restored(monkeypatch: pytest.MonkeyPa
         monkeypatch.setattr(sys, "stdin", stdin)
         with terminal.raw():
             os.close(outer)
+
+
+@pytest.mark.usefixtures("orbctl")
+def test_ctrl_c_works_while_a_command_has_a_terminal_but_no_input(cluster: FakeCluster) -> None:
+    seen = Event()
+
+    def replies() -> Iterator[pb.ExecOutput]:
+        yield pb.ExecOutput(stdout=b"x")
+        seen.wait()
+        yield pb.ExecOutput(exit_code=0)
+
+    cluster.exec_replies = cast("list[pb.ExecOutput]", replies())
+    outer, inner = os.openpty()
+    command = [*PATIENT_ORBCTL, "exec", "-t", "web/1", "top"]
+    with subprocess.Popen(command, stdin=inner, stdout=subprocess.PIPE) as running:
+        assert running.stdout is not None
+        output = running.stdout.read(1)
+        signals = termios.tcgetattr(inner)[tty.LFLAG] & termios.ISIG
+        seen.set()
+    os.close(outer)
+    os.close(inner)
+    assert (running.returncode, output, signals) == (0, b"x", termios.ISIG)
+
+
+def test_a_very_wide_terminal_gets_the_size_that_servers_accept(
+    orbctl: Orbctl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("COLUMNS", "32767")
+    monkeypatch.setenv("LINES", "50")
+    orbctl("exec", "web/1", "true")
+    assert [(one.start.rows, one.start.columns) for one in cluster.asked("Exec")] == [(50, 10_000)]
