@@ -211,7 +211,8 @@ class LineFormatter:
         if line.stream == END and not self._prefix:
             note(without_sequences(line.text))
         elif raw:
-            write("stdout", f"{self.head(line)}{line.text}\n".encode(errors="replace"))
+            click.echo(self.head(line), nl=False)  # without its colour in a pipe
+            write("stdout", f"{line.text}\n".encode(errors="replace"))
         else:
             click.echo(self.head(line) + without_sequences(line.text))
 

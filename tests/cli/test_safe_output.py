@@ -5,8 +5,11 @@ import json
 
 import pytest
 
+from cli.logs import LineFormatter
 from cli.safe_output import HarmlessStream, escaped, harmless, without_sequences
 from cli.tables import cut, table
+from orb.cluster import LogLine
+from orb.ids import Millis
 
 
 class Terminal(io.StringIO):
@@ -73,3 +76,13 @@ def test_json_says_the_same_without_control_characters() -> None:
 def test_a_cell_with_control_characters_keeps_its_line_and_width() -> None:
     assert table(["A", "B"], [["x\ny\x1b[2J", "z"]]) == ["A        B", "x y␛[2J  z"]
     assert cut("\x1b[2J and more", 5) == "\x1b[2J…\x1b[0m"
+
+
+def test_raw_lines_in_a_pipe_have_only_their_own_sequences(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    line = LogLine(
+        replica="web/1", task="1", node="n1", time=Millis(0), stream="stdout", text="\x1b[2Jhi"
+    )
+    LineFormatter(timestamps=False, prefix=True).show(line, raw=True)
+    assert capsys.readouterr().out == "web/1 | \x1b[2Jhi\n"
