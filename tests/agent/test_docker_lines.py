@@ -116,3 +116,23 @@ def test_a_long_line_of_the_driver_local_ends_without_its_line_break(text: str) 
 
     texts = [("stdout", cut(text)), ("stdout", "next")]
     assert (lines_of(engine), lines_of(engine, tail=1)) == (texts, texts[1:])
+
+
+@pytest.mark.parametrize("tty", [False, True])
+@pytest.mark.parametrize("invalid", [1, 2, PIECE_BYTES])
+def test_pieces_in_which_the_engine_has_replaced_bytes_are_joined(
+    invalid: int, *, tty: bool
+) -> None:
+    piece = "x" * (PIECE_BYTES - invalid) + "\N{REPLACEMENT CHARACTER}" * invalid
+    engine = Engine((1, "stdout", "end"), (2, "stdout", "next"), tty=tty)
+    engine.pieces[:0] = [(1, 1, piece.encode())] * 5
+
+    texts = [("stdout", piece * 5 + "end"), ("stdout", "next")]
+    assert (lines_of(engine), lines_of(engine, tail=2)) == (texts, texts)
+
+
+def test_pieces_of_a_terminal_may_have_their_own_times() -> None:
+    engine = Engine((1, "stdout", LONG), tty=True)
+    engine.pieces = [(at, 1, piece) for at, (_, _, piece) in enumerate(engine.pieces)]
+
+    assert lines_of(engine) == [("stdout", LONG)]

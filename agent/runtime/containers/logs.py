@@ -31,6 +31,8 @@ NEVER: Final = "0001"
 
 PIECE_BYTES: Final = 16 * 1024
 """The engine splits lines at this size."""
+GROWN_BYTES_MAX: Final = 3 * PIECE_BYTES
+"""The driver `json-file` stores three bytes for each that is not UTF-8, as in a split character."""
 STAMP_BYTES: Final = len("2026-01-02T03:04:05.123456789Z ")
 MORE_PIECES: Final = 8
 """If the last pieces contain too few lines, this many times as many are requested."""
@@ -225,16 +227,24 @@ async def _cut(chunks: AsyncIterator[tuple[str, bytes]]) -> AsyncIterator[tuple[
     async for name, chunk in chunks:
         held += chunk
         at = 0
-        while True:
-            limit = at + STAMP_BYTES + PIECE_BYTES
-            end = held.find(b"\n", at, limit) + 1 or limit
-            if end > len(held):
-                break
+        while (end := _end_of_piece(held, at)) <= len(held):
             yield name, held[at:end]
             at = end
         held = held[at:]
     if held:
         yield name, held
+
+
+def _end_of_piece(held: bytes, start: int) -> int:
+    """Where the piece at *start* ends; beyond *held* if that is not known yet. One that has grown
+    ends before the timestamp of the next, which is the same within a line."""
+    text = start + STAMP_BYTES
+    usual, limit = text + PIECE_BYTES, text + GROWN_BYTES_MAX + STAMP_BYTES
+    end = held.find(b"\n", start, limit) + 1 or limit
+    if _STAMP.match(held, usual, end):
+        return usual
+    following = held.find(held[start:text], usual, end)
+    return end if following < 0 else following
 
 
 def _line(stream: str, line: bytes) -> _Line:
