@@ -42,6 +42,7 @@ TOLD_MAX: Final = 100
 FILE: Final = "forwarded.json"
 SKIPPED: Final = "the collector keeps refusing some output of tasks: it is skipped"
 ROTATED: Final = "some output of a task may be lost: its log files were rotated before it was sent"
+REMOVED: Final = "the output of a task may be lost: it was removed while the collector was away"
 
 Tasks = Callable[[], Mapping[TaskId, ReplicaKey]]
 """Returns the tasks of this machine, including ended ones."""
@@ -179,9 +180,13 @@ class Forwarding:
         """Whether the log last said that the output waits."""
         self._has_skipped = False
         """Whether the last message was skipped."""
+        self._tasks: Tasks = dict
+        self._unread: Mapping[TaskId, ReplicaKey] = {}
+        """While the output waits: the tasks whose files are not known yet."""
 
     async def run(self, tasks: Tasks) -> None:
         """Forward until cancelled."""
+        self._tasks = tasks
         saved = await asyncio.to_thread(self._load)
         self._places = saved or {}
         self._older = frozenset(tasks()) if saved is None else frozenset()
@@ -192,6 +197,7 @@ class Forwarding:
                 lines = await asyncio.to_thread(self._read_alone, frozenset(here))
                 if lines:
                     await self._send(lines)
+                    self._warn_of_removed()
                 await asyncio.to_thread(self._save)
                 if not lines:
                     await self._clock.sleep(LOOK_EVERY_S)
@@ -299,7 +305,16 @@ class Forwarding:
         if not self._is_waiting:
             log.warning("the output of tasks waits for the collector", why=why)
         self._is_waiting = True
+        self._warn_of_removed()
+        self._unread = {
+            task: replica for task, replica in self._tasks().items() if task not in self._sources
+        }
         await self._clock.sleep(RETRY_S)
+
+    def _warn_of_removed(self) -> None:
+        unread, self._unread = self._unread, {}
+        for task in sorted(unread.keys() - self._tasks().keys()):
+            log.warning(REMOVED, app=unread[task].app, replica=unread[task].name, task=task)
 
     def _end_wait(self) -> None:
         if self._is_waiting:

@@ -504,6 +504,33 @@ def test_lost_output_is_said_once(tmp_path: Path, caplog: pytest.LogCaptureFixtu
     assert caplog.messages == [ROTATED]
 
 
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_task_that_comes_and_goes_during_an_outage_is_named(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, *, is_removed: bool
+) -> None:
+    (tmp_path / "forwarded.json").write_text("{}")
+    (tmp_path / "1.log").write_text(stored("a"))
+    collector = Kept(*[Unavailable("it is away")] * 100_000)
+
+    async def retried() -> None:
+        left = len(collector.errors)
+        await until(lambda: len(collector.errors) < left)
+
+    async def story(here: dict[TaskId, ReplicaKey]) -> None:
+        await retried()
+        here[DB] = TASKS[DB]
+        await retried()
+        if is_removed:
+            here.clear()
+        collector.errors.clear()
+        await until(lambda: collector.lines == {"web": ["a"]})
+
+    with caplog.at_level("WARNING", "orb"):
+        forwarded(tmp_path, collector, story, {WEB: TASKS[WEB]})
+    lost = "the output of a task may be lost: it was removed while the collector was away"
+    assert caplog.messages == ["the output of tasks waits for the collector", *[lost] * is_removed]
+
+
 def test_a_collector_that_is_overloaded_gets_each_line_once(tmp_path: Path) -> None:
     (tmp_path / "forwarded.json").write_text("{}")
     (tmp_path / "1.log").write_text(stored(*"abcde"))
