@@ -16,8 +16,9 @@ from controlplane.api.history import Copies
 from controlplane.api.reading import Parts, Reading
 from controlplane.api.servers import Servers, client_addresses, heir_of
 from controlplane.api.service import Control
+from controlplane.certificates.accounts import AcmeOptions
 from controlplane.certificates.acme import Binding
-from controlplane.certificates.keeper import AcmeOptions, Keeper
+from controlplane.certificates.keeper import Keeper
 from controlplane.certificates.web import Outside, SystemWeb, off_the_loop
 from controlplane.cluster_settings import (
     agree_on_identity,

@@ -9,6 +9,7 @@ from email.utils import parsedate_to_datetime
 from typing import Final, NamedTuple, cast
 from urllib.parse import urlsplit
 
+from controlplane.certificates.problems import detail_of, why_invalid
 from controlplane.certificates.renewals import Window
 from controlplane.certificates.web import Outside, Unreachable, WebAnswer
 from orb import pem
@@ -31,8 +32,6 @@ LOOK_AGAIN_S: Final = (1.0, 5.0, 25.0)
 """The pauses before a failed read is repeated, in seconds."""
 ISSUED_AFTER_MS: Final = DAY_MS
 """No new order for this long after the directory issued a certificate that cannot be used."""
-DETAIL_CHARACTERS_MAX: Final = 300
-"""Characters of a directory's message that are shown to people."""
 USER_AGENT: Final = "orb"
 RATE_LIMITED: Final = "rateLimited"
 """The ACME error type for an exceeded rate limit."""
@@ -92,7 +91,9 @@ class Acme:
         self.account = ""
         """The account's URL; empty if not yet known."""
         self._web, self._clock, self._aside = outside.web, outside.clock, outside.aside
-        self._directory, self._key, self._email = directory, key, email
+        self._directory, self._key = directory, key
+        email = email.strip().removeprefix("mailto:")
+        self._contact = {"contact": [f"mailto:{email}"]} if email else {}
         self._binding = binding
         self._host = urlsplit(directory).netloc
         self._resources: Json = {}
@@ -100,10 +101,8 @@ class Acme:
 
     async def register(self) -> str:
         """Find or create the account of this key, and return its URL. Raises AcmeTrouble."""
-        email = self._email.strip().removeprefix("mailto:")
-        contact = {"contact": [f"mailto:{email}"]} if email else {}
         self.account = ""
-        body: dict[str, object] = {"termsOfServiceAgreed": True, **contact}
+        body: dict[str, object] = {"termsOfServiceAgreed": True, **self._contact}
         where = await self._resource("newAccount")
         if self._binding is not None:
             body["externalAccountBinding"] = self._binding.sign(where, pem.public_jwk(self._key))
@@ -116,6 +115,20 @@ class Acme:
             raise AcmeTrouble(f"{trouble.message}; {remedy}", kind=trouble.kind) from None
         self.account = self._location(answer)
         return self.account
+
+    async def status(self) -> str:
+        """The status of this key's account; creates none. Raises AcmeTrouble."""
+        return _text(self._read(await self._find()), "status")
+
+    async def send_contact(self) -> None:
+        """Replace the contact address of the account. Raises AcmeTrouble."""
+        found = await self._find()  # its URL has changed if the directory had lost it
+        self.account = self._location(found)
+        await self._signed(self.account, self._contact)
+
+    async def _find(self) -> WebAnswer:
+        self.account = ""
+        return await self._signed(await self._resource("newAccount"), {"onlyReturnExisting": True})
 
     async def renewal(self, identity: str) -> Window | None:
         """When to renew the certificate with that identity (`pem.renewal_id`); None if the
@@ -221,9 +234,9 @@ class Acme:
             if status in wanted:
                 return found
             if status not in {"pending", "processing", "ready"}:
-                raise AcmeTrouble(f"{self._host}: {_why(found) or f'it is {status}'}")
+                raise AcmeTrouble(f"{self._host}: {why_invalid(found) or f'it is {status}'}")
             if self._clock.monotonic() >= deadline:
-                if why := _why(found):  # step-ca leaves a failed challenge `pending`
+                if why := why_invalid(found):  # step-ca leaves a failed challenge `pending`
                     raise AcmeTrouble(f"{self._host}: {why}")
                 raise AcmeTrouble(f"{self._host} has not finished within {limit_s:.0f} s")
             asked = self._after_ms(answer) / 1000
@@ -328,7 +341,7 @@ class Acme:
             problem = {}
         usual = RATE_LIMITED if answer.status == 429 else ""  # a balancer names no type
         kind = str(problem.get("type", usual)).removeprefix(_PROBLEM)
-        said = _detail(problem) or f"status {answer.status}"
+        said = detail_of(problem) or f"status {answer.status}"
         what = f"{self._host} refuses: {said}" if answer.status < 500 else f"{self._host}: {said}"
         after_ms, passes = self._after_ms(answer), answer.status >= 500
         return AcmeTrouble(what, kind=kind, after_ms=after_ms, passes=passes)
@@ -378,17 +391,3 @@ def _texts(found: Json, name: str) -> list[str]:
     if not isinstance(value, list) or not all(isinstance(one, str) for one in value):
         raise AcmeTrouble(f"the directory does not say `{name}`")
     return value
-
-
-def _why(found: Json) -> str:
-    """Why an authorization or an order is invalid."""
-    challenges = found.get("challenges")
-    parts = [found, *(challenges if isinstance(challenges, list) else [])]
-    errors = [part.get("error") for part in parts if isinstance(part, dict)]
-    return next((_detail(error) for error in errors if isinstance(error, dict)), "")
-
-
-def _detail(problem: Json) -> str:
-    """The message of a problem document, as one line without terminal control characters."""
-    said = str(problem.get("detail", ""))[:DETAIL_CHARACTERS_MAX]
-    return "".join(letter if letter.isprintable() else " " for letter in said)

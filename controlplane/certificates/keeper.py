@@ -5,18 +5,17 @@ is still needed and starts again.
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Coroutine, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from functools import partial
 from typing import Final, Protocol
 
+from controlplane.certificates.accounts import Accounts, AcmeOptions
 from controlplane.certificates.acme import (
     ISSUED_AFTER_MS,
     RATE_LIMITED,
     REFUSES_NAME,
     Acme,
     AcmeTrouble,
-    Binding,
 )
 from controlplane.certificates.renewals import Renewals, chosen
 from controlplane.certificates.web import Outside
@@ -33,7 +32,6 @@ from controlplane.state import certificates as kept
 from controlplane.state.commands import Answer, Applied, Batch, Command, Refused, Single
 from controlplane.state.own_commands import (
     FailCertificate,
-    PutAccount,
     PutAuthority,
     PutCertificate,
     SetIssuer,
@@ -102,17 +100,6 @@ class Propose(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AcmeOptions:
-    """The ACME options in this server's configuration."""
-
-    directory: str = OWN
-    email: str = ""
-    binding: Binding | None = None
-    named: Callable[[], Collection[str | None]] = tuple
-    """Digests of the directories configured on all servers; None for one that is not reported."""
-
-
 class Keeper:
     """Obtains certificates; for each host, one request at a time."""
 
@@ -128,6 +115,7 @@ class Keeper:
         self._state, self._proposer = state, proposer
         self._leader, self._proxies = leader, proxies
         self._outside, self._options = outside, options
+        self._accounts = Accounts(state, self._propose, outside, options)
         self._under_way: dict[Need | str, asyncio.Task[None]] = {}
         self._no_order_before = 0.0
         """A time on the monotonic clock."""
@@ -181,6 +169,11 @@ class Keeper:
         found = self.renewals.adjusted(self._state, needs(self._state, now), now)
         if next(self.renewals.unasked(self._state, now), None) is not None:
             yield "renewals", self._ask_for_renewals
+        if self._accounts.lacking_contact() is not None:
+            yield "contact", self._accounts.send_contact
+        yield from self._works_for(found)
+
+    def _works_for(self, found: Sequence[Need]) -> Iterator[tuple[Need | str, Work]]:
         own = [one.host for one in found if isinstance(one, NeedCertificate) and one.source == OWN]
         if own:
             yield "own", partial(self._sign, own[:SIGNED_MAX])
@@ -297,20 +290,10 @@ class Keeper:
                 self.renewals.note(state, one.digest, window, clock.now())
 
     async def _make_account(self, need: NeedAccount) -> None:
-        key = await self._outside.aside(pem.new_key)
-        options = self._options
-        acme = Acme(self._outside, need.directory, key, options.email, options.binding)
         try:
-            url = await acme.register()
+            await self._accounts.create(need.directory)
         except AcmeTrouble as trouble:
             await self._fail_all(need.directory, f"no account: {trouble.message}", trouble.after_ms)
-            return
-        mark = pem.thumbprint(key)
-        command = PutAccount(directory=need.directory, url=url, key=key, thumbprint=mark)
-        answer = await self._propose(command)
-        stored = self._state.account  # a repeated proposal is refused, too
-        if isinstance(answer, Refused) and (stored is None or stored.directory != need.directory):
-            await self._fail_all(need.directory, f"no account: {answer.why}")
 
     async def _order(self, need: NeedCertificate) -> None:
         """Order a certificate from the directory, or record why that failed."""
@@ -347,17 +330,19 @@ class Keeper:
         account = self._state.account
         if account is None or account.directory != need.source:
             raise AcmeTrouble("the cluster no longer has an account there")
-        secret = self._state.blobs[account.digest]
-        options = self._options
-        acme = Acme(self._outside, account.directory, secret, options.email, options.binding)
-        acme.account = account.url
+        acme = self._accounts.client(account)
         key = await self._outside.aside(pem.new_key)
         one = self._state.certificates.get(need.host)
         shown = None if one is None else self._state.blobs.get(one.digest)
         replaces = ""
         if shown is not None and one is not None and one.source == need.source:
             replaces = await self._outside.aside(partial(pem.renewal_id, shown))
-        return await acme.certificate(need.host, key, self._proxies_know, replaces) + key
+        try:
+            return await acme.certificate(need.host, key, self._proxies_know, replaces) + key
+        except AcmeTrouble as trouble:
+            if not await self._accounts.replace_if_closed(account, trouble):
+                raise
+        return await self._asked_for(need)
 
     async def _proxies_know(self) -> None:
         """Wait until every proxy can answer challenges. Raises AcmeTrouble."""

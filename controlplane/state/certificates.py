@@ -305,7 +305,7 @@ def _put_account(state: State, stamp: Stamp, command: PutAccount) -> Answer:
     old = state.account
     if command.directory != state.issuer:
         return Refused(f"certificates are by {issuer_words(state.issuer)} by now")
-    if old is not None and old.directory == command.directory:
+    if old is not None and old.directory == command.directory and old.digest != command.replaces:
         return Refused("the cluster has an account there by now")
     if max(len(command.url), len(command.thumbprint)) > ADDRESS_CHARACTERS_MAX:
         return Refused(f"an account has at most {ADDRESS_CHARACTERS_MAX} characters")

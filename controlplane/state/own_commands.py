@@ -240,6 +240,8 @@ class PutAccount:
     url: str
     key: bytes = field(repr=False)
     thumbprint: str
+    replaces: str = ""
+    """The digest of the key of a closed account at the same directory."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -61,6 +61,10 @@ class Bad:
     """So many downloads of a chain end after its first certificate; only with `serve`."""
     binding: tuple[str, bytes] | None = None
     """Accounts must belong to this one: its key ID and its key."""
+    closed: int = 0
+    """So many accounts are deactivated, the oldest first."""
+    refusal: str = "rejectedIdentifier"
+    """The type of the error for the hosts in `refuse`."""
 
 
 class Problem(Exception):
@@ -147,10 +151,17 @@ class FakeDirectory:
             return 200, {}, b""
         if method != "POST":
             raise Problem(405, "malformed", f"{method} is not allowed")
+        return self._posted(path, body)
+
+    def _posted(self, path: str, body: bytes) -> tuple[int, dict[str, str], Any]:
         account, payload = self._opened(path, body)
         kind, _, number = path.removeprefix("/").partition("/")
         if kind == "newAccount":
             return self._new_account(_protected(json.loads(body))["jwk"], payload)
+        self._check_open(account)
+        if kind == "account":
+            self.accounts[account]["contact"] = payload["contact"]
+            return 200, {}, {"status": "valid"}
         if kind == "newOrder":
             return self._new_order(account, payload)
         if self.orders[number]["account"] != account:
@@ -179,16 +190,23 @@ class FakeDirectory:
                 return cast("bytes", self.orders[number]["chain"])
 
     def _new_account(self, jwk: Json, payload: Json) -> tuple[int, dict[str, str], Json]:
-        if payload.get("termsOfServiceAgreed") is not True:
-            raise Problem(403, "userActionRequired", "the terms must be agreed to")
         for url, account in self.accounts.items():
             if account["jwk"] == jwk:
+                self._check_open(url)
                 return 200, {"location": url}, {"status": "valid"}
+        if payload.get("onlyReturnExisting"):
+            raise Problem(400, "accountDoesNotExist", "no such account")
+        if payload.get("termsOfServiceAgreed") is not True:
+            raise Problem(403, "userActionRequired", "the terms must be agreed to")
         if self.bad.binding is not None:
             self._check_binding(self.bad.binding, jwk, payload)
         url = f"{self.base}/account/{self._next()}"
         self.accounts[url] = {"jwk": jwk, "contact": payload.get("contact", [])}
         return 201, {"location": url}, {"status": "valid"}
+
+    def _check_open(self, account: str) -> None:
+        if account in list(self.accounts)[: self.bad.closed]:
+            raise Problem(403, "unauthorized", "the account is deactivated")
 
     def _check_binding(self, binding: tuple[str, bytes], jwk: Json, payload: Json) -> None:
         if "externalAccountBinding" not in payload:
@@ -217,7 +235,7 @@ class FakeDirectory:
         if self.bad.limit_s is not None:
             raise Problem(429, "rateLimited", "too many orders")
         if host in self.bad.refuse:
-            raise Problem(400, "rejectedIdentifier", self.bad.refuse[host])
+            raise Problem(400, self.bad.refusal, self.bad.refuse[host])
         number = str(self._next())
         token = base64.urlsafe_b64encode(number.encode() * 8).rstrip(b"=").decode()
         self.orders[number] = {

@@ -8,7 +8,8 @@ from functools import partial
 import pytest
 
 from controlplane.api.certificates import problems
-from controlplane.certificates.keeper import AcmeOptions, Keeper
+from controlplane.certificates.accounts import AcmeOptions
+from controlplane.certificates.keeper import Keeper
 from controlplane.certificates.web import Unreachable
 from controlplane.reconcilers.certificates import Need, certificates, needs
 from controlplane.reconcilers.survey import look

@@ -171,7 +171,12 @@ CERTIFICATES: st.SearchStrategy[Single] = st.one_of(
         span=SPANS,
     ),
     st.builds(
-        PutAccount, directory=DIRECTORIES, url=st.just("u"), key=PEMS, thumbprint=st.just("t")
+        PutAccount,
+        directory=DIRECTORIES,
+        url=st.just("u"),
+        key=PEMS,
+        thumbprint=st.just("t"),
+        replaces=st.just("") | PEMS.map(digest_of),
     ),
     st.builds(PutCertificate, host=HOSTS, source=DIRECTORIES, pem=PEMS, span=SPANS),
     st.builds(FailCertificate, host=HOSTS, message=st.just("no"), after_ms=st.integers(-1, 9)),
