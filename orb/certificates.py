@@ -71,6 +71,8 @@ class Certificate:
     """When it last replaced a certificate from another ACME directory."""
     asked_ms: Millis = Millis(0)
     """The delay that the directory asked for with the last failure; no apply shortens it."""
+    may_return_to: str = ""
+    """The former directory, which may replace it without the usual wait; empty: none."""
 
     def is_late(self, now: Millis) -> bool:
         """Whether its renewal is overdue: it expires within 14 days, or in the last sixth of its

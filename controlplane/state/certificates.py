@@ -1,6 +1,6 @@
 """Certificates for host names with `tls: auto`: stored like secrets while a rule uses them."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final, assert_never
 
@@ -58,11 +58,12 @@ snapshot could name another one than the others."""
 REPLACED_RULES: Final = 2
 """Since these rules, the time is stored when a certificate replaced one of another directory, and
 the replaced certificate's size counts as free."""
+RETURNS_RULES: Final = 3
+"""Since these rules, the first change of directory in a day can be taken back at once."""
 FORMER_END_RULES: Final = 3
 """Since these rules, a renewed authority has the end of its former certificate."""
 LIKELY_BYTES: Final = 8_192
 """The typical maximum size of a public chain with its key."""
-HINT: Final = "set acme-directory on the servers for a public one"
 
 
 def settle(state: State, stamp: Stamp, command: CertificateCommand) -> Answer:
@@ -126,13 +127,15 @@ def due_at(state: State, one: Certificate) -> Millis:
 
     A certificate of another directory is replaced at once, but a trusted one only once a day, as
     directories limit certificates per name; by one that browsers reject, only on its last day.
+    The way back is open once: Orb cannot tell whether browsers trust the new directory.
     """
     source = source_of(state, one.host)
     if one.digest and source == one.source:
         return one.span.renew_at
     if not one.digest or (source != OWN and not is_trusted(one.source)):
         return Millis(0)
-    soonest = min(one.replaced_at + REPLACED_EVERY_MS if one.replaced_at else 0, one.span.renew_at)
+    waits = one.replaced_at and source != one.may_return_to
+    soonest = min(one.replaced_at + REPLACED_EVERY_MS if waits else 0, one.span.renew_at)
     return Millis(soonest) if is_trusted(source) else one.span.last_day_at
 
 
@@ -172,24 +175,6 @@ def hosts_in(state: State, app: AppKey) -> dict[str, None]:
         for one in state.services[ServiceKey(*app, name)].spec.ingress
         if one.tls == TLS_AUTO
     }
-
-
-def told(state: State, had: Iterable[str], now: Iterable[str]) -> Iterator[str]:
-    """Messages about the issuers of certificates for hosts that are new in the app."""
-    before = dict.fromkeys(had)
-    for host in now:
-        if host not in before and not is_named(state, host):
-            source = source_of(state, host)
-            more = "" if source else f"; {_hint(state, host)}"
-            if source and is_private(host):
-                more = f", or by {issuer_words(OWN)} if that one refuses such a name"
-            yield f"{host}: certificate by {issuer_words(source)}{more}"
-
-
-def _hint(state: State, host: str) -> str:
-    if not state.issuer:
-        return HINT
-    return f"a public one for {host} cannot be had over HTTP: name a secret with `tls` for it"
 
 
 def retry_sooner(state: State, app: AppKey) -> None:
@@ -337,14 +322,13 @@ def _put(state: State, stamp: Stamp, command: PutCertificate) -> Answer:
         return Refused(refused)
     digest = blobs.keep_one(state, command.pem)
     state.certificates[command.host] = replace(
-        old,
+        _with_change(state, stamp, old, command.source),
         digest=digest,
         source=command.source,
         span=command.span,
         failures=0,
         retry_at=Millis(0),
         message="",
-        replaced_at=_replaced_at(state, stamp, old, command.source),
     )
     if old.digest:
         blobs.let_go(state, (old.digest,))
@@ -355,10 +339,13 @@ def _put(state: State, stamp: Stamp, command: PutCertificate) -> Answer:
     return Applied(number=1)
 
 
-def _replaced_at(state: State, stamp: Stamp, old: Certificate, source: str) -> Millis:
-    """When the host last changed from one directory to another."""
+def _with_change(state: State, stamp: Stamp, old: Certificate, source: str) -> Certificate:
+    """The record with a note if the host changes from one directory to another."""
     is_by_another = bool(old.digest) and old.source != source and OWN not in {old.source, source}
-    return stamp.now if state.rules >= REPLACED_RULES and is_by_another else old.replaced_at
+    if state.rules < REPLACED_RULES or not is_by_another:
+        return old
+    may_return = state.rules >= RETURNS_RULES and stamp.now >= old.replaced_at + REPLACED_EVERY_MS
+    return replace(old, replaced_at=stamp.now, may_return_to=old.source if may_return else "")
 
 
 def _fail(state: State, stamp: Stamp, command: FailCertificate) -> Answer:

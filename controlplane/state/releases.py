@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 
 from controlplane.state import (
     blobs,
+    certificate_notes,
     certificates,
     claims,
     counts,
@@ -136,7 +137,7 @@ def release(
     _take_effect(state, stamp, made, origin, going)
     replicas.forgive_for_retry(state, before, made)
     _announce(state, stamp, made)
-    signed = certificates.told(state, hosts, certificates.hosts_in(state, key))
+    signed = certificate_notes.told(state, hosts, certificates.hosts_in(state, key))
     notes = (*_chosen(state, key, had), *signed, *scaling.about_replicas(state, made, earlier))
     warnings = redeclared.told(state, made, earlier)
     return Applied(number=number, details=(*lines, *notes, *warnings, *copies))

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state import blobs, certificates, invariants, snapshots
+from controlplane.state import blobs, certificate_notes, certificates, invariants, snapshots
 from controlplane.state.apply import apply
 from controlplane.state.commands import (
     Answer,
@@ -63,14 +63,14 @@ def messages(state: State) -> list[str]:
 
 def test_an_apply_says_who_signs_for_a_new_host_and_only_for_a_new_one() -> None:
     state = State()
-    told = f"{HOST}: certificate by the cluster's own authority; {certificates.HINT}"
+    told = f"{HOST}: certificate by the cluster's own authority; {certificate_notes.HINT}"
     answer = do(state, ApplyApp(environment="default", spec=shop(HOST)))
     assert isinstance(answer, Applied)
     assert answer.details[-1] == told
     again = do(state, ApplyApp(environment="default", spec=shop(HOST, "b.example.com")))
     assert isinstance(again, Applied)
     assert [line for line in again.details if "certificate" in line] == [
-        f"b.example.com: certificate by the cluster's own authority; {certificates.HINT}"
+        f"b.example.com: certificate by the cluster's own authority; {certificate_notes.HINT}"
     ]
 
 
@@ -127,6 +127,24 @@ def test_it_is_kept_when_a_certificate_took_the_place_of_another_directorys() ->
         replaced.append(state.certificates[HOST].replaced_at)
     third = Millis(NOW + 3 * DAY_MS)
     assert replaced == [0, 0, 0, third, third, third]
+
+
+@pytest.mark.parametrize(("rules", "expected"), [(2, [0, 0, 0]), (3, [1, 0, 1])])
+def test_a_change_of_the_directory_can_be_taken_back_at_once_but_only_once_a_day(
+    rules: int, expected: list[int]
+) -> None:
+    state, other = a_state(HOST), "https://other"
+    state.rules = rules
+    do(state, PutCertificate(host=HOST, source=DIRECTORY, pem=b"first", span=SPAN))
+    due = []
+    for day, source, back in ((1, other, DIRECTORY), (1, DIRECTORY, other), (2, other, DIRECTORY)):
+        now = Millis(NOW + day * DAY_MS)
+        do(state, PutCertificate(host=HOST, source=source, pem=source.encode(), span=SPAN), now)
+        do(state, SetIssuer(directory="https://third"), now)
+        assert certificates.due(state, now) == []
+        do(state, SetIssuer(directory=back), now)
+        due.append(len(certificates.due(state, now)))
+    assert due == expected
 
 
 @pytest.mark.parametrize("host", ["app.internal", "db.site1"])
