@@ -2,12 +2,13 @@
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from itertools import islice
 from typing import Final
 
 from controlplane.state.commands import Answer, Applied, Refused
 from controlplane.state.own_commands import Happened
 from controlplane.state.stamp import Stamp
-from controlplane.state.tables import EVENTS_MAX, Event, State, Task
+from controlplane.state.tables import EVENTS_LASTING_MAX, EVENTS_MAX, Event, State, Task
 from orb.ids import AppKey
 
 EVENT_CHARACTERS_MAX: Final = 500
@@ -24,6 +25,8 @@ NAMES_NODES_RULES: Final = 3
 """Since these rules, an event about several tasks lists their nodes."""
 NAMES_PER_EVENT_MAX: Final = 5
 """Replicas in one message; the rest are counted."""
+DELETED_FIRST_RULES: Final = 3
+"""Since these rules, old events of deleted apps are dropped before others."""
 _FLEETING: Final = ("task.", "traffic.", "autoscale.")
 
 
@@ -69,8 +72,19 @@ def keep(state: State, event: Event) -> None:
     """Store the newest event and drop the oldest at the limit. Events not only about tasks and
     requests are kept longer: a crash loop creates four events a minute."""
     if len(state.events) == EVENTS_MAX and not state.events[0].kind.startswith(_FLEETING):
+        if len(state.lasting) == EVENTS_LASTING_MAX and state.rules >= DELETED_FIRST_RULES:
+            del state.lasting[_least_needed(state)]
         state.lasting.append(state.events[0])
     state.events.append(event)
+
+
+def _least_needed(state: State) -> int:
+    """The position of the lasting event to drop: the oldest of a deleted app, such as a preview,
+    or else the oldest. The newer half stays, because a deletion may have been a mistake."""
+    for position, one in enumerate(islice(state.lasting, EVENTS_LASTING_MAX // 2)):
+        if one.app and (one.environment, one.app) not in state.apps:
+            return position
+    return 0
 
 
 def happened(state: State, stamp: Stamp, command: Happened) -> Answer:
