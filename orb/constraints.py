@@ -63,7 +63,11 @@ class Constraint:
 
 
 def parse(text: str) -> Constraint:
-    """Parse a constraint. Raises InvalidInput."""
+    """Parse a constraint. Raises InvalidInput.
+
+    All servers must read a stored one alike, but each Python knows other letters. So the key of a
+    label may have any character beyond ASCII here; `parse_new` checks those.
+    """
     if len(text) > CONSTRAINT_CHARACTERS_MAX:
         raise InvalidInput(
             f"a constraint has {len(text)} characters; {CONSTRAINT_CHARACTERS_MAX} are allowed",
@@ -77,6 +81,18 @@ def parse(text: str) -> Constraint:
     elif attribute == _ARCH:
         values = tuple(canonical_arch(value) for value in values)
     return Constraint(attribute, op, values)
+
+
+def parse_new(text: str) -> Constraint:
+    """Parse a constraint that is not stored yet. Raises InvalidInput."""
+    constraint = parse(text)
+    if not is_label_key(constraint.attribute.removeprefix(LABEL_PREFIX)):
+        raise _names_no_label(text)
+    return constraint
+
+
+def _names_no_label(text: str) -> InvalidInput:
+    return InvalidInput(f"{text!r} does not name a label", remedy=_REMEDY)
 
 
 def matches(constraint: Constraint, attributes: Mapping[str, str]) -> bool:
@@ -143,9 +159,9 @@ def _check_attribute(attribute: str, text: str) -> None:
         return
     label = attribute.removeprefix(LABEL_PREFIX)
     if label != attribute:
-        if is_label_key(label):
+        if is_label_key("".join(each if each.isascii() else "a" for each in label)):
             return
-        raise InvalidInput(f"{text!r} does not name a label", remedy=_REMEDY)
+        raise _names_no_label(text)
     raise InvalidInput(
         f"{text!r} uses {attribute!r}, which nodes do not have", remedy=_hint(attribute)
     )

@@ -243,7 +243,7 @@ class _Reader:
         name = self._take()
         if name.lower() in _CLASSES:
             return _OneOf(_CLASSES[name.lower()], negated=name.isupper())
-        if name.isalnum() and name not in _CONTROLS:
+        if name.isascii() and name.isalnum() and name not in _CONTROLS:
             raise self._wrong(f"`\\{name}` is not supported", back=2)
         character = _CONTROLS.get(name, name)
         return _OneOf(((character, character),))

@@ -149,3 +149,11 @@ PATTERNS = st.recursive(
 @given(PATTERNS, st.text(alphabet="ab1.\nc", max_size=8))
 def test_patterns_mean_what_they_mean_in_python(pattern: str, text: str) -> None:
     assert compile_pattern(pattern).matches(text) == bool(re.fullmatch(pattern, text))
+
+
+@pytest.mark.parametrize("letter", ["é", "\U00031350", "\U0003fff0"])
+def test_a_stored_constraint_means_the_same_in_every_version_of_unicode(letter: str) -> None:
+    """Python 3.11 knows the first as a letter, 3.12 the second, and none the third yet."""
+    key = f"node.labels.{letter}"
+    texts = (f"{key} == {letter}", f"{key} =~ \\{letter}")
+    assert [matches(parse(text), {key: letter}) for text in texts] == [True, True]

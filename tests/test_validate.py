@@ -184,3 +184,9 @@ def test_ports_clash_exactly_where_a_pair_of_them_does(ports: list[list[Port]]) 
     expected = any(clash(one, other) for one, other in combinations(owned, 2))
     found = [each.message for each in findings(replace(APP, services=services))]
     assert bool(found) is expected
+
+
+def test_a_constraint_needs_a_key_that_a_label_can_have() -> None:
+    placement = Placement(constraints=("node.labels.größe == 1", "node.labels.€ == 1"))
+    found = findings(with_task(placement=placement))
+    assert [one.message for one in found] == ["'node.labels.€ == 1' does not name a label"]
