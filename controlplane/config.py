@@ -48,7 +48,8 @@ METRICS_MIB_MIN: Final = 16
 METRICS_MIB_MAX: Final = 1024 * 1024
 ABOUT: Final = (
     "A server of an Orb cluster. `orb-server recover …` makes a stopped server the only "
-    "one of its cluster, after most of the others are lost for good."
+    "one of its cluster, after most of the others are lost for good. "
+    "`orb-server backup FOLDER …` copies the data of a server, which may run, to a new folder."
 )
 MOUNTS: Final = Path("/proc/self/mountinfo")
 _PRIVATE_TMP: Final = re.compile(rb"/systemd-private-\w+-orb-server\S*/tmp ")

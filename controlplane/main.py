@@ -9,11 +9,13 @@ import signal
 import sys
 from collections.abc import Mapping, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # else it writes a line for each refused caller
 
 from controlplane.config import ServerConfig, read_config
+from controlplane.raft.backup import back_up
 from controlplane.raft.founding import recover, runs_at
 from controlplane.raft.log import NotMember
 from controlplane.raft.snapshots import MemberRecord
@@ -38,6 +40,8 @@ THREAD_TURN_S: Final = 0.001
 
 RECOVER: Final = "recover"
 """`orb-server recover …` edits the data folder of a stopped server."""
+BACKUP: Final = "backup"
+"""`orb-server backup FOLDER …` copies the data folder of a server, which may run."""
 
 log = Logger("server")
 
@@ -48,11 +52,14 @@ def main(arguments: Sequence[str] | None = None, environ: Mapping[str, str] = os
     is_recovery = list(words[:1]) == [RECOVER]
     try:
         check_extra("server", "orb-server")
-        config = read_config(words[is_recovery:], environ)
+        target = _backup_target(words)
+        config = read_config(words[2:] if target else words[is_recovery:], environ)
     except (InvalidInput, NotFound) as error:
         sys.stderr.write(f"orb-server: {error}\n")
         sys.exit(EXIT_USAGE)
     logs.configure(config.log_level, config.log_format)
+    if target:
+        sys.exit(_back_up(config, target))
     if is_recovery:
         sys.exit(_recover(config))
     try:
@@ -65,6 +72,27 @@ def main(arguments: Sequence[str] | None = None, environ: Mapping[str, str] = os
     finally:
         exporting.close()
     sys.exit(code)
+
+
+def _backup_target(words: Sequence[str]) -> Path | None:
+    """The folder after the word `backup`; None without that word. Raises InvalidInput."""
+    if list(words[:1]) != [BACKUP] or "--help" in words:
+        return None
+    if len(words) < 2 or words[1][:1] in {"", "-"}:
+        remedy = "write `orb-server backup FOLDER --config FILE`"
+        raise InvalidInput("`backup` needs a new folder for the copy", remedy=remedy)
+    return Path(words[1])
+
+
+def _back_up(config: ServerConfig, target: Path) -> int:
+    """Copy the data of this server; returns the exit code."""
+    try:
+        index = back_up(config.data, target)
+    except (OrbError, OSError) as error:
+        sys.stderr.write(f"orb-server: {error}\n")
+        return EXIT_DAMAGED if isinstance(error, StorageDamaged) else EXIT_FAILED
+    sys.stdout.write(f"{target} has the data of server {config.name} up to entry {index:,}\n")
+    return 0
 
 
 def _recover(config: ServerConfig) -> int:

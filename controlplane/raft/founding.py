@@ -157,15 +157,13 @@ def go_on_alone(
     storage = Storage(postponed, RaftSettings().segment_bytes, salt)
     is_shortened = storage.is_shortened()
     found = storage.load(up_to_gap=True)
-    last = found.entries[-1].index if found.entries else found.anchor[0]
+    last, newest = found.last
     if last == FIRST_INDEX:
         raise NotFound(
             f"server {name} has no data to continue with",
             remedy="run this on the server with the newest data; add an empty server with `join`",
         )
-    newest = found.entries[-1].term if found.entries else found.anchor[1]
-    # The log files have the term.
-    lacks_end = found.had_gap or bool(found.cut and is_shortened) or found.hard.term < newest
+    lacks_end = found.lacks_end(is_shortened=is_shortened)
     noted, noted_gap = _noted_break(disk, found, last)
     had_gap = found.had_gap or (noted_gap and not lacks_end)
     broke_at = noted or (last if lacks_end else 0)

@@ -47,6 +47,15 @@ class Recovered:
     had_gap: bool = False
     """Whether that end began with a gap, and had intact data after it."""
 
+    @property
+    def last(self) -> tuple[int, int]:
+        """(index, term) of the newest entry."""
+        return (self.entries[-1].index, self.entries[-1].term) if self.entries else self.anchor
+
+    def lacks_end(self, *, is_shortened: bool) -> bool:
+        """Whether the log has lost more than an unfinished write. The log files have the term."""
+        return self.had_gap or bool(self.cut and is_shortened) or self.hard.term < self.last[1]
+
 
 class Storage:
     """Access to the disk. One thread calls `append`, one other the methods for snapshots."""
