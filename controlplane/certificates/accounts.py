@@ -80,6 +80,16 @@ class Accounts:
         if isinstance(answer, Refused) and not has_one:
             raise AcmeTrouble(answer.why)
 
+    async def at(self, directory: str) -> Account:
+        """The account for an order. It is missing if the directory wants an early renewal after
+        the cluster has tried another one. Raises AcmeTrouble."""
+        async with self._replacing:
+            while (account := self._state.account) is None or account.directory != directory:
+                if directory != self._state.issuer:
+                    raise AcmeTrouble("the cluster no longer has an account there")
+                await self.create(directory)
+            return account
+
     async def replace_if_closed(self, account: Account, trouble: AcmeTrouble) -> bool:
         """Whether *account*, whose order has met *trouble*, is replaced now. Raises AcmeTrouble."""
         words = agreed(self._state)

@@ -327,9 +327,7 @@ class Keeper:
 
     async def _asked_for(self, need: NeedCertificate) -> bytes:
         """The chain from the directory and its key. Raises AcmeTrouble."""
-        account = self._state.account
-        if account is None or account.directory != need.source:
-            raise AcmeTrouble("the cluster no longer has an account there")
+        account = await self._accounts.at(need.source)
         acme = self._accounts.client(account)
         key = await self._outside.aside(pem.new_key)
         one = self._state.certificates.get(need.host)

@@ -110,3 +110,15 @@ def test_an_address_that_did_not_arrive_is_sent_again_a_day_later() -> None:
         seen += contacts(scene)
 
     assert seen == [[], ["mailto:new@example.com"]]
+
+
+def test_an_early_renewal_works_after_a_trial_of_another_directory() -> None:
+    scene = with_account()
+    trial = Scene(directory_is_set=True, state=scene.state, directory="https://other.test")
+    trial.acme.bad.refuse = {HOST: "not yours"}
+    play(trial, partial(asyncio.sleep, 5))
+    scene.acme.window = (scene.clock.now(), scene.clock.now())  # as before a revocation
+
+    restart(scene, "")
+
+    assert (scene.of().message, scene.acme.issued) == ("", [HOST, HOST])
