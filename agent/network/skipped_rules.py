@@ -42,6 +42,8 @@ _JAIL: Final = "f2b-"
 """Chains of fail2ban count also while they are empty."""
 _PORTS: Final = frozenset({"--dport", "--dports", "--ctorigdstport"})
 _SOURCES: Final = frozenset({"-s", "--src-range", "--match-set", "--source-country"})
+_RATES: Final = ("--limit", "--hashlimit", "--connlimit")
+"""The start of the options that count packets or connections."""
 _OPTION: Final = re.compile(r'(! )?(--?[a-z][\w-]*)((?: "(?:\\.|[^"\\])*"| [^\s!-]\S*)*)')
 
 log = Logger("network")
@@ -80,6 +82,8 @@ class _Packet(NamedTuple):
     published: frozenset[str]
     port: frozenset[str]
     is_forwarded: bool = False
+    is_slow: bool = False
+    """Its client is known to stay within all rate limits."""
 
 
 class Filter:
@@ -88,6 +92,7 @@ class Filter:
     def __init__(self, table: str = "") -> None:
         self._chains: dict[str, list[_Rule]] = {}
         self._is_closed = ":INPUT DROP " in table
+        self._has_rates = any(option in table for option in _RATES)
         sources = _first_sources(table)
         for chain, text in re.findall(r"^-A (\S+) (.*)", table, re.MULTILINE):
             if text.startswith("-s ") and text.split(" ", 2)[1] not in sources:
@@ -109,7 +114,9 @@ class Filter:
         if packet not in self._known:
             self._known[packet] = False
             with contextlib.suppress(_TooManyRulesError):
-                self._known[packet] = self._stops_more(packet)
+                self._known[packet] = self._stops_more(packet) or (
+                    self._has_rates and self._stops_more(packet._replace(is_slow=True))
+                )
         return self._known[packet]
 
     def _lists_with(self, port: int) -> frozenset[str]:
@@ -201,6 +208,8 @@ def _clients(rule: _Rule, packet: _Packet) -> str | None:
 def _holds(condition: _Condition, packet: _Packet) -> bool | None:
     """Whether it holds without its negation; None: that depends on the client."""
     is_negated, option, value = condition
+    if packet.is_slow and option.startswith(_RATES):
+        return not option.endswith("-above")
     cards, is_forwarded = value.replace("+", "*"), packet.is_forwarded
     states = {"NEW", "DNAT"} if is_forwarded else {"NEW"}
     checks: Mapping[str, Callable[[], bool]] = {

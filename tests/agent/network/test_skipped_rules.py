@@ -109,6 +109,33 @@ def test_with_ufw_only_a_port_that_it_opens_to_all_is_named(rule: str, ports: li
     assert told(rule, *UFW, *UFW_DOCKER, policy="DROP") == [warning("tcp", one) for one in ports]
 
 
+@pytest.mark.parametrize(
+    "rate",
+    [
+        "-m limit --limit 100/sec --limit-burst 150",
+        "-m hashlimit --hashlimit-upto 9/sec --hashlimit-mode srcip --hashlimit-name flood",
+        "-m connlimit --connlimit-upto 20 --connlimit-mask 32 --connlimit-saddr",
+    ],
+)
+def test_a_rate_limit_does_not_replace_a_list_of_clients(rate: str) -> None:
+    flood = (f"flood {rate} -j RETURN", "flood -j DROP")
+    both = [warning("tcp", 5433), warning("tcp", 80)]
+
+    assert told(ONLY_OFFICE, "INPUT -j flood", *flood) == both
+    assert told(ONLY_OFFICE, f"INPUT {rate} -j ACCEPT", policy="DROP") == both
+    assert told(ONLY_OFFICE, "INPUT -j flood", *flood, policy="DROP") == []
+    assert told(f"{USER} -j flood", *flood) == both
+    assert told(f"{USER} -j flood", "INPUT -j flood", *flood) == []
+
+
+def test_a_rule_for_clients_above_a_limit_closes_no_port() -> None:
+    above = "-m connlimit --connlimit-above 20 --connlimit-mask 32 -j DROP"
+    slow = "INPUT -p tcp -m tcp --dport 80 -m limit --limit 9/sec -j ACCEPT"
+
+    assert told(ONLY_OFFICE, f"INPUT {above}", slow, policy="DROP") == [warning("tcp", 80)]
+    assert told(f"{USER} {above}", slow, policy="DROP") == []
+
+
 def test_the_servers_keep_the_whole_remedy() -> None:
     assert len(warning("tcp", 65_535)) <= TROUBLE_CHARACTERS_MAX
 
