@@ -38,6 +38,7 @@ COMPOSE_BRIDGE, COMPOSE_SUBNET = "br-0", "172.18.0.0/16"
 """Where Compose would have a container. Rules for a single container or network do not match."""
 _OF_TASKS: Final = "--ctorigdstport 20000:65535"
 """The manual recommends such a rule for the ports at which tasks answer other nodes."""
+_ALL_OF_IPV4: Final = "0.0.0.0"  # noqa: S104 - compared, nothing is bound
 _JAIL: Final = "f2b-"
 """Chains of fail2ban count also while they are empty."""
 _PORTS: Final = frozenset({"--dport", "--dports", "--ctorigdstport"})
@@ -260,7 +261,9 @@ class SkippedRules:
     def troubles(self, table: Table, machine: Machine) -> Iterator[Trouble]:
         """One for each service with such ports."""
         self.have_changed = False
-        cards = [one for one in self._cards() if one[1] in machine.addresses] if self._table else []
+        cards = self._cards() if self._table else ()
+        if _ALL_OF_IPV4 not in machine.addresses:
+            cards = [one for one in cards if one[1] in machine.addresses]
         for service in sorted(table.routes) if cards else ():
             skipped = {
                 (listen.protocol, listen.published or 0)

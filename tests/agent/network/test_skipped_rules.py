@@ -52,7 +52,7 @@ ROUTES = (
 )
 
 
-def told(*rules: str, policy: str = "ACCEPT") -> list[str]:
+def told(*rules: str, policy: str = "ACCEPT", proxy_address: str = "") -> list[str]:
     lines = ("*filter", f":INPUT {policy} [3:180]", *(f"-A {rule}" for rule in rules), "COMMIT")
     cards = [("eth0", ANYWHERE), ("eth1", "10.0.0.9")]
     skipped = SkippedRules(Saved("\n".join(lines)), lambda: cards)
@@ -61,7 +61,8 @@ def told(*rules: str, policy: str = "ACCEPT") -> list[str]:
         await run_until_first_ends(skipped.run(LoopClock()), asyncio.sleep(1))
 
     run(read())
-    machine = Machine(addresses=(ANYWHERE, "10.0.0.9", "127.0.0.1"))
+    own = (ANYWHERE, "10.0.0.9", "127.0.0.1")
+    machine = Machine(addresses=(proxy_address,) if proxy_address else own)
     return [one.message for one in skipped.troubles(a_table(*ROUTES), machine)]
 
 
@@ -134,6 +135,14 @@ def test_a_rule_for_clients_above_a_limit_closes_no_port() -> None:
 
     assert told(ONLY_OFFICE, f"INPUT {above}", slow, policy="DROP") == [warning("tcp", 80)]
     assert told(f"{USER} {above}", slow, policy="DROP") == []
+
+
+@pytest.mark.parametrize(
+    ("address", "ports"),
+    [(str(IPv4Address(0)), [5433, 80]), (ANYWHERE, [5433, 80]), ("10.0.0.9", []), ("::", [])],
+)
+def test_only_the_interfaces_of_the_proxy_address_count(address: str, ports: list[int]) -> None:
+    assert told(ONLY_OFFICE, proxy_address=address) == [warning("tcp", one) for one in ports]
 
 
 def test_the_servers_keep_the_whole_remedy() -> None:
