@@ -42,6 +42,8 @@ RESOLVERS_READ_SECONDS: Final = 5.0
 FALLBACKS_MAX: Final = 2
 SYSTEMD_STUB: Final = "127.0.0.53"
 """The address of systemd-resolved, which lists its own resolvers in another file."""
+DEFAULT_RESOLVERS: Final = ("127.0.0.1",)
+"""What the C library asks if `resolv.conf` is missing or names no resolver."""
 _LENGTH: Final = struct.Struct("!H")
 log = Logger("dns")
 
@@ -237,7 +239,7 @@ class Resolvers:
         self._own = own
         self._clock = clock
         self._read_at = -RESOLVERS_READ_SECONDS
-        self._found: tuple[str, ...] = ()
+        self._found: tuple[str, ...] = DEFAULT_RESOLVERS
 
     def addresses(self) -> Sequence[str]:
         """The resolvers in the order in which to ask them."""
@@ -253,7 +255,7 @@ def resolvers_in(text: str, own: str) -> tuple[str, ...]:
     """The resolvers in a `resolv.conf`, without *own*."""
     lines = [line.split() for line in text.splitlines()]
     found = [words[1] for words in lines if len(words) > 1 and words[0] == "nameserver"]
-    return tuple(address for address in found if address != own)[:RESOLVERS_MAX]
+    return tuple(one for one in found or DEFAULT_RESOLVERS if one != own)[:RESOLVERS_MAX]
 
 
 def fallbacks(own: str, root: Path = Path("/")) -> tuple[str, ...]:
