@@ -235,6 +235,29 @@ def test_a_container_that_is_listed_without_networks_ends_no_check(
     assert list(wider_ports(containers, [narrow], lambda _: None)) == []
 
 
+@pytest.mark.parametrize(
+    ("checked", "is_told"),
+    [("-p tcp -m tcp --dport 543 ", True), ("-p tcp -m tcp --dport 5433 ", False), ("", False)],
+)
+def test_such_a_port_on_an_external_network_is_told(checked: str, *, is_told: bool) -> None:
+    async def with_ids(identities: Sequence[str]) -> Sequence[Mapping[str, Any]]:
+        return [{"Id": one, "Options": {OPTION: "127.0.0.1"}} for one in identities]
+
+    saved = Saved(f"{ENGINE}-A INPUT {checked}-m comment --comment orb-checked\n")
+    rules = Rules(saved, Known(), None)
+    rules.with_ids = with_ids
+    container = {**a_container("bridge"), "Labels": {LABEL_REPLICA: "default/shop/db/1"}}
+    route = a_route("db", listens=[Listen(target=5432, published=5433)])
+
+    run(rules.check([container], routes=lambda _: route))
+
+    assert rules.wider == is_told * (
+        "port 5433 of shop.db ignores `host_binding_ipv4`, and may be open to other machines: "
+        "write `127.0.0.1:5433:5432` in the manifest; to keep it open, run `iptables -I INPUT -p "
+        "tcp --dport 5433 -m comment --comment orb-checked`"
+    )
+
+
 def test_such_a_port_hides_no_other_problem() -> None:
     runtime = Listed(Listing())
     runtime._rules = rules = Rules(Saved(ENGINE), Known(), None)

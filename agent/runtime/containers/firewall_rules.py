@@ -12,13 +12,18 @@ import errno
 import fcntl
 import socket
 import struct
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Protocol
 
 from agent.runtime.base import Running, RuntimeFailure
-from agent.runtime.containers.host_binding import EVERYWHERE, network_ids, wider_ports
+from agent.runtime.containers.host_binding import (
+    EVERYWHERE,
+    network_ids,
+    wider_external_ports,
+    wider_ports,
+)
 from agent.runtime.containers.ingress_ports import Routes
 from agent.runtime.containers.other_firewalls import OtherFirewalls
 from agent.runtime.docker_endpoints import networks_of
@@ -140,6 +145,8 @@ class Rules:
         """The containers whose ports led elsewhere at the last check."""
         self._trouble = ""
         """The problem with the engine's rules."""
+        self.with_ids: Callable[[Sequence[str]], Awaitable[Sequence[Listed]]] | None = None
+        """Reads networks that are not the cluster's. Raises RuntimeFailure."""
         self.wider = ""
         """A port that is open to more machines than its network says. That may be meant, so it
         must not hide a problem."""
@@ -168,6 +175,7 @@ class Rules:
             if self._openings:
                 self._openings.check(saved)
             await self._networks.close(networks, saved)
+            external = await self._external(containers, networks)
             is_nftables = ":DOCKER " not in saved and await self._networks.backend() == "nftables"
         except RuntimeFailure as failure:
             log.warning("the rules of the firewall cannot be checked", why=failure)
@@ -179,7 +187,9 @@ class Rules:
         lack = next(self._missing_rules(saved, bridges), "") or self._bridge_down(bridges)
         plain = {one["Id"]: one for one in on_bridges(containers, networks, self._cards)}
         asked = [task for task in tasks if task.running and task.container_id in plain]
-        self.wider = min(wider_ports(containers, networks, routes), default="")
+        self.wider = min(wider_ports(containers, networks, routes), default="") or min(
+            wider_external_ports(containers, external, routes, saved), default=""
+        )
         needs_engine = any(one.subnets for one in bridges)
         if self._others:
             needs_way_out = needs_engine and not self._has_seen_engine
@@ -193,6 +203,14 @@ class Rules:
             self._set_trouble(f"{OUTDATED}; {REMEDY}")
         else:
             self._report_after_repetition(lack)
+
+    async def _external(
+        self, containers: Iterable[Listed], own: Iterable[Listed]
+    ) -> Sequence[Listed]:
+        """The other networks of the containers. Raises RuntimeFailure."""
+        used = {identity for one in containers for identity in network_ids(one) if identity}
+        others = sorted(used.difference(one.get("Id") for one in own))
+        return await self.with_ids(others) if others and self.with_ids else ()
 
     def _missing_rules(self, saved: str, bridges: Sequence[Bridge]) -> Iterator[str]:
         """Missing rules of the engine; none if it was configured to leave the firewall alone."""

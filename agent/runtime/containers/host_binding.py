@@ -1,15 +1,21 @@
 """Finds published ports that the engine would keep on one address. The proxy opens them at all."""
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from agent.runtime.containers.anonymous_volumes import replica_of
 from agent.runtime.containers.ingress_ports import Routes
 from agent.runtime.docker_endpoints import networks_of
+from orb.routes import Listen
 
 OPTION: Final = "com.docker.network.bridge.host_binding_ipv4"
-"""Of a network; from the manifest, or from the engine's `default-network-opts`."""
+"""Of a network; from the manifest, or from the engine's `default-network-opts` or `ip`."""
 EVERYWHERE: Final = "0.0.0.0"  # noqa: S104 - nothing is bound
+_CHECKED: Final = re.compile(
+    r'^-A INPUT (?:-p (\w+) -m \w+ --dport (\d+) )?-m comment --comment "?orb-checked', re.MULTILINE
+)
+"""The rule by which the operator says that a port, or each one, is to be open."""
 
 
 def network_ids(container: Mapping[str, Any]) -> list[str]:
@@ -22,6 +28,27 @@ def wider_ports(
     containers: Iterable[Mapping[str, Any]], networks: Iterable[Mapping[str, Any]], routes: Routes
 ) -> Iterator[str]:
     """A warning for each port of the listed containers that names no address of its own."""
+    for _, warning in _wider(containers, networks, routes):
+        yield f"{warning}give its networks `driver_opts: {{{OPTION}: {EVERYWHERE}}}`"
+
+
+def wider_external_ports(
+    containers: Iterable[Mapping[str, Any]],
+    networks: Iterable[Mapping[str, Any]],
+    routes: Routes,
+    saved: str,
+) -> Iterator[str]:
+    """The same for networks whose options no manifest sets. *saved*: the rules of `iptables`."""
+    checked = set(_CHECKED.findall(saved))
+    for port, warning in _wider(containers, networks, routes):
+        if checked.isdisjoint({("", ""), (port.protocol, str(port.published))}):
+            rule = f"-p {port.protocol} --dport {port.published} -m comment --comment orb-checked"
+            yield f"{warning}run `iptables -I INPUT {rule}`"
+
+
+def _wider(
+    containers: Iterable[Mapping[str, Any]], networks: Iterable[Mapping[str, Any]], routes: Routes
+) -> Iterator[tuple[Listen, str]]:
     options = ((one.get("Id"), (one.get("Options") or {}).get(OPTION)) for one in networks)
     narrow = {identity: at for identity, at in options if at and at != EVERYWHERE}
     for container in containers if narrow else ():
@@ -30,9 +57,10 @@ def wider_ports(
         if replica and (route := routes(replica.owner)):
             for port in (one for one in route.listens if one.published and not one.host_ip):
                 protocol = "" if port.protocol == "tcp" else f"/{port.protocol}"
-                yield (
+                warning = (
                     f"port {port.published} of {replica.app}.{replica.service} ignores "
                     f"`host_binding_ipv4`, and may be open to other machines: write "
                     f"`{at}:{port.published}:{port.target}{protocol}` in the manifest; to keep it "
-                    f"open, give its networks `driver_opts: {{{OPTION}: {EVERYWHERE}}}`"
+                    "open, "
                 )
+                yield port, warning

@@ -97,6 +97,8 @@ class DockerRuntime:
         self._openings = Openings(owner, address, opened, routes=has.routes) if opened else None
         checked = (self._networks, self._openings, OtherFirewalls(resolving))
         self._rules = Rules(firewall, *checked) if firewall else None
+        if self._rules:
+            self._rules.with_ids = ClusterNetworks(self._engine, owner.cluster).with_ids
         self._route_of = has.routes
         self._images = Images(self._engine)
         self.images: ImageStore = self._images
