@@ -40,7 +40,7 @@ def arrivals(survey: Survey) -> Iterator[Arrival]:
         if survey.data_home(key) == node.name:
             continue
         has_no_node = _waits_in_vain(survey, place)
-        if has_no_node and not last.drained:
+        if has_no_node and not last.drained and not _follows_drain(survey, last):
             continue  # it was preempted, or the container that it joins is gone
         later = place.ended[place.ended.index(last) + 1 :]
         failed = [one for one in later if one.revision == last.revision and has_failed(place, one)]
@@ -67,6 +67,16 @@ def drained_task(survey: Survey, place: Place) -> Task | None:
     if node is None or node.availability is not Availability.DRAINING:
         return None
     return last if any(part.revision == last.revision for part in survey.parts(place)) else None
+
+
+def _follows_drain(survey: Survey, last: Task) -> bool:
+    """Whether a drain has moved a container that the task joined, and that is still wanted."""
+    for key in colocation.leaders(survey.state, last.replica):
+        tasks = [*survey.state.tasks_in(key)]
+        has_left = any(task.drained and task.node == last.node for task in tasks)
+        if has_left and any(task.wanted for task in tasks):
+            return True
+    return False
 
 
 def _waits_in_vain(survey: Survey, place: Place) -> bool:

@@ -150,3 +150,16 @@ def test_it_waits_for_the_old_version_in_a_paused_release() -> None:
     assert seen(toy, own) == (1, ("shop.web/1",))
     toy.behaviour = usual
     assert drain(toy, own) == ()
+
+
+def test_it_waits_for_a_sidecar_that_is_preempted_before_it_has_run_on_its_new_node() -> None:
+    toy, large = Real(nodes=2), replace(SIDE.task, reservations=BIG.task.reservations)
+    services = [replace(one, priority=Priority.LOW) for one in (WEB, replace(SIDE, task=large))]
+    release(toy, *services)
+    own, usual = NodeName(toy.where("web/1")[0]), toy.behaviour
+    toy.behaviour = lambda task: pulls(task) if task.replica.service == "side" else usual(task)
+    toy.set_availability(own, Availability.DRAINING)
+    toy.run(20, step_ms=1_000)
+    release(toy, *services, replace(BIG, name="api", priority=Priority.HIGH))
+    toy.run(120, step_ms=1_000)
+    assert seen(toy, own) == (1, ("shop.side/1",))
