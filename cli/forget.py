@@ -99,6 +99,12 @@ def _confirm_removal(view: NodeView, *, yes: bool) -> None:
             "empty or with an older copy, at once or after `scale` or `down`. To keep the data, "
             "start the node again, or follow `Add and remove nodes` in docs/install.md"
         )
+    if view.kept:
+        note(
+            f"warning: these databases still run on {node}: "
+            f"{plain(listed(list(view.kept), DATA_MAX))}. Switch the machine off first: on a file "
+            "server, a replacement would destroy their files"
+        )
     confirm(
         f"{node} is {view.state}. Its tasks are replaced on other nodes. Replicas with named "
         "volumes there still wait for it. Those with only anonymous volumes or bound folders can "

@@ -97,6 +97,8 @@ class NodeView:
     """While it is drained or silent: known databases whose replicas have their data there."""
     moving: tuple[str, ...] = ()
     """While it is drained: replicas that have stopped there, and not yet started elsewhere."""
+    kept: tuple[str, ...] = ()
+    """While it is down: databases that still accept connections there, and are not replaced."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

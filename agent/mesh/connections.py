@@ -118,7 +118,9 @@ async def forget(connections: Iterable[Stale], commands: Commands) -> None:
 
 
 def lost(old: Plan, new: Plan) -> Sequence[IPv4Network]:
-    """The blocks of machines that the servers have just declared lost."""
-    known = {peer.name for peer in old.peers if peer.is_lost}
-    gone = (peer for peer in new.peers if peer.is_lost and peer.name not in known)
+    """The blocks of machines that the servers have just declared lost, or on which they have now
+    given up a database too."""
+    kept = {peer.name: peer.kept for peer in old.peers if peer.is_lost}
+    down = (peer for peer in new.peers if peer.is_lost)
+    gone = (peer for peer in down if peer.name not in kept or peer.kept < kept[peer.name])
     return [block for peer in gone for block in peer.blocks]

@@ -57,6 +57,8 @@ class Peer:
     """The address blocks of its containers, and its own address."""
     is_lost: bool = False
     """The servers have declared it lost: connections to its containers are closed."""
+    kept: int = 0
+    """Its databases that still get connections, although it is lost."""
 
     def __post_init__(self) -> None:
         if self.key and not _is_key(self.key):

@@ -304,6 +304,7 @@ def _peers(nodes: Iterable[pb.MeshNode], way: Way) -> Iterator[Peer]:
             address=blocks[0][1],
             blocks=blocks,
             is_lost=all(node.lost for node in found),
+            kept=sum(node.kept for node in found),
         )
 
 

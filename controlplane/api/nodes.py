@@ -14,7 +14,7 @@ from controlplane.reconcilers.drain import is_awaited, why_it_is_kept
 from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.scheduler.process_nodes import PROCESSES
 from controlplane.state import colocation, homes
-from controlplane.state.kept_databases import kept_on
+from controlplane.state.kept_databases import kept_on, kept_replicas
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.tables import Node, State, Task
 from orb.cluster import Amounts, NodeView
@@ -80,6 +80,7 @@ def node_view(look: Look, node: Node) -> NodeView:
         idle_data=tuple(_idle_data(look, node)),
         databases=tuple(map(full_name, with_databases(look, node))),
         moving=tuple(f"{key.app}.{key.name}" for key in moving),
+        kept=tuple(kept_replicas(look.state, node.name, look.now)),
     )
 
 

@@ -11,6 +11,7 @@ from itertools import takewhile
 from typing import Final
 
 from controlplane.dispatcher.mesh_reports import NETWORKS_MAX, checked_part
+from controlplane.state.kept_databases import may_be_kept
 from controlplane.state.tables import Node, State
 from orb.address_blocks import OFF, span_of, used_part
 from orb.ids import NodeName
@@ -30,6 +31,8 @@ class _Known:
 
     blocks: tuple[str, ...]
     is_lost: bool
+    kept: int = 0
+    """The databases that are not given up, although it is lost."""
     part: pb.MeshPart | None = None
     at: int = 0
     """The version of its blocks, endpoint, key or state."""
@@ -106,6 +109,11 @@ class Mesh:
             self._note(name, node.blocks, is_lost=node.status is NodeStatus.DOWN)
             if name in self._early:
                 self.heard(name, self._early.pop(name))
+        known = self._known.get(name)
+        if known is not None and known.is_lost:
+            kept = sum(may_be_kept(self._state, task) for task in self._state.tasks_at(name))
+            if kept != known.kept:
+                known.kept, known.at = kept, self._touch(name)
 
     def _note(self, name: NodeName, blocks: tuple[str, ...], *, is_lost: bool) -> None:
         known = self._known.get(name)
@@ -355,6 +363,7 @@ def _has_changed(known: _Known, since: int, networks: Iterable[str]) -> bool:
 
 def _node_of(name: NodeName, known: _Known, networks: frozenset[str]) -> pb.MeshNode:
     node = pb.MeshNode(name=name, blocks=known.blocks, lost=known.is_lost)
+    node.kept = known.kept if known.is_lost else 0
     if known.part is not None:
         part = known.part
         node.part.endpoint, node.part.port = part.endpoint, part.port

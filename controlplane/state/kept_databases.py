@@ -68,9 +68,14 @@ def why_kept(name: str, node: NodeName | None) -> str:
 
 def kept_on(state: State, node: NodeName, now: Millis) -> Iterator[str]:
     """`why_kept` for each such database of the node."""
+    return (why_kept(name, node) for name in kept_replicas(state, node, now))
+
+
+def kept_replicas(state: State, node: NodeName, now: Millis) -> Iterator[str]:
+    """The names of these databases, with their apps."""
     for task in state.tasks_at(node) if state.nodes[node].status is NodeStatus.DOWN else ():
         if is_kept(state, task, now):
-            yield why_kept(f"{task.replica.app}.{task.replica.name}", node)
+            yield f"{task.replica.app}.{task.replica.name}"
 
 
 def endpoints(state: State, task: Task) -> list[Endpoint]:

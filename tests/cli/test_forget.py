@@ -24,3 +24,11 @@ def test_a_script_still_removes_a_node_with_a_database(
     result = orbctl("forget", "n1", "-y")
     assert (result.exit_code, result.stderr.splitlines()[0]) == (0, WARNING)
     assert [request.node for request in cluster.asked("RemoveNode")] == ["n1"]
+
+
+def test_it_warns_of_databases_that_still_run(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.nodes = [a_node_view("n1", state="down", kept=("shop.db/1",))]
+    assert orbctl("forget", "n1").stderr.splitlines()[0] == (
+        "warning: these databases still run on n1: shop.db/1. Switch the machine off first: on a "
+        "file server, a replacement would destroy their files"
+    )

@@ -1,17 +1,25 @@
 """A database that still accepts connections is not given up with its agent."""
 
 from dataclasses import replace
+from ipaddress import IPv4Network
+from types import SimpleNamespace
 
 import pytest
 
+from agent.mesh.connections import lost
+from agent.mesh.plan import Way
+from agent.network.mesh_plan import _peers
 from controlplane.api.look import Filter
+from controlplane.api.nodes import node_view
 from controlplane.api.rollouts import rollouts
 from controlplane.api.status import status
+from controlplane.dispatcher.mesh import Mesh, Told
 from controlplane.scheduler.place import Scheduler
-from controlplane.state.commands import RegisterNode, RemoveNode
+from controlplane.state.commands import LoseTasks, RegisterNode, RemoveNode
 from controlplane.state.kept_databases import endpoints
 from orb.lifecycle import Availability, TaskState
 from orb.spec import Mount, MountKind, VolumeSpec
+from orb.v1 import agent_pb2 as pb
 from orb.work import BoundPort, Report
 from tests.api.looks import a_look
 from tests.factories import a_service_spec
@@ -159,3 +167,26 @@ def test_only_addresses_that_lead_to_its_node_are_tried(of_node, bound, tried):
     cluster.do(RegisterNode(facts=replace(cluster.state.nodes["n1"].facts, address=of_node)))
     task = replace(task, ports=(replace(PORT, address=bound), replace(PORT, protocol="udp")))
     assert endpoints(cluster.state, task) == [("10.216.0.2", 5432), *((at, 30000) for at in tried)]
+
+
+def test_the_view_of_its_node_names_it():
+    cluster = without_agent(a_database())
+    assert node_view(cluster.look(), cluster.state.nodes["n1"]).kept == ("shop.db/1",)
+
+
+def test_other_nodes_close_their_connections_again_when_it_is_lost():
+    cluster = without_agent(a_database())
+    nodes = cluster.state.nodes
+    nodes["n1"] = replace(nodes["n1"], blocks=("10.216.0.0/26",))
+    mesh, told = Mesh(cluster.state), Told()
+    mesh.heard("n1", pb.MeshPart(endpoint="10.0.0.1", port=1, key="A" * 43 + "=", machine="m1"))
+    mesh.heard("n2", pb.MeshPart())
+
+    def plan():
+        mesh.catch_up()
+        sent = {one.name: one for m in mesh.messages("n2", told, "vxlan") for one in m.mesh.set}
+        return SimpleNamespace(peers=[*_peers([sent["n1"]], Way.VXLAN)])
+
+    before = plan()
+    cluster.do(LoseTasks(tasks=tuple(cluster.reached), reason="node n1 is down"))
+    assert (lost(before, before), lost(before, plan())) == ([], [IPv4Network("10.216.0.0/26")])
