@@ -130,10 +130,7 @@ class Server:
         configured = {name: str(place.client) for name, place in config.members.items()}
         state, proposer = self._machine.state, Proposer(self._log, clock, self._machine.state)
         self._state, self._proposer = state, proposer
-        scheduler = Scheduler(lambda: self._dispatcher.belonging.volumes, self._why_data_waits)
-        self._leader = Leader(self._log, state, scheduler.schedule, clock, self._why_data_waits)
-        self._dispatcher = Dispatcher(self._log, state, proposer, self._leader, clock)
-        self._leader.reached = self._dispatcher.witnesses.reached
+        self._leader, self._dispatcher = self._make_leader()
         self._keeper = self._make_keeper()
         history = Store(None if config.in_memory else config.data, config.metrics_mib * MIB)
         parts = Parts(
@@ -164,6 +161,15 @@ class Server:
         self._ends = parts.ends
         self._note_ends()
         self._interceptor = UnreadableMessageInterceptor(edge)
+
+    def _make_leader(self) -> tuple[Leader, Dispatcher]:
+        """Creates the leader and the dispatcher, which tell each other what is not in the log."""
+        state, clock = self._state, self._clock
+        scheduler = Scheduler(lambda: self._dispatcher.belonging.volumes, self._why_data_waits)
+        leader = Leader(self._log, state, scheduler.schedule, clock, self._why_data_waits)
+        dispatcher = Dispatcher(self._log, state, self._proposer, leader, clock)
+        leader.reached = dispatcher.witnesses.reached
+        return leader, dispatcher
 
     def _why_data_waits(self) -> str:
         return self._dispatcher.unknown.why_data_waits()
