@@ -18,6 +18,8 @@ from orb.logs import Logger
 
 REPLACED_EVERY_S: Final = 86_400.0
 """The minimum time between two replacements by one server: a directory may close each account."""
+CREATE_AGAIN_S: Final = 100.0
+"""How long orders share a failure to create an account: less than a host waits after one."""
 CONTACT_AGAIN_S: Final = 86_400.0
 """The pause after the directory has not taken the contact address, in seconds."""
 MAY_BE_CLOSED: Final = frozenset({"unauthorized", "malformed"})
@@ -52,6 +54,8 @@ class Accounts:
         self._replacing = asyncio.Lock()
         self._replaced_at = -inf
         """A time on the monotonic clock."""
+        self._failed: dict[str, tuple[float, AcmeTrouble]] = {}
+        """When (monotonic clock) and why an order last got no account, by its directory."""
         self._contact_at: dict[str, float] = {}
         """When to send the contact address again (monotonic clock), by the newest account's URL."""
 
@@ -80,6 +84,18 @@ class Accounts:
         if isinstance(answer, Refused) and not has_one:
             raise AcmeTrouble(answer.why)
 
+    async def _create_for_order(self, directory: str, replaces: str = "") -> None:
+        """Like `create`, but repeats a recent failure: else each host would register a key."""
+        clock = self._outside.clock
+        at, last = self._failed.get(directory, (-inf, None))
+        if last is not None and clock.monotonic() < at + CREATE_AGAIN_S:
+            raise AcmeTrouble(last.message, after_ms=last.after_ms)
+        try:
+            await self.create(directory, replaces)
+        except AcmeTrouble as trouble:
+            self._failed = {directory: (clock.monotonic(), trouble)}
+            raise
+
     async def at(self, directory: str) -> Account:
         """The account for an order. It is missing if the directory wants an early renewal after
         the cluster has tried another one. Raises AcmeTrouble."""
@@ -87,7 +103,7 @@ class Accounts:
             while (account := self._state.account) is None or account.directory != directory:
                 if directory != self._state.issuer:
                     raise AcmeTrouble("the cluster no longer has an account there")
-                await self.create(directory)
+                await self._create_for_order(directory)
             return account
 
     async def replace_if_closed(self, account: Account, trouble: AcmeTrouble) -> bool:
@@ -103,7 +119,7 @@ class Accounts:
                 return False
             log.warning("the ACME account is closed", account=account.url, why=trouble.message)
             try:
-                await self.create(account.directory, account.digest)
+                await self._create_for_order(account.directory, account.digest)
             except AcmeTrouble as failure:
                 why = f"the account is closed, and there is no new one: {failure.message}"
                 raise AcmeTrouble(why, after_ms=failure.after_ms) from failure

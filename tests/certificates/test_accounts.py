@@ -122,3 +122,16 @@ def test_an_early_renewal_works_after_a_trial_of_another_directory() -> None:
     restart(scene, "")
 
     assert (scene.of().message, scene.acme.issued) == ("", [HOST, HOST])
+
+
+def test_hosts_share_one_attempt_to_create_an_account() -> None:
+    scene = with_account()
+    scene.acme.bad.closed, scene.acme.bad.binding = 1, ("kid", b"key")
+    scene.acme.requests.clear()
+
+    after(scene, 10, HOST, *HOSTS)
+    attempts = scene.acme.requests.count("/newAccount") - len(HOSTS)  # each asks for the status
+    scene.acme.bad.binding = None
+    play(scene, partial(scene.days_later, 0.01))
+
+    assert (attempts, sorted(scene.acme.issued)) == (1, [*HOSTS, HOST])
