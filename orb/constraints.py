@@ -63,10 +63,20 @@ class Constraint:
 
 
 def parse(text: str) -> Constraint:
-    """Parse a constraint. Raises InvalidInput.
+    """Parse a constraint. Raises InvalidInput."""
+    constraint = parse_stored(text)
+    if not is_label_key(constraint.attribute.removeprefix(LABEL_PREFIX)):
+        raise _names_no_label(text)
+    if constraint.op is Operator.MATCHES:
+        compile_pattern(constraint.values[0])
+    return constraint
+
+
+def parse_stored(text: str) -> Constraint:
+    """Parse a constraint that the cluster has accepted. Raises InvalidInput.
 
     All servers must read a stored one alike, but each Python knows other letters. So the key of a
-    label may have any character beyond ASCII here; `parse_new` checks those.
+    label and an escape may have any character beyond ASCII here; `parse` checks those.
     """
     if len(text) > CONSTRAINT_CHARACTERS_MAX:
         raise InvalidInput(
@@ -77,18 +87,10 @@ def parse(text: str) -> Constraint:
     _check_attribute(attribute, text)
     values = _values(op, value, text)
     if op is Operator.MATCHES:
-        compile_pattern(values[0])
+        compile_pattern(values[0], is_stored=True)
     elif attribute == _ARCH:
         values = tuple(canonical_arch(value) for value in values)
     return Constraint(attribute, op, values)
-
-
-def parse_new(text: str) -> Constraint:
-    """Parse a constraint that is not stored yet. Raises InvalidInput."""
-    constraint = parse(text)
-    if not is_label_key(constraint.attribute.removeprefix(LABEL_PREFIX)):
-        raise _names_no_label(text)
-    return constraint
 
 
 def _names_no_label(text: str) -> InvalidInput:
@@ -104,7 +106,7 @@ def matches(constraint: Constraint, attributes: Mapping[str, str]) -> bool:
     if constraint.attribute == _ARCH:
         has = canonical_arch(has)
     if constraint.op is Operator.MATCHES:
-        return compile_pattern(constraint.values[0]).matches(has)
+        return compile_pattern(constraint.values[0], is_stored=True).matches(has)
     equal = has.casefold() in {value.casefold() for value in constraint.values}
     return equal is not (constraint.op is Operator.NOT_EQUAL)
 

@@ -105,21 +105,23 @@ class Pattern:
 
 
 @lru_cache(maxsize=PATTERNS_REMEMBERED_MAX)
-def compile_pattern(text: str) -> Pattern:
-    """Compile a pattern. Raises InvalidInput with the position if it is invalid."""
+def compile_pattern(text: str, *, is_stored: bool = False) -> Pattern:
+    """Compile a pattern. Raises InvalidInput with the position if it is invalid. A stored one may
+    escape any character beyond ASCII, because each Python knows other letters."""
     if len(text) > PATTERN_CHARACTERS_MAX:
         raise InvalidInput(
             f"the pattern has {len(text)} characters; at most {PATTERN_CHARACTERS_MAX} are allowed",
             remedy="Write a shorter pattern, or several constraints.",
         )
-    return _Assembler(text).assemble(_Reader(text).read())
+    return _Assembler(text).assemble(_Reader(text, is_stored=is_stored).read())
 
 
 class _Reader:
     """Parses a pattern into a tree by recursive descent."""
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, *, is_stored: bool) -> None:
         self.text = text
+        self.is_stored = is_stored
         self.at = 1 if text.startswith("^") else 0
         self.end = len(text)
         if text.endswith("$") and not _is_escaped(text, len(text) - 1):
@@ -243,7 +245,7 @@ class _Reader:
         name = self._take()
         if name.lower() in _CLASSES:
             return _OneOf(_CLASSES[name.lower()], negated=name.isupper())
-        if name.isascii() and name.isalnum() and name not in _CONTROLS:
+        if (name.isascii() or not self.is_stored) and name.isalnum() and name not in _CONTROLS:
             raise self._wrong(f"`\\{name}` is not supported", back=2)
         character = _CONTROLS.get(name, name)
         return _OneOf(((character, character),))

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orb.constraints import Constraint, Operator, contradiction, matches, parse
+from orb.constraints import Constraint, Operator, contradiction, matches, parse, parse_stored
 from orb.errors import InvalidInput
 from orb.pattern import compile_pattern
 
@@ -156,4 +156,10 @@ def test_a_stored_constraint_means_the_same_in_every_version_of_unicode(letter: 
     """Python 3.11 knows the first as a letter, 3.12 the second, and none the third yet."""
     key = f"node.labels.{letter}"
     texts = (f"{key} == {letter}", f"{key} =~ \\{letter}")
-    assert [matches(parse(text), {key: letter}) for text in texts] == [True, True]
+    assert [matches(parse_stored(text), {key: letter}) for text in texts] == [True, True]
+
+
+@pytest.mark.parametrize("text", ["node.labels.disk\u200b != ssd", "node.labels.a =~ \\é"])
+def test_a_new_constraint_that_the_first_release_cannot_read_is_refused(text: str) -> None:
+    with pytest.raises(InvalidInput):
+        parse(text)

@@ -12,7 +12,7 @@ from controlplane.scheduler.amounts import Floats, Ints, Mask, Needs
 from controlplane.scheduler.placement_request import CPU, DEMANDS_REMEMBERED_MAX, MEMORY, Demand
 from controlplane.scheduler.spread import Where, group_name, value_of, where
 from controlplane.state.tables import Node, State
-from orb.constraints import matches, parse
+from orb.constraints import matches, parse_stored
 from orb.errors import InvalidInput
 from orb.ids import NodeName  # noqa: TC001 - at run time too, as everywhere
 from orb.resources import Resources
@@ -201,7 +201,7 @@ class Candidates:
 
     def _satisfying_one(self, text: str) -> Mask:
         try:
-            constraint = parse(text)
+            constraint = parse_stored(text)
         except InvalidInput:
             return np.zeros(len(self.names), np.bool_)
         values, code = self.values(constraint.attribute)

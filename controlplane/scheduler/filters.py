@@ -22,7 +22,7 @@ from controlplane.scheduler.sibling_folders import has_no_sibling, leave_sibling
 from controlplane.scheduler.spread import value_of
 from controlplane.state.indexes import spec_key
 from controlplane.state.tables import Node
-from orb.constraints import Operator, canonical_arch, matches, parse
+from orb.constraints import Operator, canonical_arch, matches, parse_stored
 from orb.errors import InvalidInput
 from orb.ids import NodeName, ServiceKey
 from orb.lifecycle import Availability, NodeStatus
@@ -138,7 +138,7 @@ def _why_constraint(room: Room, request: PlacementRequest, rows: Sequence[int]) 
 def _meet_constraint(room: Room, request: PlacementRequest, row: int) -> str:
     text, node = _first_broken(room, request, row), room.candidates.nodes[row]
     try:
-        constraint = parse(text)
+        constraint = parse_stored(text)
     except InvalidInput:
         return f"correct the constraint {text!r}, which cannot be read"
     label = constraint.attribute.removeprefix("node.labels.")

@@ -6,7 +6,14 @@ from functools import lru_cache
 from itertools import islice
 
 from controlplane.state.tables import Node
-from orb.constraints import LABEL_PREFIX, Constraint, Operator, canonical_arch, matches, parse
+from orb.constraints import (
+    LABEL_PREFIX,
+    Constraint,
+    Operator,
+    canonical_arch,
+    matches,
+    parse_stored,
+)
 from orb.errors import InvalidInput
 from orb.ids import NodeName
 from orb.spec import AppSpec, Placement, ServiceSpec
@@ -103,7 +110,7 @@ def attributes(node: Node) -> dict[str, str]:
 def _parse(text: str) -> Constraint | None:
     """The parsed constraint; None if it is invalid, which no node satisfies."""
     try:
-        return parse(text)
+        return parse_stored(text)
     except InvalidInput:
         return None
 

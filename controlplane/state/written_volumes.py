@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from controlplane.state.former_revisions import is_off, is_outgoing, retained_revision
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State
-from orb.constraints import contradiction, parse
+from orb.constraints import contradiction, parse_stored
 from orb.data_folders import has_database
 from orb.errors import InvalidInput
 from orb.ids import AppKey, ServiceKey
@@ -170,6 +170,6 @@ def may_meet(first: TaskSpec | None, second: TaskSpec) -> bool:
         return False
     both = (*first.placement.constraints, *second.placement.constraints)
     try:
-        return not contradiction(map(parse, both))
+        return not contradiction(map(parse_stored, both))
     except InvalidInput:  # of an older release; no node suits it
         return False

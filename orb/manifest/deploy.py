@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
-from orb.constraints import ATTRIBUTES, LABEL_PREFIX, canonical_arch, parse_new
+from orb.constraints import ATTRIBUTES, LABEL_PREFIX, canonical_arch, parse
 from orb.data_folders import runs_database
 from orb.errors import InvalidInput
 from orb.ids import Millis
@@ -247,7 +247,7 @@ def _constraints(entries: Entries, context: Context) -> tuple[str, ...]:
             context.problems.warn(place, message, _ROLE_REMEDY)
             continue
         try:
-            found.append(str(parse_new(text)))
+            found.append(str(parse(text)))
         except InvalidInput as error:
             context.problems.refuse(place, error)
     return tuple(found)

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from orb.colocation import VOLUMES_FROM, joined_by, service_in, ties_of
-from orb.constraints import ATTRIBUTES, LABEL_PREFIX, contradiction, parse, parse_new
+from orb.constraints import ATTRIBUTES, LABEL_PREFIX, contradiction, parse
 from orb.errors import InvalidInput
 from orb.resources import Resources
 from orb.spec import (
@@ -145,7 +145,7 @@ def _placement(placement: Placement, at: Steps) -> Iterator[Finding]:
     parsed = []
     for text in placement.constraints[:ITEMS_MAX]:
         try:
-            parsed.append(parse_new(text))
+            parsed.append(parse(text))
         except InvalidInput as error:
             yield Finding((*at, "constraints"), error.message, error.remedy)
     if together := contradiction(parsed):
