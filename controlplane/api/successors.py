@@ -17,6 +17,7 @@ from controlplane.state.former_revisions import (
     successors,
     volumes_of,
 )
+from controlplane.state.kept_databases import may_be_kept
 from controlplane.state.releases import current
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.suitability import Suitability
@@ -39,6 +40,7 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
     for old in now:
         if old.key.service in stay:
             continue
+        _check_kept(state, old, beside, spec)
         tasks = list(_serving(state, old, NodeStatus.READY))
         is_braked = state.brake_since is not None
         silent = next(_serving(state, old, NodeStatus.SUSPECT), None) if is_braked else None
@@ -51,6 +53,17 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
                 raise _refusal(state, old, new, why)
         if tasks:
             _check_switched_on(state, old, beside, spec)
+
+
+def _check_kept(
+    state: State, old: Service, beside: Mapping[str, ServiceSpec], spec: AppSpec
+) -> None:
+    """Raises Conflict if *old* has a successor, but still serves on a node that is down."""
+    for task in _serving(state, old, NodeStatus.DOWN):
+        for new in successors(state, old.spec, beside, spec) if may_be_kept(state, task) else ():
+            if new.replicas or new.is_global:
+                why = f"the agent of {task.node} does not answer"
+                raise _refusal(state, old, new, why, "start that agent; ")
 
 
 def _check_switched_on(

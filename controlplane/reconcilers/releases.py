@@ -46,6 +46,7 @@ from controlplane.reconcilers.updated import watch_ms
 from controlplane.state.commands import RollBack, SetReleaseStatus
 from controlplane.state.counts import introduced_by
 from controlplane.state.former_revisions import last_done
+from controlplane.state.kept_databases import serves_without_agent
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.releases import ENDS_STEPS_RULES
 from controlplane.state.restored import is_restored
@@ -284,7 +285,9 @@ def is_settled(survey: Survey, place: Place) -> bool:
     if has_completed(place, survey.now) and may_end(survey, place):
         return True
     tasks = [task for task in place.wanted if not stays_behind(survey, task)]
-    return any(map(survey.is_proven, tasks)) and all(t.revision == service.revision for t in tasks)
+    kept = (serves_without_agent(survey.state, task, survey.now) for task in tasks)
+    serves = any(map(survey.is_proven, tasks)) or any(kept)
+    return serves and all(t.revision == service.revision for t in tasks)
 
 
 def _is_everywhere(survey: Survey, service: Service) -> bool:

@@ -227,6 +227,9 @@ def _stand_ins(survey: Survey) -> Iterator[CreateTasks]:
             continue
         if may_still_finish(place.service) or starts_no_tasks(survey, place.service):
             continue
+        joined = (one for task in place.wanted for one in with_joined(survey.state, task))
+        if silent and any(may_be_kept(survey.state, one) for one in joined):
+            continue  # the database could not follow, and would lose its requests
         if any(has_first_agent(survey.state, name) for name in silent):
             continue  # it reports no anonymous volumes, and is silent during its upgrade
         if may_have_stand_in(place.service) and survey.now >= next_try_at(place):

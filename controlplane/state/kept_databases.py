@@ -58,6 +58,14 @@ def is_kept(state: State, task: Task, now: Millis) -> bool:
     return abs(now - node.status_since) >= LOST_WITHIN_MS and may_be_kept(state, task)
 
 
+def serves_without_agent(state: State, task: Task, now: Millis) -> bool:
+    """Whether a task that was ready is kept, or is joined with one that is."""
+    node = None if task.node is None else state.nodes.get(task.node)
+    if node is None or node.status is not NodeStatus.DOWN or not task.ready:
+        return False
+    return any(is_kept(state, one, now) for one in with_joined(state, task))
+
+
 def why_kept(name: str, node: NodeName | None) -> str:
     """What a person must know about the replica with that *name*."""
     return (

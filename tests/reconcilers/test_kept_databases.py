@@ -13,16 +13,19 @@ from controlplane.api.look import Filter
 from controlplane.api.nodes import node_view
 from controlplane.api.rollouts import rollouts
 from controlplane.api.status import status
+from controlplane.api.successors import check_successors
 from controlplane.dispatcher.mesh import Mesh, Told
 from controlplane.scheduler.place import Scheduler
 from controlplane.state.commands import LoseTasks, RegisterNode, RemoveNode
 from controlplane.state.kept_databases import endpoints
-from orb.lifecycle import Availability, TaskState
+from orb.errors import Conflict
+from orb.ids import AppKey
+from orb.lifecycle import Availability, ReleaseStatus, TaskState
 from orb.spec import Mount, MountKind, VolumeSpec
 from orb.v1 import agent_pb2 as pb
 from orb.work import BoundPort, Report
 from tests.api.looks import a_look
-from tests.factories import a_service_spec
+from tests.factories import a_service_spec, an_app_spec, joining
 from tests.reconcilers.settling import Toy
 
 TARGET = "/var/lib/postgresql/data"
@@ -31,6 +34,7 @@ LOCAL = Mount(kind=MountKind.VOLUME, target=TARGET, source="data")
 NFS = replace(LOCAL, volume=VolumeSpec(name="data", driver_opts=OPTIONS))
 BIND = Mount(kind=MountKind.BIND, target=TARGET, source="/mnt/data")
 PORT = BoundPort(container=5432, host=30000, address="", direct="10.216.0.2")
+SHOP = AppKey("default", "shop")
 OLD = ["db/1@n1 r1 RUNNING"]
 WHY = (
     "db/1 still accepts connections on n1, whose agent does not answer, so it is not stopped or "
@@ -190,3 +194,25 @@ def test_other_nodes_close_their_connections_again_when_it_is_lost():
     before = plan()
     cluster.do(LoseTasks(tasks=tuple(cluster.reached), reason="node n1 is down"))
     assert (lost(before, before), lost(before, plan())) == ([], [IPv4Network("10.216.0.0/26")])
+
+
+@each_mount
+def test_the_rollback_of_its_update_ends(mount):
+    cluster = without_agent(a_database(mount))
+    cluster.apply_app(a_database(mount, image="postgres:17"))
+    cluster.run(1_200, 20_000)
+    assert (cluster.release(), cluster.living()) == ((3, ReleaseStatus.DONE, ""), OLD)
+
+
+def test_the_container_whose_network_it_joins_stays_and_gets_no_stand_in():
+    db, joins = a_database(), joining("db", "vpn").task.container.networking
+    db = replace(db, task=replace(db.task, container=replace(db.task.container, networking=joins)))
+    cluster = without_agent(db, a_service_spec("vpn", replicas=1))
+    assert cluster.living() == [*OLD, "vpn/1@n1 r1 RUNNING"]
+
+
+@each_mount
+def test_a_rename_is_refused(mount):
+    cluster = without_agent(a_database(mount))
+    with pytest.raises(Conflict, match="could not start: the agent of n1 does not answer"):
+        check_successors(cluster.state, SHOP, an_app_spec(a_database(mount, "renamed")))
