@@ -58,8 +58,8 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
 def _check_kept(
     state: State, old: Service, beside: Mapping[str, ServiceSpec], spec: AppSpec
 ) -> None:
-    """Raises Conflict if *old* has a successor, but still serves on a node that is down."""
-    for task in _serving(state, old, NodeStatus.DOWN):
+    """Raises Conflict if *old* has a successor, but still serves on a silent node."""
+    for task in (*_serving(state, old, NodeStatus.SUSPECT), *_serving(state, old, NodeStatus.DOWN)):
         for new in successors(state, old.spec, beside, spec) if may_be_kept(state, task) else ():
             if new.replicas or new.is_global:
                 why = f"the agent of {task.node} does not answer"

@@ -4,7 +4,7 @@ from controlplane.reconcilers.replica_tasks import Place, stops_first
 from controlplane.reconcilers.silent_nodes import should_brake
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.colocation import all_leaders
-from controlplane.state.kept_databases import may_be_kept
+from controlplane.state.kept_databases import stays_with_database
 from controlplane.state.nodes import BRAKED_RULES
 from controlplane.state.tables import Release, Task
 from orb.ids import Millis
@@ -21,17 +21,13 @@ def is_braked(survey: Survey, place: Place) -> bool:
 
 
 def cannot_stop(survey: Survey, place: Place) -> bool:
-    """Whether a ready task must stop first, but its engine does not answer, or it is a database
-    whose agent does not. Telling it to stop would only take away its requests."""
-    is_cut_off = any(_is_cut_off(survey, task) for task in place.wanted if task.ready)
-    return is_cut_off and stops_first(survey.state, place)
-
-
-def _is_cut_off(survey: Survey, task: Task) -> bool:
-    node = survey.node_of(task)
-    if node is not None and node.facts.trouble:
+    """Whether a ready task must stop first, but its engine does not answer; or it belongs to a
+    database whose agent does not. Replacing it would only take away its requests."""
+    ready = [task for task in place.wanted if task.ready]
+    if any(one.node in survey.silent and stays_with_database(survey.state, one) for one in ready):
         return True
-    return task.node in survey.silent and may_be_kept(survey.state, task)
+    nodes = map(survey.node_of, ready)
+    return any(node and node.facts.trouble for node in nodes) and stops_first(survey.state, place)
 
 
 def keeps_its_turn(survey: Survey, place: Place) -> bool:

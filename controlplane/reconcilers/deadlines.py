@@ -26,7 +26,7 @@ from controlplane.reconcilers.unmet_placement import why_no_node
 from controlplane.reconcilers.updated import watch_ms
 from controlplane.scheduler.affinity import tasks_joining
 from controlplane.state.former_revisions import earlier_spec
-from controlplane.state.kept_databases import is_kept, why_kept
+from controlplane.state.kept_databases import is_kept, why_kept, with_joined
 from controlplane.state.last_tasks import has_succeeded, runs_once
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import arrivals, missing_sidecar
@@ -335,8 +335,9 @@ def awaited_engine(survey: Survey, place: Place) -> str:
     none. A sidecar moves only once the new task is ready."""
     state, service = survey.state, place.service
     old = [task for task in place.wanted if task.revision != service.revision]
-    if kept := [task for task in old if is_kept(state, task, survey.now)]:
-        return why_kept(place.replica.key.name, kept[0].node)
+    joined = (one for task in old if task.node in survey.silent for one in with_joined(state, task))
+    if kept := [one for one in joined if is_kept(state, one, survey.now)]:
+        return why_kept(kept[0].replica.name, kept[0].node)
     old = [task for task in old if (node := survey.node_of(task)) and node.facts.trouble]
     if not old or service.opened != service.revision:
         return ""

@@ -24,7 +24,7 @@ from controlplane.state import colocation, sole_writers
 from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.commands import COPIES_MAX, CreateTasks, LoseTasks, SetNodeStatus
 from controlplane.state.finishing import may_still_finish
-from controlplane.state.kept_databases import may_be_kept, with_joined
+from controlplane.state.kept_databases import may_be_kept, stays_with_database, with_joined
 from controlplane.state.last_tasks import runs_once
 from controlplane.state.own_commands import SetBrake
 from controlplane.state.records import Cause
@@ -227,8 +227,7 @@ def _stand_ins(survey: Survey) -> Iterator[CreateTasks]:
             continue
         if may_still_finish(place.service) or starts_no_tasks(survey, place.service):
             continue
-        joined = (one for task in place.wanted for one in with_joined(survey.state, task))
-        if silent and any(may_be_kept(survey.state, one) for one in joined):
+        if silent and any(stays_with_database(survey.state, task) for task in place.wanted):
             continue  # the database could not follow, and would lose its requests
         if any(has_first_agent(survey.state, name) for name in silent):
             continue  # it reports no anonymous volumes, and is silent during its upgrade

@@ -11,10 +11,12 @@ from typing import Final
 
 from controlplane.state import colocation
 from controlplane.state.tables import State, Task
+from orb.colocation import service_in
 from orb.data_folders import database_mounts
 from orb.ids import Millis, NodeName
-from orb.lifecycle import NodeStatus
+from orb.lifecycle import NodeStatus, TaskState
 from orb.spec import Mount, MountKind
+from orb.work import BoundPort
 
 PORTS_MAX: Final = 8
 """Ports of one task that are tried; higher ones are not. An image may name some that are closed."""
@@ -28,7 +30,7 @@ Endpoint = tuple[str, int]
 def may_be_kept(state: State, task: Task) -> bool:
     """Whether the task is a database that other nodes can try, and that could run twice on its
     files or is the only replica."""
-    mounts = database_mounts(state.spec_of(task)) if task.ports else []
+    mounts = database_mounts(state.spec_of(task)) if task.ports or task.beside else []
     service = state.services.get(task.replica.owner)
     if not mounts or (service and service.spec.is_global) or not endpoints(state, task):
         return False
@@ -48,6 +50,11 @@ def with_joined(state: State, task: Task) -> Iterator[Task]:
     if task.replica.owner in state.services:
         for key in colocation.joined(state, task.replica):
             yield from (one for one in state.tasks_in(key) if one.node == task.node and one.wanted)
+
+
+def stays_with_database(state: State, task: Task) -> bool:
+    """Whether the task may be kept, or is joined with one that may."""
+    return any(may_be_kept(state, one) for one in with_joined(state, task))
 
 
 def is_kept(state: State, task: Task, now: Millis) -> bool:
@@ -91,7 +98,8 @@ def endpoints(state: State, task: Task) -> list[Endpoint]:
     node = None if task.node is None else state.nodes.get(task.node)
     if node is None:
         return []
-    ports = sorted((one for one in task.ports if one.protocol == "tcp"), key=lambda p: p.container)
+    tcp = (one for one in _ports(state, task) if one.protocol == "tcp")
+    ports = sorted(tcp, key=lambda one: one.container)
     found: dict[Endpoint, None] = {}
     for port in ports[:PORTS_MAX]:
         if port.direct:
@@ -99,6 +107,15 @@ def endpoints(state: State, task: Task) -> list[Endpoint]:
         if port.host and (address := _from_outside(port.address, node.facts.address)):
             found[address, port.host] = None
     return list(found)
+
+
+def _ports(state: State, task: Task) -> tuple[BoundPort, ...]:
+    """Its own ports, or those of the container whose network it has joined."""
+    if task.ports or task.state < TaskState.RUNNING:
+        return task.ports
+    owner = service_in(state.spec_of(task).container.networking.mode)
+    joined = (state.tasks.get(one) for one in task.beside)
+    return next((one.ports for one in joined if one and one.replica.service == owner), ())
 
 
 def _from_outside(bound: str, of_node: str) -> str:

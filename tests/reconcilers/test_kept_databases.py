@@ -52,21 +52,22 @@ class Cluster(Toy):
 
 
 def listens(task):
-    return Report(task=task.id, state=TaskState.RUNNING, ready=True, ports=(PORT,))
+    ports = () if task.beside else (PORT,)  # the container with the network has them
+    return Report(task=task.id, state=TaskState.RUNNING, ready=True, ports=ports)
 
 
 def a_database(mount=NFS, name="db", image="postgres:16", replicas=1):
     return a_service_spec(name, replicas=replicas, image=image, mounts=(mount,))
 
 
-def without_agent(*services, nodes=3):
-    """The agent of n1 has stopped a minute ago, and its tasks still accept connections."""
+def without_agent(*services, nodes=3, seconds=60):
+    """The agent of n1 has stopped *seconds* ago, and its tasks still accept connections."""
     cluster = Cluster(nodes=nodes, behaviour=listens)
     cluster.apply_app(*services)
     cluster.run(30, 2_000)
     cluster.silent = ["n1"]
     cluster.reached = list(cluster.state.tasks_on_node["n1"])
-    cluster.run(60, 2_000)
+    cluster.run(seconds, 2_000)
     return cluster
 
 
@@ -204,15 +205,23 @@ def test_the_rollback_of_its_update_ends(mount):
     assert (cluster.release(), cluster.living()) == ((3, ReleaseStatus.DONE, ""), OLD)
 
 
-def test_the_container_whose_network_it_joins_stays_and_gets_no_stand_in():
+@pytest.mark.parametrize("change", ["none", "update", "drain"])
+def test_the_container_whose_network_it_joins_stays(change):
     db, joins = a_database(), joining("db", "vpn").task.container.networking
     db = replace(db, task=replace(db.task, container=replace(db.task.container, networking=joins)))
     cluster = without_agent(db, a_service_spec("vpn", replicas=1))
+    if change == "update":
+        cluster.apply_app(db, a_service_spec("vpn", replicas=1, image="vpn:2"))
+    elif change == "drain":
+        cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(1_200, 20_000)
+    assert cluster.release()[1] is ReleaseStatus.DONE
     assert cluster.living() == [*OLD, "vpn/1@n1 r1 RUNNING"]
 
 
 @each_mount
-def test_a_rename_is_refused(mount):
-    cluster = without_agent(a_database(mount))
+@pytest.mark.parametrize("seconds", [8, 60])
+def test_a_rename_is_refused(mount, seconds):
+    cluster = without_agent(a_database(mount), seconds=seconds)
     with pytest.raises(Conflict, match="could not start: the agent of n1 does not answer"):
         check_successors(cluster.state, SHOP, an_app_spec(a_database(mount, "renamed")))
