@@ -139,6 +139,7 @@ VOLUMES: Final = (
     "may take its room there. Its own app leaves that room free if it can, for up to 100 replicas.",
     "A volume on a network file system such as NFS does not tie a replica to a node, so it",
     "is replaced once its node is down, though it may still run there if that is only cut off.",
+    "A database [stays while other nodes reach it](releases.md#databases-whose-agent-is-silent).",
     "Nodes that run processes [need it mounted](agent.md#the-process-runtime).",
     "A volume with a `name` is the same for all apps, so a new app that uses it starts on the node",
     "with the data, also if another app creates it while the new one waits for room. If a release",
