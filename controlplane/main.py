@@ -76,7 +76,7 @@ def main(arguments: Sequence[str] | None = None, environ: Mapping[str, str] = os
 
 def _backup_target(words: Sequence[str]) -> Path | None:
     """The folder after the word `backup`; None without that word. Raises InvalidInput."""
-    if list(words[:1]) != [BACKUP] or "--help" in words:
+    if list(words[:1]) != [BACKUP] or {"-h", "--help"} & set(words):
         return None
     if len(words) < 2 or words[1][:1] in {"", "-"}:
         remedy = "write `orb-server backup FOLDER --config FILE`"
@@ -86,13 +86,30 @@ def _backup_target(words: Sequence[str]) -> Path | None:
 
 def _back_up(config: ServerConfig, target: Path) -> int:
     """Copy the data of this server; returns the exit code."""
+    _exit_at_signals()
     try:
         index = back_up(config.data, target)
     except (OrbError, OSError) as error:
-        sys.stderr.write(f"orb-server: {error}\n")
+        sys.stderr.write(f"orb-server: cannot back up to {target}: {error}\n")
         return EXIT_DAMAGED if isinstance(error, StorageDamaged) else EXIT_FAILED
     sys.stdout.write(f"{target} has the data of server {config.name} up to entry {index:,}\n")
     return 0
+
+
+def _exit_at_signals() -> None:
+    """Let signals raise SystemExit, so that an unfinished copy is deleted. Ignored ones stay so."""
+    numbers = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
+    is_ending = False
+
+    def end(number: int, _frame: object) -> None:
+        nonlocal is_ending
+        if not is_ending:  # `timeout` sends its signal twice
+            is_ending = True
+            sys.exit(128 + number)
+
+    for number in numbers:
+        if signal.getsignal(number) is not signal.SIG_IGN:
+            signal.signal(number, end)
 
 
 def _recover(config: ServerConfig) -> int:

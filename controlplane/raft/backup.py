@@ -9,13 +9,13 @@ import re
 import shutil
 import tempfile
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from io import BytesIO
 from pathlib import Path
 from typing import BinaryIO, Final
 
 from controlplane.raft.disk import FolderDisk
-from controlplane.raft.founding import RECOVERED
+from controlplane.raft.founding import RECOVERED, noted_break
 from controlplane.raft.postponed_disk import PostponedDisk
 from controlplane.raft.segments import REMEDY
 from controlplane.raft.settings import RaftSettings
@@ -24,6 +24,11 @@ from orb.errors import Conflict, InvalidInput, NotFound, StorageDamaged
 
 ATTEMPTS_MAX: Final = 20
 """If the server creates or deletes a file during each attempt to open them, the backup fails."""
+IF_DAMAGED: Final = (
+    "keep the earlier copies, and try another disk for the copy. If that fails too, back up "
+    "another server and replace this one. Do not stop the only server: it may not start again"
+)
+"""Other than at a start, the fault may be in the copy, and the server may have all in memory."""
 _NEEDED: Final = re.compile(f"{IDENTITY}|{RECOVERED}|" r"log-[0-9]{16}|snapshot(-[0-9]{20}){2}")
 
 Listing = Callable[[Path], list[str]]
@@ -53,11 +58,12 @@ def back_up(data: Path, target: Path, listing: Listing = os.listdir) -> int:
     except BaseException:
         shutil.rmtree(copy, ignore_errors=True)
         raise
-    parent = os.open(target.parent, os.O_RDONLY)
-    try:
-        os.fsync(parent)
-    finally:
-        os.close(parent)
+    with suppress(PermissionError):  # a folder for backups may take files without showing them
+        parent = os.open(target.parent, os.O_RDONLY)
+        try:
+            os.fsync(parent)
+        finally:
+            os.close(parent)
     return last
 
 
@@ -92,9 +98,19 @@ def settled(file: BinaryIO) -> bytes:
 def _verified(disk: FolderDisk, data: Path) -> int:
     """The index of the newest entry, if `recover` will accept the copy."""
     storage = Storage(PostponedDisk(disk), RaftSettings().segment_bytes, bytes)
-    found = storage.load()
+    try:
+        found = storage.load()
+    except StorageDamaged as error:
+        if error.remedy is REMEDY:
+            error.remedy = IF_DAMAGED
+        raise
     if found.last[0] == FIRST_INDEX:
         raise NotFound(f"{data} has no data of a cluster", remedy="back up another server")
     if found.lacks_end(is_shortened=storage.is_shortened()):
-        raise StorageDamaged(f"the log in {data} lacks its end", remedy=REMEDY)
+        raise StorageDamaged(f"the log in {data} lacks its end", remedy=IF_DAMAGED)
+    if broke_at := noted_break(disk, found)[0]:
+        raise StorageDamaged(
+            f"`recover` has found that the log in {data} breaks off after entry {broke_at:,}",
+            remedy="recover from a complete copy; to keep this data, start the server first",
+        )
     return found.last[0]

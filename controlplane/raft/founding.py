@@ -164,7 +164,7 @@ def go_on_alone(
             remedy="run this on the server with the newest data; add an empty server with `join`",
         )
     lacks_end = found.lacks_end(is_shortened=is_shortened)
-    noted, noted_gap = _noted_break(disk, found, last)
+    noted, noted_gap = noted_break(disk, found)
     had_gap = found.had_gap or (noted_gap and not lacks_end)
     broke_at = noted or (last if lacks_end else 0)
     members = _configuration(found)
@@ -213,7 +213,7 @@ def _note_break(disk: Disk, index: int, *, had_gap: bool) -> None:
     disk.sync_names()
 
 
-def _noted_break(disk: Disk, found: Recovered, last: int) -> tuple[int, bool]:
+def noted_break(disk: Disk, found: Recovered) -> tuple[int, bool]:
     """The entry after which an earlier run found the log broken off, and whether at a gap. 0 if it
     did not, or if the server has continued since: a leader adds other entries than `recover`."""
     note = disk.read(RECOVERED).strip() if RECOVERED in disk.names() else b""
@@ -221,7 +221,7 @@ def _noted_break(disk: Disk, found: Recovered, last: int) -> tuple[int, bool]:
     index = int(digits) if digits.isdigit() else 0
     later = (entry for entry in found.entries if entry.index > index)
     is_unused = all(entry.command[0] == Kind.MEMBERSHIP for entry in later)
-    is_valid = is_unused and found.anchor[0] <= index <= last
+    is_valid = is_unused and found.anchor[0] <= index <= found.last[0]
     return (index, digits != note) if is_valid else (0, False)
 
 

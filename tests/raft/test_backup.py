@@ -2,6 +2,7 @@
 
 import io
 import os
+import signal
 import subprocess
 import sys
 from contextlib import closing
@@ -9,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from controlplane.raft.backup import back_up, settled
+from controlplane.raft.backup import IF_DAMAGED, back_up, settled
 from controlplane.raft.core import Kind
 from controlplane.raft.disk import FolderDisk
 from controlplane.raft.settings import RaftSettings
@@ -81,10 +82,10 @@ def test_damaged_data_leaves_no_copy(tmp_path: Path, *, is_cut: bool) -> None:
     else:
         a_slow_copy(data, 100)
 
-    with pytest.raises(StorageDamaged):
+    with pytest.raises(StorageDamaged) as failure:
         back_up(data, tmp_path / "copy")
 
-    assert list(tmp_path.iterdir()) == [data]
+    assert (list(tmp_path.iterdir()), failure.value.remedy) == ([data], IF_DAMAGED)
 
 
 @pytest.mark.parametrize(
@@ -117,3 +118,46 @@ def test_the_command_makes_a_copy_and_refuses_an_empty_name(tmp_path: Path) -> N
     codes = [subprocess.call([*start, name, *options]) for name in (str(tmp_path / "copy"), "")]
 
     assert (codes, recovered(tmp_path / "copy")) == ([0, 2], 4)
+
+
+def test_a_recovered_log_without_its_end_is_copied_once_the_server_has_continued(
+    tmp_path: Path,
+) -> None:
+    data, copy = tmp_path / "data", tmp_path / "copy"
+    os.truncate(data / LOG, a_copy(data) - 3)
+    with pytest.raises(StorageDamaged):
+        recovered(data)
+
+    with pytest.raises(StorageDamaged, match="breaks off after entry 3"):
+        back_up(data, copy)
+    append(data, bytes([Kind.REGULAR]) + b"change")
+
+    assert (back_up(data, copy), recovered(copy)) == (5, 5)
+
+
+@pytest.mark.parametrize(
+    ("event", "fault", "code", "left"),
+    [
+        ("os.rename", f"signal.raise_signal({signal.SIGTERM:d})", 143, []),
+        ("open", "if str(args[0]).endswith('backups'): raise PermissionError", 0, ["copy"]),
+    ],
+    ids=["terminated", "a folder that cannot be listed"],
+)
+def test_the_exit_code_tells_whether_a_folder_is_left(
+    tmp_path: Path, event: str, fault: str, code: int, left: list[str]
+) -> None:
+    a_copy(tmp_path / "data")
+    program = (
+        "import signal, sys\n"
+        "from controlplane.main import main\n"
+        "def hook(event, args):\n"
+        f"    if event == {event!r} and 'backups' in str(args[0]):\n"
+        f"        {fault}\n"
+        "sys.addaudithook(hook)\n"
+        "main()\n"
+    )
+    words = ["backup", f"{tmp_path}/backups/copy", "--name=s1", f"--data={tmp_path}/data"]
+
+    ended = subprocess.call([sys.executable, "-c", program, *words])
+
+    assert (ended, [path.name for path in (tmp_path / "backups").iterdir()]) == (code, left)
