@@ -11,7 +11,7 @@ from cli import terminal
 from cli.channels import translated
 from cli.client import Client
 from cli.formatting import plain
-from orb.errors import Unavailable
+from orb.errors import OrbError, Unavailable
 from orb.v1 import control_pb2 as pb
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ async def execute(client: Client, query: "ExecQuery") -> int:
 async def _converse(stream: "Stream", query: "ExecQuery", first: object) -> int:
     with contextlib.ExitStack() as stack:
         changes: asyncio.Queue[pb.ExecInput] = asyncio.Queue(terminal.CHUNKS_WAITING_MAX)
-        if query.tty and sys.stdin.isatty():
+        if had_terminal := query.tty and sys.stdin.isatty():
             if query.stdin:  # or Ctrl-C would reach neither orbctl nor the command
                 stack.enter_context(terminal.raw())
             stack.enter_context(terminal.on_resize(lambda: _resized(changes)))
@@ -62,6 +62,12 @@ async def _converse(stream: "Stream", query: "ExecQuery", first: object) -> int:
                 feeds.append(group.create_task(_relay_input(changes)))
             try:
                 return await _receive(stream, first, terminal.Output(has_terminal=query.tty))
+            except Unavailable as error:
+                # A Docker Engine drops a command's terminal at the end of its input.
+                if had_terminal and query.stdin and not sys.stdin.isatty():
+                    why = "the terminal was closed before the command ended"
+                    raise OrbError(why, remedy=error.remedy) from error
+                raise
             finally:
                 for feed in feeds:
                     feed.cancel()

@@ -96,7 +96,10 @@ def _name(host: str) -> str:
 
 def _password() -> str:
     if sys.stdin.isatty():
-        return str(click.prompt("Password", hide_input=True, err=True))
+        from cli.terminal import restored_at_signals  # imports asyncio, which help does without
+
+        with restored_at_signals():
+            return str(click.prompt("Password", hide_input=True, err=True))
     read = sys.stdin.buffer.read(PASSWORD_BYTES_MAX).decode("utf-8", "replace").rstrip("\r\n")
     if not read:
         raise InvalidInput("the password is missing", remedy="pass it on standard input")

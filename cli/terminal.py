@@ -17,6 +17,7 @@ import tty
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import IO, Final
 
+from cli.signals import before_end
 from orb.errors import OrbError
 
 CHUNK_BYTES: Final = 32 * 1024
@@ -38,18 +39,37 @@ def size() -> tuple[int, int]:
 
 
 @contextlib.contextmanager
+def restored_at_signals() -> Iterator[None]:
+    """Give the terminal its present settings back if a signal ends the command."""
+    descriptor = sys.stdin.fileno()
+    before = termios.tcgetattr(descriptor)
+
+    def restore() -> None:
+        with contextlib.suppress(OSError):  # it is not the controlling terminal
+            if os.tcgetpgrp(descriptor) != os.getpgrp():
+                return  # a job in the background would be stopped instead of ending
+        with contextlib.suppress(termios.error):
+            termios.tcsetattr(descriptor, termios.TCSANOW, before)
+
+    with before_end(restore):
+        yield
+
+
+@contextlib.contextmanager
 def raw() -> Iterator[None]:
     """Pass every key to the remote command, including Ctrl-C; restores the terminal in any case."""
     descriptor = sys.stdin.fileno()
     before = termios.tcgetattr(descriptor)
-    tty.setraw(descriptor, termios.TCSANOW)
-    try:
-        yield
-    finally:
-        with contextlib.suppress(termios.error):  # the terminal was closed
-            termios.tcsetattr(descriptor, termios.TCSADRAIN, before)
+    with restored_at_signals():
+        tty.setraw(descriptor, termios.TCSANOW)
+        try:
+            yield
+        finally:
+            with contextlib.suppress(termios.error):  # the terminal was closed
+                termios.tcsetattr(descriptor, termios.TCSADRAIN, before)
 
 
+@restored_at_signals()
 def hidden_line(prompt: str) -> bytes | None:
     """Ask for a line without showing it; None if more was pasted than a line can hold."""
     descriptor = sys.stdin.fileno()

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import signal
 import socket
 import subprocess
 import sys
@@ -185,3 +186,33 @@ def test_a_very_wide_terminal_gets_the_size_that_servers_accept(
     monkeypatch.setenv("LINES", "50")
     orbctl("exec", "web/1", "true")
     assert [(one.start.rows, one.start.columns) for one in cluster.asked("Exec")] == [(50, 10_000)]
+
+
+@pytest.mark.usefixtures("orbctl")
+@pytest.mark.parametrize("words", ["exec -it web/1 sh", "secret set pw", "registry login a.b -u a"])
+def test_sigterm_restores_the_terminal(words: str) -> None:
+    outer, inner = os.openpty()
+    before, command = termios.tcgetattr(inner), [*PATIENT_ORBCTL, *words.split()]
+    with os.fdopen(outer), os.fdopen(inner):
+        with subprocess.Popen(command, stdin=inner, start_new_session=True) as running:
+            while termios.tcgetattr(inner) == before:
+                assert running.poll() is None
+            running.terminate()
+        assert (running.returncode, termios.tcgetattr(inner)) == (-signal.SIGTERM, before)
+
+
+@pytest.mark.usefixtures("orbctl")
+def test_a_closed_terminal_is_no_lost_connection(cluster: FakeCluster) -> None:
+    cluster.exec_replies = []
+    outer, inner = os.openpty()
+    command, pipe = [*PATIENT_ORBCTL, "exec", "-it", "web/1", "sh"], subprocess.PIPE
+    with subprocess.Popen(command, stdin=inner, stdout=pipe, stderr=pipe) as running:
+        while termios.tcgetattr(inner)[tty.LFLAG] & termios.ISIG:
+            assert running.poll() is None
+        os.close(outer)
+        os.close(inner)
+        said = running.communicate()[1].splitlines()[0]
+    assert (running.returncode, said) == (
+        1,
+        b"error: the terminal was closed before the command ended",
+    )
