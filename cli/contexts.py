@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cli.screen import note
+from cli.screen import note_once
 from orb.encodings import decoded
 from orb.errors import InvalidInput, NotFound, OrbError
 
@@ -114,7 +114,7 @@ def all_contexts(environ: Mapping[str, str] = os.environ, *, strict: bool = Fals
                 f"{why}; it may be that of the cluster that you mean",
                 remedy="correct or delete the file, or name the cluster with --context NAME",
             )
-        note(f"{why}; it is left out")
+        note_once(f"{why}; it is left out")
     return found
 
 

@@ -65,6 +65,15 @@ def note(line: str) -> None:
     click.echo(in_scope(line), err=True)
 
 
+def note_once(line: str) -> None:
+    """Print a note, unless this command has printed it already."""
+    context = click.get_current_context(silent=True)
+    said: set[str] = context.meta.setdefault("orb.noted", set()) if context else set()
+    if line not in said:
+        said.add(line)
+        note(line)
+
+
 def messages_to_stderr(output: str) -> AbstractContextManager[object]:
     """Redirect messages to stderr if the result is a document."""
     return contextlib.nullcontext() if output == "table" else contextlib.redirect_stdout(sys.stderr)

@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from cli.contexts import Context, all_contexts, resolve, save
+from cli.contexts import Context, all_contexts, home, resolve, save
 from orb.errors import InvalidInput
+from tests.cli.conftest import Orbctl
 
 
 @pytest.mark.parametrize("value", ["[" * 3_000, "9" * 5_000], ids=["deep", "long"])
@@ -29,3 +30,13 @@ def test_a_garbled_name_of_the_current_context_names_its_file(tmp_path: Path) ->
     assert raised.value.message == (
         f"the context file {current} cannot be read: it has no valid name of a context"
     )
+
+
+def test_each_command_warns_once(orbctl: Orbctl, monkeypatch: pytest.MonkeyPatch) -> None:
+    for variable in ("ORB_SERVERS", "ORB_CERTS"):
+        monkeypatch.delenv(variable, raising=False)
+    bad = home() / "contexts/bad.toml"
+    bad.parent.mkdir(parents=True, exist_ok=True)
+    bad.symlink_to("missing")
+    warning = f"the context file {bad} leads nowhere; it is left out\n"
+    assert [orbctl("context", "list").stderr for _ in range(2)] == [warning, warning]
