@@ -20,7 +20,7 @@ from cli.naming import (
 from cli.other_tools import usual
 from cli.queries import KEPT_MAX, AppliedRelease, Failed, Query
 from cli.release_state import later_rollback, later_undo
-from cli.rollbacks import warn_of_rollback
+from cli.rollbacks import undos_that_also_scale, warn_of_rollback
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen, messages_to_stderr, note
 from orb.errors import NotFound, OrbError
@@ -182,7 +182,7 @@ def wait(scope: Scope, *, name: str, number: int | None, timeout: float) -> None
                 "it back",
                 remedy=f"`orbctl rollout history {app}` shows why",
             )
-        elif undo := later_undo(found, number):
+        elif undo := later_undo(found, number, await undos_that_also_scale(client, found, number)):
             raise Failed(
                 f"release {number} of {app} was {ended}, but release {undo.number} has undone it",
                 remedy=f"`orbctl rollout history {app}` shows who did that",

@@ -1,6 +1,6 @@
 """The last known state of a release and its app, and the result derived from it. Pure functions."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import cast
 
@@ -181,9 +181,11 @@ def later_rollback(releases: Sequence[ReleaseView], number: int) -> ReleaseView 
     return next((view for view in past if not _changes_others(view, changed_parts(own))), None)
 
 
-def later_undo(releases: Sequence[ReleaseView], number: int) -> ReleaseView | None:
+def later_undo(
+    releases: Sequence[ReleaseView], number: int, also_scaling: Collection[int] = ()
+) -> ReleaseView | None:
     """The `undo` that took back a release after it was completed or replaced, unless a later return
-    has brought it back."""
+    has brought it back. *also_scaling* are returns that changed its counts with a version."""
     own = next((view for view in releases if view.number == number), None)
     if own is None or own.status not in {"done", "superseded"}:
         return None
@@ -193,7 +195,7 @@ def later_undo(releases: Sequence[ReleaseView], number: int) -> ReleaseView | No
         if view.number <= number:
             continue
         is_other = _changes_others(view, changed_parts(own)) or is_scaled(view) != is_scaled(own)
-        if view.restores and not is_other:
+        if view.restores and (not is_other or view.number in also_scaling):
             is_back = view.restores < number or without.get(view.restores) is not None
             undo = (undo if view.automatic else view) if is_back else None
         without[view.number] = undo

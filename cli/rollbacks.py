@@ -1,17 +1,18 @@
 """Notices automatic rollbacks, whose success must not pass for that of the user's own change."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from cli.apply_release import Seen, current_app
 from cli.formatting import plain
 from cli.merging import touched
-from cli.older_servers import changed_parts
-from cli.queries import Failed, Unreachable
+from cli.older_servers import changed_parts, is_scaled
+from cli.queries import Failed, Query, Unreachable
 from cli.release_state import ReleaseState, is_rollback_of
 from cli.screen import note
-from orb.errors import Unavailable
+from orb.errors import NotFound, Unavailable
 from orb.spec import AppSpec
 
 if TYPE_CHECKING:
@@ -69,6 +70,26 @@ class Declared:
                     remedy=f"`orbctl rollout history {back.app}` shows why; correct the cause and "
                     "apply again",
                 )
+
+
+async def undos_that_also_scale(
+    client: "Client", releases: "Sequence[ReleaseView]", number: int
+) -> set[int]:
+    """If release *number* only scaled services: the later undos that changed their counts together
+    with a version. Releases do not tell that, and the undo of a single service keeps its count."""
+    own = next(view for view in releases if view.number == number)
+    mine, found = changed_parts(own), set[int]()
+
+    async def counts(at: int) -> dict[str, int]:
+        query = Query(kind="services", environment=own.environment, app=own.app, at=str(at))
+        return {one.name: one.desired for one in await client.services(query) if one.name in mine}
+
+    for view in releases if is_scaled(own) else ():
+        if view.number > number and view.restores and not (view.automatic or is_scaled(view)):
+            with suppress(NotFound):  # the release before it is no longer kept
+                if await counts(view.number - 1) != await counts(view.number):
+                    found.add(view.number)
+    return found
 
 
 def warn_of_rollback(current: "ReleaseView") -> None:

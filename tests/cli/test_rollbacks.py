@@ -8,9 +8,11 @@ from typing import Any, cast
 import grpc
 import pytest
 
+from cli.client import Client
+from cli.queries import Query
 from cli.rollbacks import Declared
 from orb import manifest
-from orb.cluster import ReleaseView
+from orb.cluster import ReleaseView, ServiceView
 from orb.errors import Unavailable
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
@@ -149,3 +151,34 @@ async def test_apply_warns_if_it_cannot_look_for_rollbacks_after_its_release(
         "manifest was rolled back: the servers have no leader\n"
         "  → `orbctl rollout history shop` shows it\n"
     )
+
+
+@pytest.mark.parametrize(
+    ("later", "code"),
+    [
+        pytest.param([(0, False, 2), (1, False, 1)], 1, id="with a version"),
+        pytest.param([(0, False, 2), (1, False, 2)], 0, id="only the version"),
+        pytest.param([(0, False, 2), (1, False, 1), (3, False, 2)], 0, id="both brought back"),
+        pytest.param([(1, True, 1), (0, False, 1), (2, False, 2)], 0, id="back with a version"),
+    ],
+)
+def test_wait_fails_while_a_scaling_is_undone(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    later: list[tuple[int, bool, int]],
+    code: int,
+) -> None:
+    history = dict(enumerate([(0, True, 2), *later], 2))
+
+    async def services(_: Client, query: Query) -> list[ServiceView]:
+        return [replace(a_service_view(), desired=history[int(query.at or 2)][2])]
+
+    monkeypatch.setattr(Client, "services", services)
+    cluster.releases = [
+        a_release_view(n, restores=to, scaled=scaled, parts=("web",), current=n == max(history))
+        for n, (to, scaled, _) in reversed(history.items())
+    ]
+    result = orbctl("wait", "shop", "--release", "2")
+    error = "error: release 2 of shop was completed, but release 4 has undone it"
+    assert (result.exit_code, errors(result.stderr)) == (code, [error] * code)
