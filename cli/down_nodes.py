@@ -16,13 +16,15 @@ if TYPE_CHECKING:
 async def warn_of_any_down_node(client: "Client") -> None:
     """Warn after a stop. The servers no longer know which tasks they have given up on a node."""
     with suppress(OrbError):  # the work is done, even if this is not known
-        warn_of_down_nodes(await client.nodes())
+        if warn_of_down_nodes(await client.nodes()):
+            note("  It is not known whether these services have any containers there.")
 
 
-def warn_of_down_nodes(views: Iterable[NodeView]) -> None:
-    """Warn if one of these nodes is down."""
+def warn_of_down_nodes(views: Iterable[NodeView]) -> bool:
+    """Warn if one of these nodes is down; returns whether one is."""
     if down := [view.name for view in views if view.state == "down"]:
         note(
             f"warning: nothing was stopped on {listed(down)}: containers on a node that is down "
             "may still run and write their data, until its agent returns"
         )
+    return bool(down)

@@ -19,6 +19,8 @@ def test_a_stop_names_the_nodes_that_it_has_not_reached(
     cluster.nodes, cluster.services = [a_node_view("n1", state=state, tasks=0)], [a_service_view()]
     cluster.releases = [a_release_view(2, status="done", current=True)]
     result = orbctl(*command.split(), "--timeout", "5s")
+    if warning and not command.startswith("drain"):
+        warning += "  It is not known whether these services have any containers there.\n"
     assert (result.exit_code, result.stderr) == (0, warning)
 
 
