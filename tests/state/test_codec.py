@@ -22,6 +22,7 @@ from controlplane.state.own_commands import (
     MarkWorkers,
     NameCluster,
     NoteRecovery,
+    PutAccount,
     RemovePredecessors,
     SetBrake,
     SetContainerNetwork,
@@ -184,6 +185,14 @@ def test_entries_about_trials_are_read_for_ever(rewrite: bool) -> None:  # noqa:
     entries = [Entry(command=command, now=NOW) for command in THE_COMMANDS_OF_TRIALS]
     text = golden("entries-trials.v1.hex", lines([*map(encode_entry, entries)]), rewrite=rewrite)
     assert [decode_entry(bytes.fromhex(line)) for line in text.splitlines()] == entries
+
+
+def test_entries_that_replace_an_account_are_read_for_ever(rewrite: bool) -> None:  # noqa: FBT001 - a fixture
+    ca = "https://ca.example.org"
+    command = PutAccount(directory=ca, url=f"{ca}/2", key=b"key", thumbprint="t2", replaces="d1")
+    entry = Entry(command=command, now=NOW)
+    text = golden("entries-accounts.v1.hex", lines([encode_entry(entry)]), rewrite=rewrite)
+    assert decode_entry(bytes.fromhex(text)) == entry
 
 
 def test_answers_of_version_1_are_read_for_ever(rewrite: bool) -> None:  # noqa: FBT001 - a fixture

@@ -181,3 +181,14 @@ def test_a_snapshot_with_certificates_is_read_for_ever(rewrite: bool) -> None:  
         then.certificates[host] = replace(one, asked_ms=Millis(0))
     assert same(back, then)
     assert invariants.check(back) == []
+
+
+def test_a_snapshot_with_a_former_directory_is_read_for_ever(rewrite: bool) -> None:  # noqa: FBT001 - a fixture
+    path, state = GOLDEN.with_name("snapshot-directories.v1.bin"), the_state_with_certificates()
+    host, former = "shop.example.com", "https://former.example.org/directory"
+    one = state.certificates[host]
+    state.certificates[host] = replace(one, replaced_at=NOW, may_return_to=former)
+    if rewrite and not path.exists():
+        path.write_bytes(b"".join(snapshots.chunks(state)))
+    back = snapshots.restored([path.read_bytes()])
+    assert (back.certificates, invariants.check(back)) == (state.certificates, [])
