@@ -126,7 +126,6 @@ class NeverAsked(Engine):
         return docker.APIClient(base_url=self.host, version="1.41")
 
 
-@pytest.mark.filterwarnings("ignore:docker-credential-nonesuch")
 def test_a_missing_credential_helper_is_not_blamed_on_the_engine(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -278,11 +277,6 @@ class Asked(docker.APIClient):
     def __init__(self) -> None:
         super().__init__(base_url="unix:///nowhere", version="1.41")
         self.passwords: list[str] = []
-        self.readers: set[str] = set()
-
-    def reload_config(self, dockercfg_path: str | None = None) -> None:
-        self.readers.add(threading.current_thread().name.partition("_")[0])
-        super().reload_config(dockercfg_path)
 
     def request(self, *_: Any, **named: Any) -> Any:
         login = json.loads(base64.urlsafe_b64decode(named["headers"]["X-Registry-Auth"]))
@@ -297,6 +291,13 @@ def test_a_renewed_docker_login_needs_no_restart_of_the_agent(
     """The passwords of some registries last for hours. A damaged file changes nothing."""
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
     api, image = Asked(), "127.0.0.1:5000/web:1"
+    readers, load = set(), docker.utils.config.load_general_config
+
+    def noting() -> Any:
+        readers.add(threading.current_thread().name.partition("_")[0])
+        return load()
+
+    monkeypatch.setattr(docker.utils.config, "load_general_config", noting)
 
     class Keeping(Engine):
         async def pulls(self, *_: Any) -> docker.APIClient:
@@ -312,4 +313,4 @@ def test_a_renewed_docker_login_needs_no_restart_of_the_agent(
     asyncio.run(engine.close())
 
     assert api.passwords == ["old", "new", "new"]
-    assert api.readers == {"docker-pull"}  # a home folder that hangs must not block inspections
+    assert readers == {"docker-pull"}  # a home folder that hangs must not block inspections

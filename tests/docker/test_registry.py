@@ -1,6 +1,8 @@
 """A private registry on loopback: nodes pull as the environment logs in, and nobody sees how."""
 
+import base64
 import json
+import os
 import secrets
 import shutil
 import subprocess
@@ -93,6 +95,31 @@ def _wait_for_login(engine: docker.DockerClient, host: str) -> None:
         else:
             engine.api._auth_configs["auths"].clear()
             return
+
+
+@pytest.mark.parametrize("name", ["", "own"])
+async def test_a_node_pulls_with_its_own_login(tmp_path, monkeypatch, engine, registry, name):
+    digest = registry.publish(tmp_path)
+    helper = tmp_path / "docker-credential-own"
+    helper.write_text("""#!/bin/sh\necho '{"Username": "me", "Secret": "hush"}'\n""")
+    helper.chmod(0o755)
+    auth = "" if name else base64.b64encode(b"me:hush").decode()
+    config = {
+        "auths": {f"http://{registry.host}/v2/": {"auth": auth}},
+        "credHelpers": {registry.host: name},
+    }
+    (tmp_path / "config.json").write_text(json.dumps(config))
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    own = Engine(os.environ.get("DOCKER_HOST", "unix:///var/run/docker.sock"))
+    try:
+        assert await Images(own).in_registry(registry.image, None) == digest
+        await Images(own).pull(digest, "")
+    finally:
+        await own.close()
+
+    assert engine.api.inspect_image(digest)["RepoDigests"] == [digest]
+    engine.api.remove_image(digest)
 
 
 @pytest.mark.long

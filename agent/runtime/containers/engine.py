@@ -11,17 +11,16 @@ import re
 from collections.abc import AsyncIterator, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Any, Final, ParamSpec, TypeVar
+from typing import Final, ParamSpec, TypeVar
 from urllib.parse import urlencode, urlsplit
 
 import docker
-import docker.credentials
 import docker.errors
 import requests
 import urllib3.exceptions
 
 from agent.runtime.base import RuntimeFailure, WrongEngine, without_room
-from agent.runtime.containers.registry_errors import helper_failure, is_from_helper
+from agent.runtime.containers.direct_client import DirectClient
 from agent.runtime.containers.short_calls import ShortCalls
 
 ARCHIVE_SECONDS_MAX: Final = 1_800
@@ -107,17 +106,6 @@ def refusal(explanation: str, status: int = 0, *, temporary: bool = False) -> Ru
     if is_taken := taken or _SOME_PORT_TAKEN.search(explanation):
         failure.taken_port = int(taken[1] or taken[2]) if taken else 0
     return without_room(failure) if is_taken or _DISK_FULL in explanation else failure
-
-
-class _DirectClient(docker.APIClient):
-    """Ignores `http_proxy`: a proxy for the web does not reach the engine, and must not see the
-    environment of tasks. Looking for one also takes a fifth of the time of each call."""
-
-    def request(self, method: Any, url: Any, *args: Any, **kwargs: Any) -> Any:
-        self.trust_env = False  # here, because the constructor already asks for the version
-        if url.endswith("/images/create"):  # the SDK would wait for ever
-            kwargs["timeout"] = self.timeout
-        return super().request(method, url, *args, **kwargs)
 
 
 class Engine:
@@ -256,7 +244,7 @@ class Engine:
             raise RuntimeFailure(self._silent(error), temporary=True) from error
 
     def _client(self, timeout: int) -> docker.APIClient:
-        return _DirectClient(base_url=self.host, version="auto", timeout=timeout, max_pool_size=32)
+        return DirectClient(base_url=self.host, version="auto", timeout=timeout, max_pool_size=32)
 
     async def _in(
         self,
@@ -279,13 +267,7 @@ class Engine:
             message = str(error.explanation or error)
             raise refusal(message, status, temporary=was_replaced) from error
         except (*_BROKEN, OSError) as error:
-            if isinstance(error.__cause__, docker.credentials.StoreError):
-                raise helper_failure(str(error.__cause__)) from error
             raise RuntimeFailure(self._silent(error), temporary=True) from error
-        except (ValueError, KeyError, TypeError) as error:
-            if is_from_helper(error):  # its output is not quoted: it may be a password
-                raise helper_failure("it does not print a login as JSON") from error
-            raise
 
     def _silent(self, error: Exception) -> str:
         cause: BaseException = error

@@ -7,6 +7,7 @@ import re
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import takewhile
 from posixpath import join
 from typing import Any, Final, cast
@@ -20,7 +21,8 @@ from agent.runtime.containers.image_config import ImageConfigs, lacks_content
 from agent.runtime.containers.image_folder import image_folder
 from agent.runtime.containers.image_health import healthcheck_of
 from agent.runtime.containers.image_tags import NEXT, ImageTags, base_name, protects
-from agent.runtime.containers.pulls import Pulls, auth_for, error_in
+from agent.runtime.containers.logins import LOOKUP_HELPER_SECONDS, Logins
+from agent.runtime.containers.pulls import Pulls, error_in
 from orb.images import (
     RECEIVED,
     Login,
@@ -84,7 +86,8 @@ class Images:
         """The settings of images, which never change; dropped when no container uses the image."""
         self._tags = ImageTags(engine, self)
         self._configs = ImageConfigs(engine)
-        self._pulls = Pulls(engine)
+        self._logins = Logins()
+        self._pulls = Pulls(engine, self._logins)
 
     async def have(
         self, spec: TaskSpec, environment: str = DEFAULT_ENVIRONMENT, service: str = ""
@@ -155,8 +158,9 @@ class Images:
         """The registry's current digest for that name. Raises RuntimeFailure."""
         api = await self._engine.pulls()
         ask: Callable[..., Mapping[str, Any]] = api.inspect_distribution
+        auth = partial(self._logins.auth_for, image, login, LOOKUP_HELPER_SECONDS)
         try:
-            found = await self._engine.pull(lambda: ask(with_tag(image), auth_for(api, login)))
+            found = await self._engine.pull(lambda: ask(with_tag(image), auth()))
         except docker.errors.NotFound as missing:
             raise RuntimeFailure(str(missing.explanation), image_missing=True) from missing
         return f"{repository_of(image)}@{found['Descriptor']['digest']}"

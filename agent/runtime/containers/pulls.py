@@ -3,7 +3,6 @@
 import asyncio
 import time
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
 from typing import Any, Final
 
 import docker.errors
@@ -12,6 +11,7 @@ import urllib3.exceptions
 
 from agent.runtime.base import RuntimeFailure, without_room
 from agent.runtime.containers.engine import PULL_SECONDS_MAX, Engine, refusal
+from agent.runtime.containers.logins import PULL_HELPER_SECONDS, Logins
 from agent.runtime.containers.registry_errors import is_about_image, is_passing, without_queries
 from orb.images import Login
 
@@ -25,8 +25,8 @@ _Key = tuple[str, str, Login | None]
 class Pulls:
     """The pulls of one engine."""
 
-    def __init__(self, engine: Engine) -> None:
-        self._engine = engine
+    def __init__(self, engine: Engine, logins: Logins) -> None:
+        self._engine, self._logins = engine, logins
         self._running: dict[_Key, asyncio.Task[None]] = {}
         self._limits_s: dict[str, int] = {}
         """The time without progress for images whose pulls have stalled; it doubles each time. An
@@ -65,7 +65,8 @@ class Pulls:
 
         def pull() -> str | None:
             """The error; empty if there is none, and None if the pull has stalled."""
-            auth, wanted = auth_for(api, login), platform or None
+            auth = self._logins.auth_for(image, login, PULL_HELPER_SECONDS)
+            wanted = platform or None
             try:
                 steps = api.pull(image, stream=True, decode=True, platform=wanted, auth_config=auth)
                 return first_error(steps, limit_s)
@@ -120,13 +121,3 @@ def error_in(step: Mapping[str, Any]) -> str:
     detail = step.get("errorDetail")
     said = detail.get("message") if isinstance(detail, Mapping) else None
     return str(said or step.get("error") or ("" if detail is None else "unknown error"))
-
-
-def auth_for(api: docker.APIClient, login: Login | None) -> dict[str, str] | None:
-    """The login for a request; None: the SDK takes that of `docker login`, which is read again
-    because it may have expired and been renewed."""
-    if login is not None:
-        return {"username": login.username, "password": login.password}
-    with suppress(docker.errors.DockerException, ValueError):  # a damaged file: keep the former
-        api.reload_config()
-    return None

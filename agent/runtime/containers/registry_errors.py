@@ -1,10 +1,7 @@
 """Reads the messages of engines about registries: an engine passes on no other reason."""
 
 import re
-import traceback
 from typing import Final
-
-from agent.runtime.base import RuntimeFailure
 
 _PASSING: Final = re.compile(
     r"too ?many ?requests|(?:status|HTTP)\b.{0,300}?\s(?:429|5\d\d)\b"
@@ -41,17 +38,3 @@ def is_passing(error: str) -> bool:
 def is_about_image(error: str) -> bool:
     """Whether the registry serves this node, but does not have the image."""
     return _UNKNOWN.search(error) is not None
-
-
-def helper_failure(why: str) -> RuntimeFailure:
-    """The failure of the program that provides the login for a registry."""
-    return RuntimeFailure(
-        f"the credential helper in the agent's ~/.docker/config.json fails: {why}; repair it or "
-        "remove it there"
-    )
-
-
-def is_from_helper(error: Exception) -> bool:
-    """Whether the SDK has failed to read a credential helper's output; it has no error for that."""
-    frames = traceback.walk_tb(error.__traceback__)
-    return any(frame.f_code.co_name == "_resolve_authconfig_credstore" for frame, _ in frames)

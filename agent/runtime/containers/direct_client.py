@@ -1,0 +1,28 @@
+"""The SDK's client, without the settings of the machine that would break it."""
+
+from typing import Any
+
+import docker
+
+
+class DirectClient(docker.APIClient):
+    """Ignores `http_proxy`: a proxy for the web does not reach the engine, and must not see the
+    environment of tasks. Looking for one also takes a fifth of the time of each call."""
+
+    def request(self, method: Any, url: Any, *args: Any, **kwargs: Any) -> Any:
+        self.trust_env = False  # here, because the constructor already asks for the version
+        if url.endswith("/images/create"):  # the SDK would wait for ever
+            kwargs["timeout"] = self.timeout
+        return super().request(method, url, *args, **kwargs)
+
+    @property
+    def _general_configs(self) -> dict[str, object]:
+        """`config.json` without its logins: the constructor would fail for an empty one."""
+        return {"auths": {}, **self._settings}
+
+    @_general_configs.setter
+    def _general_configs(self, config: object) -> None:
+        found = config if isinstance(config, dict) else {}
+        self._settings = {
+            key: found[key] for key in ("HttpHeaders", "detachKeys") if found.get(key)
+        }

@@ -1,0 +1,137 @@
+"""The logins that a node takes from Docker's configuration and its credential helpers."""
+
+import asyncio
+import base64
+import json
+import os
+import socket
+
+import docker.auth
+import pytest
+
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers import pulls
+from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.images import Images
+from agent.runtime.containers.logins import LOOKUP_HELPER_SECONDS, Logins
+from controlplane.dispatcher.image_questions import REGISTRY_WITHIN_S
+from orb.images import Login
+from tests.agent.test_docker_images import NeverAsked
+
+HOST = "r.test:5000"
+IMAGE = f"{HOST}/web:1"
+IN_FILE = {"username": "me", "password": "file", "serveraddress": HOST}
+NONE_FOUND = "echo credentials not found in native keychain; exit 1"
+
+
+@pytest.fixture
+def helper(tmp_path, monkeypatch):
+    """Writes the script of a credential helper. The file of logins has one for HOST too."""
+    auths = {HOST: {"auth": base64.b64encode(b"me:file").decode()}}
+    (tmp_path / "config.json").write_text(json.dumps({"credsStore": "own", "auths": auths}))
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+
+    def write(script):
+        (tmp_path / "docker-credential-own").write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / "docker-credential-own").chmod(0o755)
+
+    return write
+
+
+def prints(user, secret):
+    return f"""printf '{{"Username": "{user}", "Secret": "%s"}}' "{secret}" """
+
+
+@pytest.mark.parametrize(("image", "server"), [(IMAGE, HOST), ("web:1", docker.auth.INDEX_URL)])
+def test_a_helper_is_asked_for_the_server_of_the_image(helper, image, server):
+    helper(prints("you", "$1 $(cat)"))
+
+    found = Logins().auth_for(image, None, 60)
+
+    assert found == {"serveraddress": server, "username": "you", "password": f"get {server}"}
+
+
+def test_a_helper_can_give_a_token(helper):
+    helper(prints("<token>", "t"))
+
+    assert Logins().auth_for(IMAGE, None, 60) == {"serveraddress": HOST, "identitytoken": "t"}
+
+
+@pytest.mark.parametrize("script", [NONE_FOUND, prints("", "")])
+def test_the_file_counts_if_the_helper_has_no_login(helper, script):
+    helper(script)
+
+    assert [Logins().auth_for(one, None, 60) for one in (IMAGE, "web:1")] == [IN_FILE, {}]
+
+
+def test_the_login_of_the_cluster_needs_no_helper(helper):
+    helper("exit 1")
+
+    found = Logins().auth_for(IMAGE, Login("orb", "p"), 60)
+
+    assert found == {"username": "orb", "password": "p"}
+
+
+def test_a_helper_that_has_hung_is_named_and_does_not_hold_the_next_pull(
+    helper, tmp_path, monkeypatch
+):
+    engine = NeverAsked(f"unix://{tmp_path}/engine.sock")
+    images = Images(engine)
+
+    async def why_not(script, timeout_s):
+        helper(script)
+        monkeypatch.setattr(pulls, "PULL_HELPER_SECONDS", timeout_s)
+        with pytest.raises(RuntimeFailure) as caught:
+            await images.pull(IMAGE, "")
+        return str(caught.value).partition(" fails: ")[2].partition(";")[0]
+
+    async def story():
+        return [await why_not("sleep 600 & wait", 0.01), await why_not("echo locked; exit 3", 60)]
+
+    assert asyncio.run(story()) == [
+        "docker-credential-own has not answered within 0.01 s",
+        "docker-credential-own has exited with code 3: locked",
+    ]
+    asyncio.run(engine.close())
+
+
+def test_the_servers_wait_long_enough_to_hear_of_a_helper_that_hangs():
+    assert LOOKUP_HELPER_SECONDS < REGISTRY_WITHIN_S
+
+
+GOOD = {HOST: {"auth": base64.b64encode(b"me:file").decode()}}
+
+
+@pytest.mark.parametrize(
+    ("config", "login"),
+    [
+        ({"auths": {"other.test": {"auth": ""}, **GOOD}}, IN_FILE),
+        ({"auths": {"other.test": {"auth": "damaged"}, **GOOD}}, IN_FILE),
+        ({"auths": {"other.test": None, **GOOD}}, IN_FILE),
+        ({"auths": GOOD, "proxies": None, "credHelpers": None, "credsStore": ""}, IN_FILE),
+        ({"auths": {HOST: {"username": "me", "password": "file"}}}, IN_FILE),
+        (
+            {"auths": {HOST: {"auth": base64.b64encode("jürgen:a:b".encode()).decode()}}},
+            {"username": "jürgen", "password": "a:b", "serveraddress": HOST},
+        ),
+        ({"auths": {HOST: {"identitytoken": "t"}}}, {"identitytoken": "t", "serveraddress": HOST}),
+        (GOOD, IN_FILE),
+        ({"auths": None}, {}),
+        (None, {}),
+        ([], {}),
+    ],
+)
+def test_an_unusual_configuration_of_docker_hides_neither_the_engine_nor_other_logins(
+    tmp_path, monkeypatch, config, login
+):
+    (tmp_path / "config.json").write_text(json.dumps(config))
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.setattr(docker.APIClient, "version", lambda *_, **__: {"ApiVersion": "1.41"})
+    engine = Engine(f"unix://{tmp_path}/engine.sock")
+
+    with socket.create_server(f"{tmp_path}/engine.sock", family=socket.AF_UNIX):
+        api = asyncio.run(engine.connect())
+    asyncio.run(engine.close())
+
+    assert (api.api_version, Logins().auth_for(IMAGE, None, 60)) == ("1.41", login)
