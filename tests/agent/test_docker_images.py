@@ -119,11 +119,18 @@ def test_an_error_among_progress_is_seen(step: dict[str, object], error: str) ->
     assert error_in(step) == error
 
 
-class NeverAsked(Engine):
-    """An engine whose client does not connect before its first request."""
+class Denied(docker.APIClient):
+    """A client whose registry wants a login."""
+
+    def request(self, *_: Any, **__: Any) -> Any:
+        raise docker.errors.NotFound("pull access denied")
+
+
+class Denying(Engine):
+    """An engine with that client."""
 
     async def pulls(self, *_: Any) -> docker.APIClient:
-        return docker.APIClient(base_url=self.host, version="1.41")
+        return Denied(base_url=self.host, version="1.41")
 
 
 def test_a_missing_credential_helper_is_not_blamed_on_the_engine(
@@ -132,7 +139,7 @@ def test_a_missing_credential_helper_is_not_blamed_on_the_engine(
     """Else the task waits for ever, although another node could send the image."""
     (tmp_path / "config.json").write_text('{"credsStore": "nonesuch"}')
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
-    engine = NeverAsked(f"unix://{tmp_path}/engine.sock")
+    engine = Denying(f"unix://{tmp_path}/engine.sock")
 
     with pytest.raises(RuntimeFailure) as caught:
         asyncio.run(Images(engine).pull("web:1", ""))
@@ -156,7 +163,7 @@ def test_a_credential_helper_that_prints_no_login_is_named(
     helper.chmod(0o755)
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
     monkeypatch.setenv("PATH", str(tmp_path))
-    engine = NeverAsked(f"unix://{tmp_path}/engine.sock")
+    engine = Denying(f"unix://{tmp_path}/engine.sock")
 
     with pytest.raises(RuntimeFailure) as caught:
         asyncio.run(Images(engine).in_registry("web:1", None))

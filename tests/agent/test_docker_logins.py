@@ -16,7 +16,7 @@ from agent.runtime.containers.images import Images
 from agent.runtime.containers.logins import LOOKUP_HELPER_SECONDS, Logins
 from controlplane.dispatcher.image_questions import REGISTRY_WITHIN_S
 from orb.images import Login
-from tests.agent.test_docker_images import NeverAsked
+from tests.agent.test_docker_images import Denying
 
 HOST = "r.test:5000"
 IMAGE = f"{HOST}/web:1"
@@ -65,6 +65,35 @@ def test_the_file_counts_if_the_helper_has_no_login(helper, script):
     assert [Logins().auth_for(one, None, 60) for one in (IMAGE, "web:1")] == [IN_FILE, {}]
 
 
+def test_the_answer_of_a_helper_is_read_as_docker_does(helper):
+    helper(f"echo; {prints('you', 's').lower()}; echo done")
+
+    assert Logins().auth_for(IMAGE, None, 60) == {**IN_FILE, "username": "you", "password": "s"}
+
+
+def test_an_empty_helper_exempts_a_registry_from_the_store(helper, tmp_path):
+    helper(prints("you", "s"))
+    config = {"credsStore": "own", "credHelpers": {HOST: ""}, "auths": GOOD}
+    (tmp_path / "config.json").write_text(json.dumps(config))
+
+    assert Logins().auth_for(IMAGE, None, 60) == IN_FILE
+
+
+async def test_a_public_image_needs_no_working_helper(helper, tmp_path, monkeypatch):
+    helper("echo the keyring is locked; exit 1")
+    sent, found = [], {"Descriptor": {"digest": "sha256:1"}}
+    api = docker.APIClient
+    monkeypatch.setattr(api, "pull", lambda *_, auth_config, **__: sent.append(auth_config) or ())
+    monkeypatch.setattr(api, "inspect_distribution", lambda *given: sent.append(given[2]) or found)
+    engine = Denying(f"unix://{tmp_path}/engine.sock")
+
+    pin = await Images(engine).in_registry(IMAGE, None)
+    await Images(engine).pull(pin, "")
+    await engine.close()
+
+    assert (pin, sent) == (f"{HOST}/web@sha256:1", [{}, {}])
+
+
 def test_the_login_of_the_cluster_needs_no_helper(helper):
     helper("exit 1")
 
@@ -76,7 +105,7 @@ def test_the_login_of_the_cluster_needs_no_helper(helper):
 def test_a_helper_that_has_hung_is_named_and_does_not_hold_the_next_pull(
     helper, tmp_path, monkeypatch
 ):
-    engine = NeverAsked(f"unix://{tmp_path}/engine.sock")
+    engine = Denying(f"unix://{tmp_path}/engine.sock")
     images = Images(engine)
 
     async def why_not(script, timeout_s):

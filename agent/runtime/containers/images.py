@@ -7,7 +7,6 @@ import re
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import partial
 from itertools import takewhile
 from posixpath import join
 from typing import Any, Final, cast
@@ -158,9 +157,13 @@ class Images:
         """The registry's current digest for that name. Raises RuntimeFailure."""
         api = await self._engine.pulls()
         ask: Callable[..., Mapping[str, Any]] = api.inspect_distribution
-        auth = partial(self._logins.auth_for, image, login, LOOKUP_HELPER_SECONDS)
+
+        def look_up() -> Mapping[str, Any]:
+            with self._logins.attempt(image, login, LOOKUP_HELPER_SECONDS) as auth:
+                return ask(with_tag(image), auth)
+
         try:
-            found = await self._engine.pull(lambda: ask(with_tag(image), auth()))
+            found = await self._engine.pull(look_up)
         except docker.errors.NotFound as missing:
             raise RuntimeFailure(str(missing.explanation), image_missing=True) from missing
         return f"{repository_of(image)}@{found['Descriptor']['digest']}"

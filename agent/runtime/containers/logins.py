@@ -9,11 +9,12 @@ import os
 import signal
 import subprocess
 from base64 import b64decode
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 import docker.auth
+import docker.errors
 import docker.utils.config
 
 from agent.runtime.base import RuntimeFailure
@@ -39,6 +40,27 @@ class Logins:
     def __init__(self) -> None:
         self._auths: Mapping[str, Any] = {}
 
+    @contextmanager
+    def attempt(
+        self, image: str, login: Login | None, timeout_s: float
+    ) -> Iterator[dict[str, str]]:
+        """The login for the request in this block. If a helper fails, there is none, as with
+        `docker pull`: the image may be public. If the request is refused, the helper is blamed."""
+        broken = None
+        try:
+            auth = self.auth_for(image, login, timeout_s)
+        except RuntimeFailure as failure:
+            if isinstance(failure.__cause__, subprocess.TimeoutExpired):
+                raise  # no time is left
+            auth, broken = {}, failure
+            log.warning("asking the registry without a login", image=image, why=failure)
+        try:
+            yield auth
+        except docker.errors.APIError as error:
+            if broken is None:
+                raise
+            raise broken from error
+
     def auth_for(self, image: str, login: Login | None, timeout_s: float) -> dict[str, str]:
         """The login in the engine's form; empty if there is none. Blocks. Raises RuntimeFailure."""
         if login is not None:
@@ -48,7 +70,7 @@ class Logins:
         self._auths = {host: self._read(host, _mapping(one)) for host, one in entries.items()}
         registry = docker.auth.resolve_repository_name(image)[0]
         server = docker.auth.INDEX_URL if registry == docker.auth.INDEX_NAME else registry
-        helper = _mapping(config.get("credHelpers")).get(server) or config.get("credsStore")
+        helper = _mapping(config.get("credHelpers")).get(server, config.get("credsStore"))
         if helper and (found := _from_helper(f"docker-credential-{helper}", server, timeout_s)):
             return found
         return docker.auth.AuthConfig({"auths": self._auths}).resolve_authconfig(registry) or {}
@@ -78,13 +100,19 @@ def _from_helper(program: str, server: str, timeout_s: float) -> dict[str, str]:
         said = " ".join(output.decode(errors="replace").split())[:MESSAGE_CHARS_MAX]
         raise _failure(f"{program} has exited with code {code}" + (f": {said}" if said else ""))
     try:
-        found = json.loads(output)
-        user, secret = found["Username"], found["Secret"]
-    except (ValueError, KeyError, TypeError):  # the output is not quoted: it may be a password
+        found = _first_object(output)
+        user, secret = found["username"], found["secret"]
+    except (ValueError, KeyError):  # the output is not quoted: it may be a password
         raise _failure("it does not print a login as JSON") from None
     if user == docker.auth.TOKEN_USERNAME:
         return {"serveraddress": server, "identitytoken": secret}
     return {"serveraddress": server, "username": user, "password": secret} if user or secret else {}
+
+
+def _first_object(output: bytes) -> dict[str, Any]:
+    """Reads JSON as Docker does: keys in any case, and any text after it. Raises ValueError."""
+    found, _ = json.JSONDecoder().raw_decode(output.decode().lstrip())
+    return {key.lower(): value for key, value in _mapping(found).items()}
 
 
 def _run(program: str, server: str, timeout_s: float) -> tuple[int, bytes]:

@@ -65,10 +65,11 @@ class Pulls:
 
         def pull() -> str | None:
             """The error; empty if there is none, and None if the pull has stalled."""
-            auth = self._logins.auth_for(image, login, PULL_HELPER_SECONDS)
-            wanted = platform or None
             try:
-                steps = api.pull(image, stream=True, decode=True, platform=wanted, auth_config=auth)
+                with self._logins.attempt(image, login, PULL_HELPER_SECONDS) as auth:
+                    steps = api.pull(
+                        image, stream=True, decode=True, platform=platform or None, auth_config=auth
+                    )
                 return first_error(steps, limit_s)
             except (requests.ReadTimeout, urllib3.exceptions.ReadTimeoutError):
                 return None
