@@ -11,6 +11,7 @@ import pytest
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers import pulls
+from agent.runtime.containers.direct_client import DirectClient
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.logins import LOOKUP_HELPER_SECONDS, Logins
@@ -164,3 +165,15 @@ def test_an_unusual_configuration_of_docker_hides_neither_the_engine_nor_other_l
     asyncio.run(engine.close())
 
     assert (api.api_version, Logins().auth_for(IMAGE, None, 60)) == ("1.41", login)
+
+
+def test_detach_keys_concern_only_commands_with_a_terminal(tmp_path, monkeypatch):
+    (tmp_path / "config.json").write_text('{"detachKeys": "ctrl-Q"}')
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.setattr(DirectClient, "_post_json", lambda *_, data: data["detachKeys"])
+    monkeypatch.setattr(DirectClient, "_result", lambda *given: given[1])
+
+    with DirectClient(base_url=f"unix://{tmp_path}/engine.sock", version="1.41") as api:
+        sent = [api.exec_create("web", ["true"], tty=tty) for tty in (False, True)]
+
+    assert sent == ["ctrl-p,ctrl-q", "ctrl-Q"]

@@ -1,8 +1,10 @@
 """The SDK's client, without the settings of the machine that would break it."""
 
-from typing import Any
+from typing import Any, Final
 
 import docker
+
+DEFAULT_DETACH_KEYS: Final = "ctrl-p,ctrl-q"
 
 
 class DirectClient(docker.APIClient):
@@ -10,10 +12,17 @@ class DirectClient(docker.APIClient):
     environment of tasks. Looking for one also takes a fifth of the time of each call."""
 
     def request(self, method: Any, url: Any, *args: Any, **kwargs: Any) -> Any:
+        """Send a request without a proxy, and with a timeout for pulls."""
         self.trust_env = False  # here, because the constructor already asks for the version
         if url.endswith("/images/create"):  # the SDK would wait for ever
             kwargs["timeout"] = self.timeout
         return super().request(method, url, *args, **kwargs)
+
+    def exec_create(self, *args: Any, **kwargs: Any) -> Any:
+        """Prepare a command in a container."""
+        if not kwargs.get("tty"):  # a mistake in `detachKeys` would fail every health check
+            kwargs["detach_keys"] = DEFAULT_DETACH_KEYS
+        return super().exec_create(*args, **kwargs)
 
     @property
     def _general_configs(self) -> dict[str, object]:
