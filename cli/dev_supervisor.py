@@ -17,7 +17,7 @@ from typing import IO, Final
 
 from cli.contexts import in_toml
 from cli.deleted_cluster import Traces, traces_of
-from cli.devplan import DevNode, DevServer, Plan, claim, load, part_of, python_path
+from cli.devplan import DevNode, DevServer, Plan, claim, load, make_folder, part_of, python_path
 from cli.processes import SUPERVISOR, Process, end, process
 from orb.address_blocks import NETWORKS
 from orb.routes import SERVICE_NETWORK
@@ -239,7 +239,7 @@ def _node_config(plan: Plan, node: DevNode) -> dict[str, object]:
 def _write(plan: Plan, name: str, config: Mapping[str, object]) -> Path:
     path = plan.directory / "config" / f"{name}.toml"
     for folder in (path.parent, plan.logs, plan.data(name)):
-        folder.mkdir(parents=True, exist_ok=True)
+        make_folder(folder)
     lines = [f"{key} = {_toml(value)}" for key, value in config.items()]
     path.write_text("\n".join(lines) + "\n", encoding="utf-8")
     return path

@@ -123,7 +123,7 @@ def prepare(plan: Plan) -> None:
     devplan.check_folder(plan.directory)
     devplan.check_ports(plan.servers)
     is_new = not devplan.holds_local_cluster(plan.directory)
-    plan.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    devplan.make_folder(plan.directory, 0o700)
     (plan.directory / ".gitignore").write_text(devplan.IGNORE_ALL, encoding="utf-8")
     authority, _ = authority_in(plan.certificates, plan.context)
     wanted = {Identity("server", server.name): [LOOPBACK] for server in plan.servers}

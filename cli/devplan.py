@@ -186,6 +186,14 @@ def load(directory: Path) -> Plan:
         ) from None
 
 
+def make_folder(path: Path, mode: int = 0o755) -> None:
+    """Create a folder and those above it. Whatever the umask, others cannot change them: an agent
+    would refuse to write configs below."""
+    if not path.parent.exists():
+        make_folder(path.parent)
+    path.mkdir(mode, exist_ok=True)
+
+
 def save(plan: Plan) -> None:
     """Save the plan in its folder."""
     fields = dataclasses.asdict(plan)

@@ -49,6 +49,18 @@ def test_a_plan_is_read_as_it_was_written(tmp_path: Path) -> None:
     assert devplan.load(tmp_path) == plan
 
 
+def test_agents_accept_their_folders_with_a_umask_for_groups(tmp_path: Path) -> None:
+    plan = a_plan(tmp_path / ".orb" / "dev")
+    before = os.umask(0o002)
+    try:
+        prepare(plan)
+        write_configs(plan)
+    finally:
+        os.umask(before)
+    modes = [folder.stat().st_mode & 0o777 for folder in plan.data("n1").parents[:3]]
+    assert modes == [0o755, 0o700, 0o755]
+
+
 def test_two_local_clusters_have_different_addresses_for_services(tmp_path: Path) -> None:
     first = a_plan(tmp_path)
     names = ("dev", "dev-2", "dev-16", "dev-17")
