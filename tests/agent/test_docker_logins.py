@@ -95,6 +95,14 @@ async def test_a_public_image_needs_no_working_helper(helper, tmp_path, monkeypa
     assert (pin, sent) == (f"{HOST}/web@sha256:1", [{}, {}])
 
 
+@pytest.mark.parametrize("said", ["dial tcp: connection refused", "manifest unknown"])
+def test_a_broken_helper_is_not_blamed_for_an_outage_or_a_wrong_tag(helper, said):
+    helper("exit 1")
+
+    with pytest.raises(docker.errors.APIError, match=said), Logins().attempt(IMAGE, None, 60):
+        raise docker.errors.APIError("refused", explanation=said)
+
+
 def test_the_login_of_the_cluster_needs_no_helper(helper):
     helper("exit 1")
 

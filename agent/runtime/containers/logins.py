@@ -18,6 +18,7 @@ import docker.errors
 import docker.utils.config
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.registry_errors import is_about_image, is_passing
 from orb.images import Login
 from orb.logs import Logger
 
@@ -57,7 +58,8 @@ class Logins:
         try:
             yield auth
         except docker.errors.APIError as error:
-            if broken is None:
+            said = str(error.explanation)
+            if broken is None or is_passing(said) or is_about_image(said):
                 raise
             raise broken from error
 
