@@ -17,7 +17,7 @@ from typing import Any, Final, cast
 import docker.errors
 import msgspec
 
-from agent.runtime.base import RuntimeFailure, not_written
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.anonymous_volumes import (
     Container,
     data_at,
@@ -38,6 +38,7 @@ from agent.runtime.containers.mounts import OwnVolumes
 from agent.runtime.containers.moving import moved
 from agent.runtime.containers.plugin_volumes import with_folders_only_here
 from agent.runtime.containers.replica_containers import containers_of
+from agent.runtime.containers.volume_folders import is_made
 from agent.runtime.containers.volume_list import all_volumes
 from agent.runtime.containers.volume_options import with_fitting_volumes
 from agent.runtime.containers.volume_places import (
@@ -267,7 +268,7 @@ class Volumes:
         """Create a volume on a folder of ours; False: the engine cannot access our folders."""
         api = await self._engine.connect()
         folder = root / name
-        is_new = _is_made(folder)
+        is_new = is_made(folder)
         options = {"type": "none", "o": "bind", "device": str(folder)}
         made = await self._engine.change(api.create_volume, name, "local", options, dict(labels))
         if _is_seen(made["Mountpoint"]):
@@ -371,17 +372,6 @@ class Volumes:
         log.info("takes over data without a name", replica=replica.name, folder=folder)
         async with self._moving.setdefault(name, asyncio.Lock()):
             return await moved(Path(data), root / name)
-
-
-def _is_made(folder: Path) -> bool:
-    """Create the folder of a volume; return whether it was missing. Raises RuntimeFailure."""
-    try:
-        folder.parent.mkdir(mode=0o711, exist_ok=True)
-        is_new = not folder.is_dir()
-        folder.mkdir(exist_ok=True)
-    except OSError as error:
-        raise not_written("the folder of a volume", error) from error
-    return is_new
 
 
 def _is_seen(mountpoint: str) -> bool:
