@@ -121,9 +121,12 @@ def test_a_health_test_of_another_user_reaches_the_volume_and_the_secret(data: P
 
 
 @pytest.mark.parametrize("may_mount", [True, False])
+@pytest.mark.parametrize("mask", [0o022, 0o077])
 def test_another_user_reads_nothing_of_the_agent_and_of_other_tasks(
-    data: Path, request: pytest.FixtureRequest, *, may_mount: bool
+    data: Path, request: pytest.FixtureRequest, mask: int, *, may_mount: bool
 ) -> None:
+    before = os.umask(mask)
+    request.addfinalizer(lambda: os.umask(before))
     if not may_mount:
         request.getfixturevalue("no_mounts")
 

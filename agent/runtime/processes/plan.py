@@ -175,6 +175,7 @@ def plan(
     _make_folder(work, user)
     if place.is_closed_to(user):
         folder.parent.chmod(0o700)  # relative paths would lead to other tasks and all volumes
+        folder.chmod(0o755)  # the user must pass it, whatever the umask
     ports = list(_bind(assignment.spec.ports, place, set(given)))
     mounts = list(_mount_variables(assignment, place, user))
     remarks = (
