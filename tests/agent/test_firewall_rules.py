@@ -224,6 +224,28 @@ def test_a_port_that_the_engine_would_keep_on_one_address_is_told(
     assert list(wider_ports([container], [network], routes.get)) == [warning] * is_told
 
 
+@pytest.mark.parametrize(
+    ("binding", "address", "is_told"),
+    [
+        ("127.0.0.1", EVERYWHERE, True),
+        ("127.0.0.1", "127.0.0.1", False),
+        ("127.0.0.1", "192.0.2.1", False),
+        (EVERYWHERE, EVERYWHERE, False),
+    ],
+)
+def test_such_a_port_in_host_mode_is_told(binding: str, address: str, *, is_told: bool) -> None:
+    port = {"IP": address, "PrivatePort": 5432, "PublicPort": 5433, "Type": "tcp"}
+    container = {**a_container(), "Ports": [port], "Labels": {LABEL_REPLICA: "default/shop/db/1"}}
+    network = {**SHOP, "Options": {OPTION: binding}}
+    warning = (
+        "port 5433 of shop.db ignores `host_binding_ipv4`, and may be open to other machines: "
+        "write `host_ip: 127.0.0.1` in the manifest; to keep it open, give its networks "
+        "`driver_opts: {com.docker.network.bridge.host_binding_ipv4: 0.0.0.0}`"
+    )
+
+    assert list(wider_ports([container], [network], lambda _: None)) == [warning] * is_told
+
+
 @pytest.mark.parametrize("settings", [None, {"Networks": None}])
 def test_a_container_that_is_listed_without_networks_ends_no_check(
     tmp_path: Path, settings: Mapping[str, None] | None

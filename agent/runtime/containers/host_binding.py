@@ -1,4 +1,4 @@
-"""Finds published ports that the engine would keep on one address. The proxy opens them at all."""
+"""Finds published ports that the engine would keep on one address. Orb opens them at all."""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -7,7 +7,7 @@ from typing import Any, Final
 from agent.runtime.containers.anonymous_volumes import replica_of
 from agent.runtime.containers.ingress_ports import Routes
 from agent.runtime.docker_endpoints import networks_of
-from orb.routes import Listen
+from orb.routes import Listen, Route
 
 OPTION: Final = "com.docker.network.bridge.host_binding_ipv4"
 """Of a network; from the manifest, or from the engine's `default-network-opts` or `ip`."""
@@ -54,13 +54,26 @@ def _wider(
     for container in containers if narrow else ():
         at = next((narrow[one] for one in network_ids(container) if one in narrow), "")
         replica = replica_of(container) if at else None
-        if replica and (route := routes(replica.owner)):
-            for port in (one for one in route.listens if one.published and not one.host_ip):
-                protocol = "" if port.protocol == "tcp" else f"/{port.protocol}"
+        if replica:
+            for port, entry in _open_ports(container, routes(replica.owner), at):
                 warning = (
                     f"port {port.published} of {replica.app}.{replica.service} ignores "
                     f"`host_binding_ipv4`, and may be open to other machines: write "
-                    f"`{at}:{port.published}:{port.target}{protocol}` in the manifest; to keep it "
-                    "open, "
+                    f"`{entry}` in the manifest; to keep it open, "
                 )
                 yield port, warning
+
+
+def _open_ports(
+    container: Mapping[str, Any], route: Route | None, at: str
+) -> Iterator[tuple[Listen, str]]:
+    """The ports at all addresses, each with the words that keep it *at* one: those of the proxy,
+    and those in host mode, which the engine publishes."""
+    for port in route.listens if route else ():
+        if port.published and not port.host_ip:
+            protocol = "" if port.protocol == "tcp" else f"/{port.protocol}"
+            yield port, f"{at}:{port.published}:{port.target}{protocol}"
+    for one in container.get("Ports") or ():
+        if one.get("IP") == EVERYWHERE and (published := one.get("PublicPort")):
+            port = Listen(target=one["PrivatePort"], protocol=one["Type"], published=published)
+            yield port, f"host_ip: {at}"
