@@ -1,11 +1,15 @@
-"""Joins the two entries with which Compose publishes a port in host mode for IPv4 and for IPv6."""
+"""Entries of `ports` that Compose publishes only for IPv4, or only for IPv6."""
 
 from collections.abc import Iterable
 from dataclasses import replace
+from typing import Final
 
+from orb.manifest.diagnostics import Problems
 from orb.manifest.identities import field_of, of_port
-from orb.manifest.nodes import MapNode, Node
+from orb.manifest.nodes import ListNode, MapNode, Node, Scalar
 from orb.manifest.ports import is_all_of_ipv6
+
+_ALL_OF_IPV4: Final = "0.0.0.0"  # noqa: S104 - only compared
 
 
 def joined(earlier: Node, later: Node) -> Node | None:
@@ -31,3 +35,22 @@ def with_pairs_joined(items: Iterable[Node]) -> tuple[Node, ...]:
             places[of_port(item)] = len(found)
             found.append(item)
     return tuple(found)
+
+
+def warn_of_ipv6(ports: Node, problems: Problems) -> None:
+    """Warn of the first entry that asks the proxy for IPv4 only. The spec does not tell it from one
+    without an address."""
+    items = ports.items if isinstance(ports, ListNode) else ()
+    if first := next(filter(_asks_proxy_for_ipv4, items), None):
+        problems.warn(
+            first.place,
+            f"ports at `{_ALL_OF_IPV4}` also answer over IPv6, unlike in Compose",
+            "If a firewall limits their clients, give it the same rules for IPv6. Then remove the "
+            "address; that changes nothing else.",
+        )
+
+
+def _asks_proxy_for_ipv4(item: Node) -> bool:
+    if isinstance(item, MapNode):
+        return field_of(item, "host_ip") == _ALL_OF_IPV4 and field_of(item, "mode") != "host"
+    return isinstance(item, Scalar) and item.text.startswith(f"{_ALL_OF_IPV4}:")

@@ -23,6 +23,7 @@ from orb.manifest.deploy import (
     warn_of_parallel_work,
 )
 from orb.manifest.diagnostics import did_you_mean, excerpt
+from orb.manifest.dual_stack import warn_of_ipv6
 from orb.manifest.grants import read_grants
 from orb.manifest.kernel import read_kernel
 from orb.manifest.mounts import is_exclusive, read_service_volumes, read_tmpfs
@@ -221,6 +222,8 @@ def _parts(name: str, entries: Entries, context: Context) -> _Parts:
     ports = read_ports(entries["ports"].node, context, name) if "ports" in entries else ()
     if networking.mode == "host":
         ports = _of_the_node(ports, context, name)
+    elif ports:
+        warn_of_ipv6(entries["ports"].node, context.problems)
     volumes = read_service_volumes(entries, context, name)
     grants = (*read_grants(entries, context), *volumes.grants)
     grants = tuple(sorted(grants, key=lambda each: each[0].kind))

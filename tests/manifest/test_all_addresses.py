@@ -120,3 +120,23 @@ def test_ports_without_a_published_number_are_merged_as_in_compose(
 ) -> None:
     lists = [", ".join(entries)] if in_one_file else entries
     assert merged(tmp_path, *lists)[0] == expected
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_told"),
+    [
+        ("ports: ['0.0.0.0:80:80']", True),
+        ("ports: ['79:79', '0.0.0.0:80-81:80-81', '0.0.0.0::82']", True),
+        ("ports: [{target: 80, published: 80, host_ip: 0.0.0.0}]", True),
+        ("ports: [{target: 80, published: 80, host_ip: 0.0.0.0, mode: host}]", False),
+        ("ports: ['80:80', '10.0.0.0:81:81', '[::]:82:82']", False),
+        ("ports: ['0.0.0.0:80:80'], network_mode: host", False),
+    ],
+)
+def test_ports_for_ipv4_that_answer_over_ipv6_get_one_warning(
+    tmp_path: Path, keys: str, *, is_told: bool
+) -> None:
+    found = loaded(tmp_path, f"services: {{web: {{image: i, {keys}}}}}")
+
+    warning = "ports at `0.0.0.0` also answer over IPv6, unlike in Compose"
+    assert [each.message for each in found.warnings] == [warning] * is_told
