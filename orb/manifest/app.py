@@ -30,6 +30,7 @@ from orb.manifest.service import read_service
 from orb.manifest.service_keys import SERVICE
 from orb.manifest.service_volumes import with_own_volumes
 from orb.manifest.shared_namespaces import with_others
+from orb.manifest.unseen_databases import warn_of_unseen_databases
 from orb.manifest.variables import read_labels
 from orb.manifest.x_orb import read_block
 from orb.sidecars import inside_of, outnumbered_by, owners_of, why_confining, why_own_number
@@ -63,6 +64,7 @@ def read_app(name: str, root: Node, profiles: Iterable[str], context: Context) -
     unselected, awaited = _read_x_orb(entries.get("x-orb"), context)
     context.awaited = frozenset(awaited)
     services = _services(root, entries, frozenset(profiles), context)
+    warn_of_unseen_databases(services, context)
     selected = {one.name for one in services}
     for other, place in unselected.items():
         if other not in selected:

@@ -109,7 +109,7 @@ def _most(service: ServiceSpec) -> int:
 
 def _may_spread(services: Sequence[ServiceSpec]) -> bool:
     """Whether replicas of these services may run on two nodes."""
-    return sum(map(_most, services)) > 1 and not set.intersection(*map(_pinned_to, services))
+    return sum(map(_most, services)) > 1 and not set.intersection(*map(pinned_to, services))
 
 
 def _may_meet(service: ServiceSpec) -> bool:
@@ -123,9 +123,9 @@ def _is_apart(service: ServiceSpec, network: str, app: AppSpec, context: Context
     spec = context.networks[network]
     if context.here or spec.driver or not (spec.external or spec.ipam.pools):
         return False
-    home = _pinned_to(service)
+    home = pinned_to(service)
     return any(
-        not home & _pinned_to(other)
+        not home & pinned_to(other)
         for other in app.services
         if other is not service
         and not is_step_of(other.name, service.name)
@@ -133,7 +133,7 @@ def _is_apart(service: ServiceSpec, network: str, app: AppSpec, context: Context
     )
 
 
-def _pinned_to(service: ServiceSpec) -> set[str]:
+def pinned_to(service: ServiceSpec) -> set[str]:
     """The node that its constraints name, if any."""
     found: set[str] = set()
     for text in service.task.placement.constraints:

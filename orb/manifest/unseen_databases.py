@@ -1,0 +1,29 @@
+"""Warns of databases whose port Orb cannot find, and so cannot try when their agent fails."""
+
+from collections.abc import Iterable
+
+from orb.data_folders import database_mounts
+from orb.manifest.context import Context
+from orb.manifest.fixed_addresses import pinned_to
+from orb.spec import MountKind, ServiceSpec
+
+
+def warn_of_unseen_databases(services: Iterable[ServiceSpec], context: Context) -> None:
+    """Warn of each one in the node's network that names no port, and that another node could run on
+    the same files. In that network, agents know only the ports of the manifest and the image."""
+    for service in services:
+        task = service.task
+        is_unseen = task.container.networking.mode == "host" and not task.ports
+        if not is_unseen or service.is_global or pinned_to(service):
+            continue
+        if any(
+            one.kind is MountKind.BIND or not one.is_local or (one.volume and one.volume.external)
+            for one in database_mounts(task)
+        ):
+            context.problems.warn(
+                context.place(("services", service.name)),
+                f"with `network_mode: host`, Orb knows only the ports that the image of "
+                f"{service.name} exposes: if it listens at another one and its agent fails, a "
+                "second database can start on files that nodes share",
+                "Name its port in `expose`, or its node in `deploy.placement.constraints`.",
+            )
