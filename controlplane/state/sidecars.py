@@ -4,9 +4,11 @@ from collections.abc import Iterator
 
 from controlplane.state import colocation
 from controlplane.state.former_revisions import earlier_spec, is_outgoing
+from controlplane.state.kept_databases import may_be_shared
 from controlplane.state.records import Cause
 from controlplane.state.tables import Service, State, Task
 from orb.colocation import VOLUMES_FROM, joined_by
+from orb.data_folders import database_mounts
 from orb.ids import Millis, ReplicaKey, ServiceKey
 from orb.lifecycle import Desired
 from orb.sidecars import scaled_with, why_own_number
@@ -76,13 +78,29 @@ def _follows_autoscaling(state: State, sidecar: Service) -> bool:
 
 def is_forbidden_copy(state: State, service: Service, revision: int, number: int) -> bool:
     """Whether a sidecar has this replica only because its newest revision follows autoscaling,
-    while copies of the older *revision* would share data or repeat work."""
-    if revision == service.revision or number == 1 or not _follows_autoscaling(state, service):
+    while copies of the older *revision* would share data or repeat work; or whether it would be a
+    second server on the files of a database."""
+    if revision == service.revision or number == 1:
+        return False
+    if _was_single_database(state, service, revision):
+        return True
+    if not _follows_autoscaling(state, service):
         return False
     old = earlier_spec(state, service, revision)
     if old is None or not why_own_number(old):
         return False
     return number > (old.replicas if old.autoscale is None else old.autoscale.most)
+
+
+def _was_single_database(state: State, service: Service, revision: int) -> bool:
+    """Whether the older *revision* had one replica, with a database on files that further ones
+    could reach too. Nobody has asked for that if the newest revision does not mount them."""
+    task = state.specs.get((service.key, revision))
+    if task is None or service.spec.is_global:
+        return False
+    left = (one for one in database_mounts(task) if one not in service.spec.task.container.mounts)
+    old = earlier_spec(state, service, revision) if any(map(may_be_shared, left)) else None
+    return old is not None and old.replicas <= 1 and not (old.is_global or old.autoscale)
 
 
 def _first_served(state: State, key: ReplicaKey) -> Millis | None:
