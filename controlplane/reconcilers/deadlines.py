@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from controlplane.reconcilers.awaited_databases import waited_until
 from controlplane.reconcilers.braked import (
     cannot_stop,
     is_braked,
@@ -58,7 +59,8 @@ def overdue(
     if not stuck:
         return None
     progress = (_last_progress(survey, service) for service in services)
-    last = without_brake(survey, release, max([last, *progress]))
+    waited = (at for service in late for at in waited_until(survey, service))
+    last = without_brake(survey, release, max([last, *progress, *waited]))
     working = [*late, *(one for one in services if _is_awaited_at_work(survey, one))]
     in_time = [service for service in working if survey.now - last <= allowed_ms(service)]
     waiting = _with_dependents(survey, late, in_time)
@@ -336,7 +338,8 @@ def awaited_engine(survey: Survey, place: Place) -> str:
     state, service = survey.state, place.service
     old = [task for task in place.wanted if task.revision != service.revision]
     joined = (one for task in old if task.node in survey.silent for one in with_joined(state, task))
-    if kept := [one for one in joined if is_kept(state, one, survey.now)]:
+    stopping = () if place.wanted else place.stopping
+    if kept := [one for one in (*joined, *stopping) if is_kept(state, one, survey.now)]:
         return why_kept(kept[0].replica.name, kept[0].node)
     old = [task for task in old if (node := survey.node_of(task)) and node.facts.trouble]
     if not old or service.opened != service.revision:

@@ -45,11 +45,23 @@ def may_be_shared(mount: Mount) -> bool:
 
 
 def with_joined(state: State, task: Task) -> Iterator[Task]:
-    """The task, and those on its node that joined containers connect with it."""
-    yield task
+    """The task, and those on its node that joined containers connect with it; some may repeat."""
+    yield from _sharing_containers(state, task)
     if task.replica.owner in state.services:
         for key in colocation.joined(state, task.replica):
             yield from (one for one in state.tasks_in(key) if one.node == task.node and one.wanted)
+
+
+def _sharing_containers(state: State, task: Task) -> list[Task]:
+    """The task, the wanted ones that have joined it, and all that these have joined. A release may
+    have separated or removed their services since, but a database still needs those ports."""
+    there = [one for one in state.tasks_at(task.node) if one.beside] if task.node else []
+    found = [task]
+    for each in found:
+        found += (one for one in there if one.wanted and each.id in one.beside and one not in found)
+        joined = map(state.tasks.get, each.beside)
+        found += (one for one in joined if one and not one.ended and one not in found)
+    return found
 
 
 def stays_with_database(state: State, task: Task) -> bool:

@@ -16,7 +16,7 @@ from controlplane.api.status import status
 from controlplane.api.successors import check_successors
 from controlplane.dispatcher.mesh import Mesh, Told
 from controlplane.scheduler.place import Scheduler
-from controlplane.state.commands import LoseTasks, RegisterNode, RemoveNode
+from controlplane.state.commands import DeleteApp, LoseTasks, RegisterNode, RemoveNode
 from controlplane.state.kept_databases import endpoints
 from orb.errors import Conflict
 from orb.ids import AppKey
@@ -58,6 +58,12 @@ def listens(task):
 
 def a_database(mount=NFS, name="db", image="postgres:16", replicas=1):
     return a_service_spec(name, replicas=replicas, image=image, mounts=(mount,))
+
+
+def behind_a_vpn():
+    db, joins = a_database(), joining("db", "vpn").task.container.networking
+    db = replace(db, task=replace(db.task, container=replace(db.task.container, networking=joins)))
+    return db, a_service_spec("vpn", replicas=1)
 
 
 def without_agent(*services, nodes=3, seconds=60):
@@ -205,13 +211,14 @@ def test_the_rollback_of_its_update_ends(mount):
     assert (cluster.release(), cluster.living()) == ((3, ReleaseStatus.DONE, ""), OLD)
 
 
-@pytest.mark.parametrize("change", ["none", "update", "drain"])
+@pytest.mark.parametrize("change", ["none", "update", "drain", "leave"])
 def test_the_container_whose_network_it_joins_stays(change):
-    db, joins = a_database(), joining("db", "vpn").task.container.networking
-    db = replace(db, task=replace(db.task, container=replace(db.task.container, networking=joins)))
-    cluster = without_agent(db, a_service_spec("vpn", replicas=1))
+    db, vpn = behind_a_vpn()
+    cluster = without_agent(db, vpn)
     if change == "update":
         cluster.apply_app(db, a_service_spec("vpn", replicas=1, image="vpn:2"))
+    elif change == "leave":
+        cluster.apply_app(a_database(), vpn)
     elif change == "drain":
         cluster.set_availability("n1", Availability.DRAINING)
     cluster.run(1_200, 20_000)
@@ -225,3 +232,35 @@ def test_a_rename_is_refused(mount, seconds):
     cluster = without_agent(a_database(mount), seconds=seconds)
     with pytest.raises(Conflict, match="could not start: the agent of n1 does not answer"):
         check_successors(cluster.state, SHOP, an_app_spec(a_database(mount, "renamed")))
+
+
+def test_it_runs_once_after_its_app_is_removed_with_the_container_that_has_its_ports():
+    cluster = without_agent(*behind_a_vpn())
+    cluster.do(DeleteApp(app=SHOP))
+    cluster.run(20, 2_000)
+    cluster.apply_app(*behind_a_vpn())
+    cluster.run(60, 2_000)
+    assert [one for one in cluster.living() if "db" in one] == ["db/1@n1 r1 STOP RUNNING"]
+
+
+@pytest.mark.parametrize("is_removed", [False, True], ids=["scaled", "removed"])
+@pytest.mark.parametrize("end", ["silent", "reached"], ids=["agent returns", "switched off"])
+def test_starting_it_again_is_not_undone_at_the_deadline(is_removed, end):
+    web = a_service_spec("web", replicas=1)
+    cluster = without_agent(a_database(), web)
+    cluster.apply_app(*([] if is_removed else [a_database(replicas=0)]), web)
+    cluster.run(30, 2_000)
+    cluster.apply_app(a_database(), web)
+    cluster.run(1_200, 20_000)
+    cluster.stops_slowly = True
+    setattr(cluster, end, [])
+    cluster.run(60, 1_000)
+    assert (cluster.release(), len(cluster.where("db/1"))) == ((3, ReleaseStatus.DONE, ""), 1)
+
+
+def test_the_release_that_scales_it_up_says_why_it_waits():
+    cluster = without_agent(a_database())
+    for replicas in (0, 1):
+        cluster.apply_app(a_database(replicas=replicas))
+        cluster.run(20, 2_000)
+    assert [one.cause for one in rollouts(cluster.look(), Filter())] == [WHY]

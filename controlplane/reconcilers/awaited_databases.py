@@ -1,0 +1,38 @@
+"""Finds out how long a service has waited for a database that cannot hear that it must stop.
+
+That time must not count for the deadline. A rollback could not bring the database back, and would
+undo the request to start it again.
+"""
+
+from collections.abc import Iterator
+
+from controlplane.reconcilers.data_in_use import holders_of_data
+from controlplane.reconcilers.dependencies import starts_no_tasks
+from controlplane.reconcilers.survey import Survey
+from controlplane.state.kept_databases import is_kept
+from controlplane.state.tables import Service, Task
+from orb.data_folders import database_mounts
+from orb.ids import Millis
+from orb.lifecycle import Desired, NodeStatus
+
+
+def waited_until(survey: Survey, service: Service) -> Iterator[Millis]:
+    """For each such database: now, or when its agent has returned."""
+    for task in _told_to_stop(survey, service):
+        node = survey.node_of(task)
+        if node is None or not database_mounts(survey.state.spec_of(task)):
+            continue
+        if is_kept(survey.state, task, survey.now):
+            yield survey.now
+        elif node.status is NodeStatus.READY and (
+            not task.ended or task.since >= node.status_since
+        ):
+            yield node.status_since
+
+
+def _told_to_stop(survey: Survey, service: Service) -> Iterator[Task]:
+    places = survey.kept.get(service.key, ())
+    tasks = [task for place in places for task in (*place.stopping, *place.ended)]
+    if service.opened != service.revision or starts_no_tasks(survey, service):
+        tasks += holders_of_data(survey, service)
+    return (task for task in tasks if task.desired is Desired.STOP)
