@@ -15,6 +15,7 @@ from controlplane.state.former_revisions import (
 )
 from controlplane.state.kept_databases import may_be_kept
 from controlplane.state.tables import Service, State, Task
+from orb.data_folders import runs_database
 from orb.ids import ServiceKey
 from orb.lifecycle import Desired, NodeStatus
 from orb.spec import Protocol, PublishMode, TaskSpec
@@ -230,8 +231,17 @@ def _held(survey: Survey, service: Service, task: Task) -> Iterator[str]:
     if task.replica.owner.owner == service.key.owner:
         yield from volumes_of(spec)
     yield from _own_names(spec)
-    if node is not None and (node.status is NodeStatus.READY or _is_kept(survey, task)):
+    if node is not None and (node.status is NodeStatus.READY or _may_run_database(survey, task)):
         yield from written_paths(spec)
+
+
+def _may_run_database(survey: Survey, task: Task) -> bool:
+    """Whether it is kept, or is a database on a suspect node. That may have started since its last
+    report, which then has no ports."""
+    service = survey.state.services.get(task.replica.owner)
+    if task.ended or _is_away(survey, task) or (service and service.spec.is_global):
+        return False
+    return _is_kept(survey, task) or runs_database(survey.state.spec_of(task))
 
 
 def _own_names(spec: TaskSpec) -> Iterator[str]:

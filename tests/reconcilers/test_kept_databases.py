@@ -264,3 +264,17 @@ def test_the_release_that_scales_it_up_says_why_it_waits():
         cluster.apply_app(a_database(replicas=replicas))
         cluster.run(20, 2_000)
     assert [one.cause for one in rollouts(cluster.look(), Filter())] == [WHY]
+
+
+def test_one_that_has_reported_no_ports_keeps_its_folder_until_its_node_is_down():
+    cluster = Cluster(behaviour=lambda task: Report(task=task.id, state=TaskState.STARTING))
+    cluster.apply_app(a_database(BIND))
+    cluster.run(5)
+    cluster.silent = ["n1"]
+    cluster.run(5)
+    cluster.do(DeleteApp(app=SHOP))
+    cluster.apply_app(a_database(BIND))
+    cluster.run(5)
+    assert cluster.living() == ["db/1@n1 r1 STOP STARTING"]
+    cluster.run(10)
+    assert cluster.living() == ["db/1@n2 r2 STARTING"]
