@@ -32,6 +32,7 @@ class Bug(NamedTuple):
 
 SIMULATION = "tests/simulation/test_seeds.py tests/simulation/test_mixed.py"
 MIXED = "tests/simulation/test_mixed.py"
+DEAD_AGENTS = "tests/simulation/test_dead_agents.py"
 FULL_NODES = "tests/reconcilers/test_full_nodes.py"
 BUGS = (
     Bug(
@@ -40,6 +41,27 @@ BUGS = (
         "return any(other.node is not None and not other.ended for other in others)",
         "return False",
         "tests/state/test_tasks.py",
+    ),
+    Bug(
+        "database-given-up",
+        "controlplane/reconcilers/silent_nodes.py",
+        "if (is_unknown or task.id in survey.view.reached) and may_be_kept(state, task):",
+        "if False:",
+        DEAD_AGENTS,
+    ),
+    Bug(
+        "database-not-tried",
+        "controlplane/dispatcher/witnesses.py",
+        "if node.status is not NodeStatus.READY:",
+        "if node.status is NodeStatus.SUSPECT:",
+        DEAD_AGENTS,
+    ),
+    Bug(
+        "database-twice",
+        "controlplane/reconcilers/data_in_use.py",
+        "return not task.ended and may_be_kept(survey.state, task)",
+        "return False",
+        DEAD_AGENTS,
     ),
     Bug(
         "old-task-stays",

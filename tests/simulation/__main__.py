@@ -3,6 +3,7 @@ any violation.
 
 `--mixed 200` runs that many simulations that combine random features, starting with this seed.
 With `--upgrade`, they begin while some servers are of the first release.
+With `--dead-agents`, the agent of a database dies while its containers run on.
 """
 
 import argparse
@@ -10,6 +11,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from tests.simulation.dead_agents import simulate_dead_agents
 from tests.simulation.life import Outcome, simulate
 from tests.simulation.mixed import simulate_mixed
 from tests.simulation.upgrades import simulate_upgrade
@@ -28,10 +30,12 @@ def main() -> int:
     parser.add_argument("--seconds", type=int, default=0, help="of faults, before the quiet")
     parser.add_argument("--mixed", type=int, default=0, metavar="WORLDS")
     parser.add_argument("--upgrade", action="store_true", help="of the servers, in mixed worlds")
+    parser.add_argument("--dead-agents", action="store_true", help="of databases, in mixed worlds")
     given = parser.parse_args()
     if given.mixed:
         seeds = range(given.seed, given.seed + given.mixed)
         life = simulate_upgrade if given.upgrade else simulate_mixed
+        life = simulate_dead_agents if given.dead_agents else life
         return _mixed(life, seeds, given.nodes, given.seconds or MIXED_SECONDS)
     outcome = simulate(given.seed, given.nodes or NODES, given.seconds or SECONDS)
     sys.stdout.write(report(outcome))
@@ -59,6 +63,7 @@ def report(outcome: Outcome) -> str:
     run = f"--seed {outcome.seed} --nodes {outcome.nodes} --seconds {outcome.seconds}"
     run += " --mixed 1" if outcome.is_mixed else ""
     run += " --upgrade" if outcome.is_upgraded else ""
+    run += " --dead-agents" if outcome.has_dead_agents else ""
     facts = f"{outcome.entries} entries, {outcome.tasks} tasks, trace {outcome.trace_hash}"
     if not outcome.wrong:
         return f"{run}: good; {facts}\n"

@@ -1,6 +1,6 @@
 """The simulated control plane: the real decisions and the real state, with a simulated log."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
 from typing import TYPE_CHECKING, Final
@@ -95,6 +95,8 @@ class Control:
         self._decide = decide
         self.measure: Callable[[], Mapping[SpecKey, Measured]] = dict
         """Returns the measurements of the simulated proxies."""
+        self.reached: Callable[[], Collection[TaskId]] = tuple
+        """Returns the tasks of silent nodes that other nodes have reached."""
         self._scheduler = Scheduler()
         self._gains: Mapping[TaskId, Gain] = {}
         self._leading_since = clockwork.now
@@ -191,6 +193,7 @@ class Control:
         view = View(
             state=self.state,
             heard=self._heard,
+            reached=self.reached(),
             leading_since=self._leading_since,
             watching_since=self._leading_since,
             traffic=self.measure(),

@@ -256,6 +256,7 @@ class MachineFaults:
     trace: Trace
     rng: Random
     clock_ms: tuple[int, int] = CLOCK_MS
+    every_ms: tuple[int, int] = EVERY_MS
     active: bool = False
 
     def begin(self) -> None:
@@ -272,7 +273,7 @@ class MachineFaults:
             self._change_leader(0)
 
     def _next_soon(self) -> None:
-        self.clockwork.after(self.rng.randint(*EVERY_MS), self._next)
+        self.clockwork.after(self.rng.randint(*self.every_ms), self._next)
 
     def _next(self) -> None:
         if not self.active:

@@ -53,6 +53,8 @@ class Outcome:
     """Whether it combined any features (tests.simulation.mixed)."""
     is_upgraded: bool = False
     """Whether it began with the first rules (tests.simulation.upgrades)."""
+    has_dead_agents: bool = False
+    """Whether databases ran without their agents (tests.simulation.dead_agents)."""
 
 
 def simulate_calm(

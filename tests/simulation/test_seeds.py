@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.simulation.__main__ import report
+from tests.simulation.dead_agents import simulate_dead_agents
 from tests.simulation.life import Outcome, simulate, simulate_calm
 from tests.simulation.mixed import simulate_mixed
 from tests.simulation.upgrades import simulate_upgrade
@@ -22,6 +23,7 @@ LIVES: dict[str, Callable[[int, int, int], Outcome]] = {
     "calm": simulate_calm,
     "mixed": simulate_mixed,
     "upgrade": simulate_upgrade,
+    "dead-agents": simulate_dead_agents,
 }
 SEEDS_PER_BLOCK = 5
 KEPT_TESTED = 2
