@@ -4,13 +4,14 @@ That time must not count for the deadline. A rollback could not bring the databa
 undo the request to start it again.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.kept_databases import is_kept
 from controlplane.state.tables import Service, Task
+from orb.colocation import joined_by
 from orb.data_folders import database_mounts
 from orb.ids import Millis
 from orb.lifecycle import Desired, NodeStatus
@@ -28,6 +29,21 @@ def waited_until(survey: Survey, service: Service) -> Iterator[Millis]:
             not task.ended or task.since >= node.status_since
         ):
             yield node.status_since
+
+
+def with_clients(late: Sequence[Service], waiting: Sequence[Service]) -> list[Service]:
+    """The *waiting* services, and the *late* ones that depend on them or are joined with them. The
+    others keep their deadlines: a broken version must not stay until an agent returns."""
+    found, left = list(waiting), {one.key: one for one in late}
+    for each in found:  # it grows
+        found += [left.pop(key) for key, one in list(left.items()) if _needs(one, each)]
+    return found
+
+
+def _needs(service: Service, other: Service) -> bool:
+    mine, its = service.spec, other.spec
+    needed = (*(one.service for one in mine.depends_on), *joined_by(mine.task.container))
+    return its.name in needed or mine.name in joined_by(its.task.container)
 
 
 def _told_to_stop(survey: Survey, service: Service) -> Iterator[Task]:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from controlplane.reconcilers.awaited_databases import waited_until
+from controlplane.reconcilers.awaited_databases import waited_until, with_clients
 from controlplane.reconcilers.braked import (
     cannot_stop,
     is_braked,
@@ -59,13 +59,19 @@ def overdue(
     if not stuck:
         return None
     progress = (_last_progress(survey, service) for service in services)
-    waited = (at for service in late for at in waited_until(survey, service))
-    last = without_brake(survey, release, max([last, *progress, *waited]))
+    last = without_brake(survey, release, max([last, *progress]))
     working = [*late, *(one for one in services if _is_awaited_at_work(survey, one))]
     in_time = [service for service in working if survey.now - last <= allowed_ms(service)]
+    in_time += with_clients(late, [one for one in late if _awaits_database(survey, release, one)])
     waiting = _with_dependents(survey, late, in_time)
     stuck.sort(key=lambda service: bool(awaited_services(survey, service)))  # the cause first
     return next((service for service in stuck if service.key not in waiting), None)
+
+
+def _awaits_database(survey: Survey, release: Release, service: Service) -> bool:
+    """Whether it waits for a kept database to stop, or has done so within its deadline."""
+    ends = (without_brake(survey, release, at) for at in waited_until(survey, service))
+    return any(survey.now - at <= allowed_ms(service) for at in ends)
 
 
 def _excused(

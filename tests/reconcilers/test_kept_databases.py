@@ -21,7 +21,7 @@ from controlplane.state.kept_databases import endpoints
 from orb.errors import Conflict
 from orb.ids import AppKey
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
-from orb.spec import Mount, MountKind, VolumeSpec
+from orb.spec import Dependency, Mount, MountKind, VolumeSpec
 from orb.v1 import agent_pb2 as pb
 from orb.work import BoundPort, Report
 from tests.api.looks import a_look
@@ -278,3 +278,30 @@ def test_one_that_has_reported_no_ports_keeps_its_folder_until_its_node_is_down(
     assert cluster.living() == ["db/1@n1 r1 STOP STARTING"]
     cluster.run(10)
     assert cluster.living() == ["db/1@n2 r2 STARTING"]
+
+
+def test_a_broken_service_in_the_release_that_waits_for_it_is_rolled_back():
+    web = a_service_spec("web", replicas=1)
+    cluster = without_agent(a_database(), web)
+    cluster.apply_app(a_database(replicas=0), web)
+    cluster.run(30, 2_000)
+    cluster.behaviour = lambda task: replace(listens(task), ready=task.revision != 3)
+    cluster.apply_app(a_database(), a_service_spec("web", replicas=1, image="app:broken"))
+    cluster.run(1_500, 20_000)
+    cluster.silent = []
+    cluster.run(30, 2_000)
+    assert cluster.release() == (4, ReleaseStatus.DONE, "")
+    assert cluster.living() == ["db/1@n2 r1 RUNNING", "web/1@n2 r1 RUNNING"]
+
+
+@pytest.mark.parametrize("tie", ["joins", "depends"])
+def test_a_service_that_needs_it_waits_beyond_the_deadline_too(tie):
+    client = a_service_spec("web", replicas=1, depends_on=(Dependency(service="db"),))
+    both = (a_database(), joining("web", "db", replicas=1) if tie == "joins" else client)
+    cluster = without_agent(*both)
+    cluster.apply_app(*(replace(one, replicas=0) for one in both))
+    cluster.run(30, 2_000)
+    cluster.behaviour = lambda task: replace(listens(task), ready=not cluster.silent)
+    cluster.apply_app(*both)
+    cluster.run(1_500, 20_000)
+    assert cluster.release() == (3, ReleaseStatus.ROLLING, "")
