@@ -30,7 +30,8 @@ from orb.spec import AppSpec, ServiceSpec
 
 def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
     """Raises Conflict if a service that serves now would stop at once, and the one that takes over
-    its data or ports would find no node."""
+    its data or ports would find no node; or if a kept database would become global."""
+    _check_global(state, app, spec)
     if app not in state.apps:
         return
     now = [state.services[ServiceKey(*app, name)] for name in state.services_of_app.get(app, ())]
@@ -64,6 +65,20 @@ def _check_kept(
             if new.replicas or new.is_global:
                 why = f"the agent of {task.node} does not answer"
                 raise _refusal(state, old, new, why, "start that agent; ")
+
+
+def _check_global(state: State, app: AppKey, spec: AppSpec) -> None:
+    """Raises Conflict if a database that may run on a silent node would be given up, because those
+    of global services are not kept. It may have been removed or scaled to 0 since."""
+    keys = {ServiceKey(*app, one.name) for one in spec.services if one.is_global}
+    silent = (node for node in state.nodes.values() if node.status is not NodeStatus.READY)
+    for task in (task for node in silent for task in state.tasks_at(node.name)) if keys else ():
+        if task.replica.owner in keys and may_be_kept(state, task):
+            raise Conflict(
+                f"{task.replica.service} cannot become global now: {task.replica.name} may still "
+                f"run on {task.node}, whose agent does not answer",
+                remedy=f"start that agent, or switch {task.node} off; then try again",
+            )
 
 
 def _check_switched_on(

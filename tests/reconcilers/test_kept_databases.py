@@ -21,7 +21,7 @@ from controlplane.state.kept_databases import endpoints
 from orb.errors import Conflict
 from orb.ids import AppKey
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
-from orb.spec import Dependency, Mount, MountKind, VolumeSpec
+from orb.spec import Dependency, Mode, Mount, MountKind, VolumeSpec
 from orb.v1 import agent_pb2 as pb
 from orb.work import BoundPort, Report
 from tests.api.looks import a_look
@@ -305,3 +305,26 @@ def test_a_service_that_needs_it_waits_beyond_the_deadline_too(tie):
     cluster.apply_app(*both)
     cluster.run(1_500, 20_000)
     assert cluster.release() == (3, ReleaseStatus.ROLLING, "")
+
+
+@pytest.mark.parametrize("seconds", [6, 60], ids=["suspect", "down"])
+@pytest.mark.parametrize("before", ["serves", "scaled", "deleted"])
+@pytest.mark.parametrize("end", ["silent", "reached"], ids=["agent returns", "switched off"])
+def test_a_change_to_global_is_refused_while_it_may_run(seconds, before, end):
+    cluster = without_agent(a_database(), seconds=seconds)
+    if before == "scaled":
+        cluster.apply_app(a_database(replicas=0))
+    elif before == "deleted":
+        cluster.do(DeleteApp(app=SHOP))
+    cluster.run(2)
+    spec = an_app_spec(replace(a_database(), mode=Mode.GLOBAL))
+    with pytest.raises(Conflict, match="db cannot become global now: db/1 may still run on n1"):
+        check_successors(cluster.state, SHOP, spec)
+    setattr(cluster, end, [])
+    cluster.run(20, 2_000)
+    check_successors(cluster.state, SHOP, spec)
+
+
+def test_one_that_is_global_already_may_be_applied():
+    db = replace(a_database(BIND), mode=Mode.GLOBAL)
+    check_successors(without_agent(db, seconds=6).state, SHOP, an_app_spec(db))
