@@ -95,8 +95,8 @@ def _nodes_without(survey: Survey, service: Service) -> Iterator[CreateTasks]:
             if number is None or (replica is None and number in taken):
                 number = next(free)
             taken.add(number)
-            revision = _revision_of_new(survey, service)
-            yield _at_home(service, revision, number, node.name)
+            for revision in _by_revision(survey, service, [number]):
+                yield _at_home(service, revision, number, node.name)
 
 
 def _comes_next_pass(survey: Survey, service: Service) -> bool:

@@ -96,7 +96,7 @@ def _was_single_database(state: State, service: Service, revision: int) -> bool:
     """Whether the older *revision* had one replica, with a database on files that further ones
     could reach too. Nobody has asked for that if the newest revision does not mount them."""
     task = state.specs.get((service.key, revision))
-    if task is None or service.spec.is_global:
+    if task is None:
         return False
     left = (one for one in database_mounts(task) if one not in service.spec.task.container.mounts)
     old = earlier_spec(state, service, revision) if any(map(may_be_shared, left)) else None

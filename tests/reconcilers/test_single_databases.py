@@ -4,20 +4,21 @@ from dataclasses import replace
 
 import pytest
 
-from orb.spec import Condition, Dependency
+from orb.spec import Condition, Dependency, Mode
 from tests.factories import a_service_spec
 from tests.reconcilers.test_kept_databases import BIND, LOCAL, NFS, Cluster, a_database, listens
 
 
 @pytest.mark.parametrize("mount", [NFS, BIND], ids=["nfs", "bind"])
-def test_further_replicas_wait_for_the_new_version(mount):
-    cluster = Cluster(behaviour=listens)
+@pytest.mark.parametrize("mode", [Mode.REPLICATED, Mode.GLOBAL])
+def test_further_replicas_wait_for_the_new_version(mount, mode):
+    cluster = Cluster(nodes=2, behaviour=listens)
     cluster.apply_app(a_database(mount))
     cluster.run(30, 2_000)
     cluster.behaviour = lambda task: replace(listens(task), ready=task.replica.service == "db")
     needs = (Dependency(service="etcd", condition=Condition.HEALTHY),)
     db = replace(a_database(replace(LOCAL, source="own"), replicas=2), depends_on=needs)
-    cluster.apply_app(db, a_service_spec("etcd", replicas=1))
+    cluster.apply_app(replace(db, mode=mode), a_service_spec("etcd", replicas=1))
 
     def revisions():
         cluster.run(60, 2_000)
