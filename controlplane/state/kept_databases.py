@@ -13,7 +13,7 @@ from controlplane.state import colocation
 from controlplane.state.tables import State, Task
 from orb.colocation import service_in
 from orb.data_folders import database_mounts
-from orb.ids import Millis, NodeName
+from orb.ids import Millis, NodeName, TaskId
 from orb.lifecycle import NodeStatus, TaskState
 from orb.spec import Mount, MountKind
 from orb.work import BoundPort
@@ -55,12 +55,17 @@ def with_joined(state: State, task: Task) -> Iterator[Task]:
 def _sharing_containers(state: State, task: Task) -> list[Task]:
     """The task, the wanted ones that have joined it, and all that these have joined. A release may
     have separated or removed their services since, but a database still needs those ports."""
-    there = [one for one in state.tasks_at(task.node) if one.beside] if task.node else []
-    found = [task]
-    for each in found:
-        found += (one for one in there if one.wanted and each.id in one.beside and one not in found)
-        joined = map(state.tasks.get, each.beside)
-        found += (one for one in joined if one and not one.ended and one not in found)
+    joiners: dict[TaskId, list[Task]] = {}
+    for one in state.tasks_at(task.node) if task.node else ():
+        for name in one.beside:
+            joiners.setdefault(name, []).append(one)
+    found, seen = [task], {task.id}
+    for each in found:  # it grows
+        wanted = (one for one in joiners.get(each.id, ()) if one.wanted)
+        for other in (*wanted, *map(state.tasks.get, each.beside)):
+            if other and not other.ended and other.id not in seen:
+                seen.add(other.id)
+                found.append(other)
     return found
 
 
