@@ -25,12 +25,15 @@ from controlplane.reconcilers.stranded_sidecars import moves_to_sidecars
 from controlplane.reconcilers.surplus_tasks import follows, may_replace, surplus_tasks
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import must_stop, serving_without, waiting_for
-from controlplane.state import colocation
+from controlplane.scheduler.affinity import tasks_joining
+from controlplane.scheduler.data_nodes import folder_of_sidecars
+from controlplane.state import bound_paths, colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.records import Cause
 from controlplane.state.tables import Node, Replica, Service, State, Task
 from orb.colocation import VOLUMES_FROM, joined_by
+from orb.data_folders import runs_database
 from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired, TaskState
 
@@ -315,8 +318,21 @@ def _leaders_in_the_way(survey: Survey, task: Task) -> list[Task]:
     settled = all(survey.now - each.created_at > REGROUP_AFTER_MS for each in there)
     if len(nodes) != 1 or not settled or not all(_is_full(state, task, name) for name in nodes):
         return []
+    if any(_stays_with_folder(state, each) for each in there):
+        return []
     members = (key, *colocation.group(state, key))
     return there if any(takes_all(survey, members, node) for node in _others(state, nodes)) else []
+
+
+def _stays_with_folder(state: State, task: Task) -> bool:
+    """Whether its successor would return to its bound folder, or leave that of a database which
+    joins it."""
+    key = task.replica
+    if bound_paths.own_node(state, key, state.services[key.owner].spec.task) == task.node:
+        return True
+    sidecars = (state.tasks[one] for one in tasks_joining(state, [task.id]))
+    has_database = any(runs_database(state.spec_of(one)) for one in sidecars)
+    return has_database and folder_of_sidecars(state, key) == task.node
 
 
 def _is_full(state: State, task: Task, name: NodeName) -> bool:
