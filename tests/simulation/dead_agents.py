@@ -82,6 +82,7 @@ def simulate_dead_agents(seed: int, nodes: int = 0, seconds: int = 40) -> Outcom
             world.people.rest()
         faults.stop()
         world.faults.stop()
+        _await_slow_stops(world)
         mixed.come_to_rest(world)
         compare_servers(world)
 
@@ -101,6 +102,15 @@ def _live_without_agent(world: World, chance: Random, seconds: int) -> None:
         world.run(chance.randint(*ACTS_EVERY_MS))
         world.people.act()
     agent.work_again(restarted=True)
+
+
+def _await_slow_stops(world: World) -> None:
+    """A stop that began on a slow machine outlasts that fault, and releases may miss deadlines."""
+    held = (one for agent in world.agents.values() if agent.up for one in agent.containers.values())
+    stopping = [one for one in held if one.state is TaskState.STOPPING]
+    end = world.clockwork.now + mixed.QUIET_MS
+    while any(one.running for one in stopping) and world.clockwork.now < end:
+        world.run(LOOK_MS)
 
 
 def _kill(world: World, agent: Agent) -> None:

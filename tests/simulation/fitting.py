@@ -8,6 +8,7 @@ from controlplane.state.former_revisions import retained_revision
 from controlplane.state.left_data import creates_named_volume
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Replica, Service, State, Task
+from orb.data_folders import runs_database
 from orb.ids import NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import NodeStatus
 from orb.resources import Resources
@@ -329,6 +330,9 @@ def _homes_of_joined(state: State, key: ReplicaKey) -> Iterator[NodeName | None]
         service = state.services.get(other.owner)
         if service is not None and service.is_stateful and other in state.replicas:
             yield state.replicas[other].home
+    for other in colocation.leaders(state, key):
+        if other in state.replicas and runs_database(state.services[other.owner].spec.task):
+            yield state.replicas[other].bound
 
 
 def _joins_what_stays_elsewhere(state: State, key: ReplicaKey, home: NodeName) -> bool:
@@ -393,8 +397,4 @@ def _node_of_old_folders(state: State, task: Task) -> NodeName | None:
 def replicas_in_service(tasks: Iterable[Task], task: Task) -> int:
     """The number of replicas of its service among these tasks, without those that were told to
     stop."""
-    owner = task.replica.owner
-    return len({one.replica for one in tasks if one.wanted and one.replica.owner == owner})
-
-
-# --- after quiet ------------------------------------------------------------------------------
+    return len({t.replica for t in tasks if t.wanted and t.replica.owner == task.replica.owner})
