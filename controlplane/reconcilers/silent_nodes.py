@@ -227,15 +227,14 @@ def _stand_ins(survey: Survey) -> Iterator[CreateTasks]:
             continue
         if may_still_finish(place.service) or starts_no_tasks(survey, place.service):
             continue
-        if not may_have_stand_in(place.service):
+        if not may_have_stand_in(place.service) or survey.now < next_try_at(place):
             continue
         if silent and any(stays_with_database(survey.state, task) for task in place.wanted):
             continue  # the database could not follow, and would lose its requests
         if any(has_first_agent(survey.state, name) for name in silent):
             continue  # it reports no anonymous volumes, and is silent during its upgrade
-        if survey.now >= next_try_at(place):
-            reason = f"stand-in for {', '.join(dict.fromkeys(out))}"
-            yield creation(place, Cause.STAND_IN, reason, avoid=tuple(dict.fromkeys(silent)))
+        reason = f"stand-in for {', '.join(dict.fromkeys(out))}"
+        yield creation(place, Cause.STAND_IN, reason, avoid=tuple(dict.fromkeys(silent)))
 
 
 def _out_with_engine(survey: Survey, place: Place) -> Iterator[NodeName]:
