@@ -5,16 +5,19 @@ from collections.abc import Iterable
 from orb.data_folders import database_mounts
 from orb.manifest.context import Context
 from orb.manifest.fixed_addresses import pinned_to
-from orb.spec import MountKind, ServiceSpec
+from orb.spec import MountKind, Protocol, ServiceSpec
 
 
 def warn_of_unseen_databases(services: Iterable[ServiceSpec], context: Context) -> None:
     """Warn of each one in the node's network that names no port, and that another node could run on
     the same files. In that network, agents know only the ports of the manifest and the image."""
+    if context.here:
+        return
     for service in services:
         task = service.task
-        is_unseen = task.container.networking.mode == "host" and not task.ports
-        if not is_unseen or service.is_global or pinned_to(service):
+        has_port = any(port.protocol is Protocol.TCP for port in task.ports)
+        is_unseen = task.container.networking.mode == "host" and not has_port
+        if not is_unseen or service.is_global or service.is_job or pinned_to(service):
             continue
         if any(
             one.kind is MountKind.BIND or not one.is_local or (one.volume and one.volume.external)

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from orb.manifest import load
 from tests.manifest.loading import loaded
 
 WARNING = (
@@ -22,6 +23,9 @@ BOUND = "network_mode: host, volumes: ['/mnt/db:/data']"
         ("network_mode: host, volumes: ['own:/data']", False),
         ("volumes: ['/mnt/db:/data']", False),
         (BOUND + ", expose: [6380]", False),
+        (BOUND + ", expose: [6380/udp]", True),
+        (BOUND + ", expose: [6380], pre_start: [{command: 'true'}]", False),
+        (BOUND + ", deploy: {mode: replicated-job}", False),
         (BOUND + ", deploy: {mode: global}", False),
         (BOUND + ", deploy: {placement: {constraints: [node.hostname == n1]}}", False),
     ],
@@ -33,3 +37,10 @@ def test_one_that_could_run_twice_gets_a_warning(
     found = loaded(tmp_path, f"services: {{db: {{image: redis, {keys}}}}}\n{volumes}")
 
     assert [each.message for each in found.warnings] == [WARNING] * is_told
+
+
+def test_a_local_cluster_gets_none(tmp_path: Path) -> None:
+    path = tmp_path / "compose.yaml"
+    path.write_text(f"services: {{db: {{image: redis, {BOUND}}}}}")
+
+    assert load([path], environment={}, here=True).warnings == ()
