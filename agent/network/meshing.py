@@ -274,7 +274,7 @@ class NodeMeshing:
         mesh, zones = self._parts.mesh, self._parts.blocks.zones
         # Once the network is off, nodes report nothing. The engine knows those of this machine.
         self._parts.blocks.beside = () if self._table.way else self._table.hand_over(machine())
-        await zones.look()
+        await (zones.look_if_possible() if self._reached and self._table.way else zones.look())
         await zones.list_tasks()  # a plan without them cuts off those on several networks
         if why := zones.obstacle or await mesh.obstacle(Way.ROUTES):
             zones.is_on = False

@@ -131,6 +131,12 @@ class Zones:
             )
         return tuple(found[name] for name in sorted(found))
 
+    async def look_if_possible(self) -> None:
+        """Keep the known networks if the engine does not answer. Containers can outlive it, and
+        still need routes to new blocks and tasks."""
+        with contextlib.suppress(RuntimeFailure):
+            await self.look()
+
     async def is_used(self) -> bool:
         """Whether containers run on a network that is part of it. They need its firewall: the
         engine neither protects them nor leads them outside."""

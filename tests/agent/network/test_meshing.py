@@ -507,6 +507,30 @@ def test_a_starting_agent_does_not_tell_others_that_it_takes_no_part(*, engine_f
     play(story)
 
 
+@pytest.mark.parametrize(("way", "is_applied"), [("vxlan", True), ("", False)])
+def test_a_node_whose_engine_has_failed_learns_new_blocks(way: str, *, is_applied: bool) -> None:
+    """Its containers may still run, and must answer callers in these blocks."""
+
+    async def look() -> None:
+        raise RuntimeFailure("no answer", temporary=True)
+
+    async def story(meshing: NodeMeshing, blocks: Blocks, mesh: OnPaper) -> None:
+        blocks.zones.take_network("b0", {LABEL_ZONE: "default/shop/back"}, ["198.18.0.32/27"])
+        meshing.take(said("vxlan"))
+        await meshing.ready()
+        before, message = mesh.plans[-1], said(way)
+        blocks.zones.look = look
+        message.set[0].blocks.append("198.18.1.0/26")
+        meshing.take(message)
+
+        assert await blocks.zones.guard() == ("" if is_applied else "no answer")
+        new = [IPv4Network("198.18.1.0/26")] * is_applied
+        assert mesh.plans[-1].peers[0].blocks == (*before.peers[0].blocks, *new)
+        assert mesh.plans[-1].zones == before.zones
+
+    play(story)
+
+
 @pytest.mark.parametrize(("has_rebooted", "at_start"), [(False, {"198.18.0.64/26"}), (True, set())])
 def test_nodes_that_answered_before_a_restart_stay_direct_until_they_are_checked(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at_start: set[str], *, has_rebooted: bool
