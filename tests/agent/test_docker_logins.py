@@ -80,7 +80,10 @@ def test_an_empty_helper_exempts_a_registry_from_the_store(helper, tmp_path):
     assert Logins().auth_for(IMAGE, None, 60) == IN_FILE
 
 
-async def test_a_public_image_needs_no_working_helper(helper, tmp_path, monkeypatch):
+@pytest.mark.parametrize("login", [{}, IN_FILE])
+async def test_a_pull_may_need_no_working_helper(helper, tmp_path, monkeypatch, login):
+    if not login:
+        (tmp_path / "config.json").write_text(json.dumps({"credsStore": "own"}))
     helper("echo the keyring is locked; exit 1")
     sent, found = [], {"Descriptor": {"digest": "sha256:1"}}
     api = docker.APIClient
@@ -92,7 +95,7 @@ async def test_a_public_image_needs_no_working_helper(helper, tmp_path, monkeypa
     await Images(engine).pull(pin, "")
     await engine.close()
 
-    assert (pin, sent) == (f"{HOST}/web@sha256:1", [{}, {}])
+    assert (pin, sent) == (f"{HOST}/web@sha256:1", [login, login])
 
 
 @pytest.mark.parametrize("said", ["dial tcp: connection refused", "manifest unknown"])

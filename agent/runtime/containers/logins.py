@@ -45,16 +45,16 @@ class Logins:
     def attempt(
         self, image: str, login: Login | None, timeout_s: float
     ) -> Iterator[dict[str, str]]:
-        """The login for the request in this block. If a helper fails, there is none, as with
-        `docker pull`: the image may be public. If the request is refused, the helper is blamed."""
+        """The login for the request in this block. If a helper fails, it is that of the file or
+        none, as with `docker pull`. If the request is then refused, the helper is blamed."""
         broken = None
         try:
             auth = self.auth_for(image, login, timeout_s)
         except RuntimeFailure as failure:
             if isinstance(failure.__cause__, subprocess.TimeoutExpired):
                 raise  # no time is left
-            auth, broken = {}, failure
-            log.warning("asking the registry without a login", image=image, why=failure)
+            auth, broken = self._in_file(image), failure
+            log.warning("asking the registry without the helper", image=image, why=failure)
         try:
             yield auth
         except docker.errors.APIError as error:
@@ -75,6 +75,10 @@ class Logins:
         helper = _mapping(config.get("credHelpers")).get(server, config.get("credsStore"))
         if helper and (found := _from_helper(f"docker-credential-{helper}", server, timeout_s)):
             return found
+        return self._in_file(image)
+
+    def _in_file(self, image: str) -> dict[str, str]:
+        registry = docker.auth.resolve_repository_name(image)[0]
         return docker.auth.AuthConfig({"auths": self._auths}).resolve_authconfig(registry) or {}
 
     def _read(self, host: str, entry: Mapping[str, Any]) -> Mapping[str, Any]:
