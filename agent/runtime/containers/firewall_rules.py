@@ -26,6 +26,7 @@ from agent.runtime.containers.host_binding import (
 )
 from agent.runtime.containers.ingress_ports import Routes
 from agent.runtime.containers.other_firewalls import OtherFirewalls
+from agent.runtime.containers.subnets import is_ipv4
 from agent.runtime.docker_endpoints import networks_of
 from agent.runtime.firewall import FORWARDING, redirections
 from orb.bridge_options import (
@@ -262,7 +263,7 @@ def bridges_in(networks: Iterable[Mapping[str, Any]]) -> Iterator[Bridge]:
         has_nat = options.get(GATEWAY_MODE) != ROUTED and not is_off(options, MASQUERADE)
         if network.get("Driver") == "bridge" and interface and is_open:
             pools = (network.get("IPAM") or {}).get("Config") or ()
-            subnets = tuple(str(pool["Subnet"]) for pool in pools if "." in pool.get("Subnet", ""))
+            subnets = tuple(str(one["Subnet"]) for one in pools if is_ipv4(one.get("Subnet", "")))
             needs_address = bool(subnets) and not is_on(options, NO_ADDRESS)
             yield Bridge(interface, subnets if has_nat else (), needs_address)
 

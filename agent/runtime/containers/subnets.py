@@ -131,10 +131,17 @@ class Subnets:
 
 
 def subnets_of(network: Mapping[str, Any]) -> Sequence[IPv4Network]:
-    """The subnets of a network, as the engine lists it."""
+    """The IPv4 subnets of a network, as the engine lists it. One whose addresses the engine does
+    not manage (IPAM driver `null`, as for DHCP) has none, but is listed with 0.0.0.0/0."""
     pools = (network.get("IPAM") or {}).get("Config") or ()
     texts = [pool.get("Subnet", "") for pool in pools]
-    return [IPv4Network(text, strict=False) for text in texts if "." in text]
+    found = (IPv4Network(text, strict=False) for text in texts if is_ipv4(text))
+    return [subnet for subnet in found if subnet.prefixlen]
+
+
+def is_ipv4(subnet: str) -> bool:
+    """Whether a listed subnet is for IPv4. One for IPv6 may have dots too: `fd00::10.9.0.0/112`."""
+    return "." in subnet and ":" not in subnet
 
 
 def room_of(network: Mapping[str, Any]) -> int | None:
