@@ -32,6 +32,16 @@ class DirectClient(docker.APIClient):
     @_general_configs.setter
     def _general_configs(self, config: object) -> None:
         found = config if isinstance(config, dict) else {}
-        self._settings = {
-            key: found[key] for key in ("HttpHeaders", "detachKeys") if found.get(key)
-        }
+        headers, keys = _headers(found.get("HttpHeaders")), found.get("detachKeys")
+        settings = {"HttpHeaders": headers, "detachKeys": keys}
+        self._settings = {key: value for key, value in settings.items() if value}
+
+
+def _headers(said: object) -> dict[str, bytes]:
+    """`HttpHeaders` as Docker's program sends them: trimmed, in UTF-8, and without replacing the
+    type of a request."""
+    return {
+        name: value.encode(errors="replace").strip()
+        for name, value in (said.items() if isinstance(said, dict) else ())
+        if isinstance(value, str) and name.lower() != "content-type"
+    }
