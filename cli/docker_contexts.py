@@ -55,9 +55,13 @@ def program_options(host: str) -> tuple[str, ...]:
     """The options that make Docker's program use the engine at *host*. The program reads the
     variables for TLS itself, but a given host makes it ignore the context's certificates."""
     folder = None if os.environ.get("DOCKER_HOST") else tls_folder()
+    if folder is None:
+        return "--host", host
     files = {"--tlscacert": "ca.pem", "--tlscert": "cert.pem", "--tlskey": "key.pem"}
-    found = [f"{name}={folder / file}" for name, file in files.items()] if folder else []
-    return (*(("--tlsverify", *found) if found else ()), "--host", host)
+    # A context may lack some. Without the option, the program would take the file of no context.
+    paths = {name: folder / file for name, file in files.items()}
+    found = (f"{name}={path if path.exists() else ''}" for name, path in paths.items())
+    return "--tlsverify", *found, "--host", host
 
 
 def _settings() -> Path | None:

@@ -7,6 +7,7 @@ import asyncio
 import http.client
 import json
 import os
+import re
 import shutil
 import socket
 import ssl
@@ -40,6 +41,8 @@ STOP_GRACE_S: Final = 2
 that of their manifest."""
 STOP_S: Final = 3_600.0
 """The timeout for a stop, in seconds: it includes the grace period."""
+_TCP: Final = re.compile(r"(?:tcp://)?(?P<name>[\w.-]*|\[[\w:.]+\])(?::(?P<port>\d*))?")
+"""For `docker`, each part of a TCP address is optional."""
 
 
 class Engine(NamedTuple):
@@ -69,7 +72,13 @@ def host() -> str:
 
     Raises InvalidInput for a context that cannot be read.
     """
-    return os.environ.get("DOCKER_HOST") or docker_contexts.selected_host() or DEFAULT_HOST
+    said = (os.environ.get("DOCKER_HOST") or docker_contexts.selected_host()).strip()
+    if said in {"", "unix://"}:
+        return DEFAULT_HOST
+    if short := _TCP.fullmatch(said):
+        port = short["port"] or (TLS_PORT if docker_contexts.tls_folder() else PORT)
+        return f"tcp://{short['name'] or 'localhost'}:{port}"
+    return said
 
 
 def find(at: str) -> Engine | str:
@@ -179,7 +188,7 @@ def _request(at: str, method: str, path: str, timeout: float = REQUEST_S) -> obj
             connection.request(method, path)
             answer = connection.getresponse()
             body = answer.read()
-    except (OSError, http.client.HTTPException) as error:
+    except (OSError, ValueError, http.client.HTTPException) as error:  # or *at* is no address
         why = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
         raise Unavailable(f"no Docker Engine answers at {at} ({why})") from None
     if answer.status in {304, 404}:
