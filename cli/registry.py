@@ -10,7 +10,14 @@ from cli.output import output_option, print_views
 from cli.queries import Query
 from cli.scope import Scope, with_scope, yes_option
 from orb.errors import InvalidInput
-from orb.images import LOGIN_NAME, LOGIN_PREFIX, Login, canonical_host, login_name
+from orb.images import (
+    LOGIN_CHARACTERS_MAX,
+    LOGIN_NAME,
+    LOGIN_PREFIX,
+    Login,
+    canonical_host,
+    login_name,
+)
 
 if TYPE_CHECKING:
     from cli.client import Client
@@ -45,6 +52,11 @@ def login(scope: Scope, *, host: str, username: str) -> None:
     password = _password()
     environment = scope.environment
     content = Login(username, password).content
+    if len(content) > LOGIN_CHARACTERS_MAX:
+        raise InvalidInput(
+            f"the user name and the password are longer than {LOGIN_CHARACTERS_MAX // 1024} KiB",
+            remedy="use a shorter token, or `docker login` on the nodes",
+        )
 
     async def work(client: "Client") -> bool:
         return await client.set_secret(environment, name, content) is not None
