@@ -10,10 +10,10 @@ from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.kept_databases import is_kept
-from controlplane.state.tables import Service, Task
+from controlplane.state.tables import Service, State, Task
 from orb.colocation import joined_by
 from orb.data_folders import database_mounts
-from orb.ids import Millis
+from orb.ids import Millis, ServiceKey
 from orb.lifecycle import Desired, NodeStatus
 
 
@@ -31,10 +31,12 @@ def waited_until(survey: Survey, service: Service) -> Iterator[Millis]:
             yield node.status_since
 
 
-def with_clients(late: Sequence[Service], waiting: Sequence[Service]) -> list[Service]:
-    """The *waiting* services, and the *late* ones that depend on them or are joined with them. The
-    others keep their deadlines: a broken version must not stay until an agent returns."""
-    found, left = list(waiting), {one.key: one for one in late}
+def with_clients(state: State, waiting: Sequence[Service]) -> list[Service]:
+    """The *waiting* services, and those that depend on them or are joined with them, also through
+    others. The rest keep their deadlines: a broken version must not stay until an agent returns."""
+    apps = {one.key.owner: None for one in waiting}
+    keys = (ServiceKey(*app, name) for app in apps for name in state.services_of_app[app])
+    found, left = list(waiting), {key: state.services[key] for key in keys}
     for each in found:  # it grows
         found += [left.pop(key) for key, one in list(left.items()) if _needs(one, each)]
     return found

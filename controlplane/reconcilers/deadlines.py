@@ -62,7 +62,8 @@ def overdue(
     last = without_brake(survey, release, max([last, *progress]))
     working = [*late, *(one for one in services if _is_awaited_at_work(survey, one))]
     in_time = [service for service in working if survey.now - last <= allowed_ms(service)]
-    in_time += with_clients(late, [one for one in late if _awaits_database(survey, release, one)])
+    databases = [one for one in late if _awaits_database(survey, release, one)]
+    in_time += with_clients(survey.state, databases)
     waiting = _with_dependents(survey, late, in_time)
     stuck.sort(key=lambda service: bool(awaited_services(survey, service)))  # the cause first
     return next((service for service in stuck if service.key not in waiting), None)

@@ -328,3 +328,17 @@ def test_a_change_to_global_is_refused_while_it_may_run(seconds, before, end):
 def test_one_that_is_global_already_may_be_applied():
     db = replace(a_database(BIND), mode=Mode.GLOBAL)
     check_successors(without_agent(db, seconds=6).state, SHOP, an_app_spec(db))
+
+
+def test_a_service_that_needs_it_through_an_unchanged_one_waits_too():
+    pool = a_service_spec("pool", replicas=1, depends_on=(Dependency(service="db"),))
+    web = a_service_spec("web", replicas=1, depends_on=(Dependency(service="pool"),))
+    cluster = without_agent(a_database(), pool, web)
+    cluster.apply_app(a_database(replicas=0), pool, replace(web, replicas=0))
+    cluster.run(30, 2_000)
+    cluster.behaviour = lambda task: replace(listens(task), ready=task.replica.service != "web")
+    cluster.apply_app(a_database(), pool, web)
+    cluster.run(1_500, 20_000)
+    cluster.silent, cluster.behaviour = [], listens
+    cluster.run(30, 2_000)
+    assert cluster.release() == (3, ReleaseStatus.DONE, "")
