@@ -60,7 +60,9 @@ def program_options(host: str) -> tuple[str, ...]:
     files = {"--tlscacert": "ca.pem", "--tlscert": "cert.pem", "--tlskey": "key.pem"}
     # A context may lack some. Without the option, the program would take the file of no context.
     paths = {name: folder / file for name, file in files.items()}
-    found = (f"{name}={path if path.exists() else ''}" for name, path in paths.items())
+    # With all three empty it would use no TLS, so then it must fail on the missing files.
+    named = [path for path in paths.values() if path.exists()] or list(paths.values())
+    found = (f"{name}={path if path in named else ''}" for name, path in paths.items())
     return "--tlsverify", *found, "--host", host
 
 
