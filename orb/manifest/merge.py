@@ -260,7 +260,7 @@ _SERVICE_RULES: Final[Mapping[Where, Rule]] = {
             "label_file", "links", "profiles", "tmpfs",
         )
     },
-    ("ports",): _unique(identities.of_port, dual_stack.joined),
+    ("ports",): _unique(identities.of_port, dual_stack.overridden),
     ("volumes",): _unique(identities.of_mount),
     ("configs",): _unique(identities.of_grant_at(FileKind.CONFIG)),
     ("secrets",): _unique(identities.of_grant_at(FileKind.SECRET)),

@@ -140,3 +140,23 @@ def test_ports_for_ipv4_that_answer_over_ipv6_get_one_warning(
 
     warning = "ports at `0.0.0.0` also answer over IPv6, unlike in Compose"
     assert [each.message for each in found.warnings] == [warning] * is_told
+
+
+@pytest.mark.parametrize("in_one_file", [True, False])
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize(
+    ("entries", "warnings"),
+    [
+        (["'[::]:80:80'", "'0.0.0.0:80:80'"], 0),
+        (["'[::]:80:80'", "{target: 80, published: 80, host_ip: 0.0.0.0}"], 0),
+        (["{target: 80, published: 80, host_ip: '::'}", "'0.0.0.0:80:80'"], 0),
+        (["'[::]:80-81:80-81'", "'0.0.0.0:80-81:80-81'"], 0),
+        (["'[::]:80-81:80-81'", "'0.0.0.0:80-82:80-82'"], 1),
+        (["'[::]:80:80/udp'", "'0.0.0.0:80:80'"], 1),
+    ],
+)
+def test_ports_that_ask_for_ipv6_too_get_no_warning_of_it(
+    tmp_path: Path, entries: list[str], warnings: int, order: int, *, in_one_file: bool
+) -> None:
+    lists = [", ".join(entries[::order])] if in_one_file else entries[::order]
+    assert sum("over IPv6" in one for one in merged(tmp_path, *lists)[1]) == warnings
