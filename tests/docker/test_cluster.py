@@ -206,8 +206,7 @@ async def test_what_was_deleted_while_the_agent_was_away_goes_and_nobody_elses_d
             made.cluster.kill(away)
             await made.client.delete("default", "hello")
             await patiently(lambda: nothing_but(made, set(made.on_node(away))))
-            left = {view.container_id for view in before.values() if view.node == away}
-            assert set(made.on_node(away)) == left
+            assert made.on_node(away) == [before["hello/1"].container_id]
             made.cluster.start_agent(away)
 
             await patiently(lambda: nothing_but(made, set()))

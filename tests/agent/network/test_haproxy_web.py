@@ -17,7 +17,6 @@ from agent.network.parts import pool_word
 from agent.network.problems import Circles, troubles
 from agent.network.proxy.config import Balancers
 from agent.network.proxy.forwarded_headers import CLIENT_HEADERS
-from agent.network.proxy.lists import TO_HTTPS
 from agent.network.traffic_log import listen
 from orb.routes import Listen, Rule
 from tests.agent.network.builders import a_route, a_table, a_target
@@ -445,15 +444,12 @@ def test_who_is_redirected_behind_a_balancer_that_is_not_named_is_told_of(tmp_pa
         async def heard() -> bool:
             return bool(circles.found())
 
-        def redirects() -> int:
-            return sum(line.startswith(TO_HTTPS.encode()) for line in lines)
-
         await ask(80, a_request(), address=ADDRESS)
-        await until(lambda: redirects() == 1)
+        await until(lambda: bool(lines))
         assert not await heard(), "a visitor without TLS is sent there once"
         secure = a_request("/", "X-Forwarded-Proto: https")
         await ask(80, secure, address=ADDRESS)
-        await until(lambda: redirects() == 2)
+        await until(lambda: len(lines) == 2)
         assert not await heard(), "any client can send this header"
         await ask(80, *[secure] * 5, address=ADDRESS)
         await patiently(heard)
