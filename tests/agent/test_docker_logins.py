@@ -4,7 +4,9 @@ import asyncio
 import base64
 import json
 import os
+import select
 import socket
+import subprocess
 
 import docker.auth
 import pytest
@@ -188,3 +190,42 @@ def test_detach_keys_concern_only_commands_with_a_terminal(tmp_path, monkeypatch
         sent = [api.exec_create("web", ["true"], tty=tty) for tty in (False, True)]
 
     assert sent == ["ctrl-p,ctrl-q", "ctrl-Q"]
+
+
+def test_a_helper_that_hangs_ends_with_its_children_and_no_request_follows(helper, monkeypatch):
+    helper("sleep 60 & echo started; wait")
+    outputs = []
+
+    def hang(process, _input, timeout):
+        process.stdout.readline()
+        outputs.append(os.dup(process.stdout.fileno()))
+        raise subprocess.TimeoutExpired(process.args, timeout)
+
+    monkeypatch.setattr(subprocess.Popen, "communicate", hang)
+    with pytest.raises(RuntimeFailure, match="within 18 s"), Logins().attempt(IMAGE, None, 18):
+        pass
+
+    ended = select.select(outputs, [], [], 20)[0]  # a living child would keep the pipe open
+    os.close(outputs[0])
+    assert ended == outputs
+
+
+@pytest.mark.parametrize(
+    ("mode", "why"),
+    [
+        (0o644, "cannot be started: Permission denied"),
+        (0o755, f"has exited with code 1: {'x' * 300}"),
+    ],
+    ids=["not executable", "long error"],
+)
+def test_the_failure_of_a_helper_is_named_briefly(helper, tmp_path, mode, why):
+    helper(f"echo {'x' * 3_000}; exit 1")
+    (tmp_path / "docker-credential-own").chmod(mode)
+
+    with pytest.raises(RuntimeFailure) as caught:
+        Logins().auth_for(IMAGE, None, 60)
+
+    assert str(caught.value) == (
+        "the credential helper in the agent's ~/.docker/config.json fails: "
+        f"docker-credential-own {why}; repair it or remove it there"
+    )
