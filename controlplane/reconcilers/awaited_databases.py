@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.survey import Survey
-from controlplane.state.kept_databases import is_kept
+from controlplane.state.kept_databases import may_be_kept
 from controlplane.state.tables import Service, State, Task
 from orb.colocation import joined_by
 from orb.data_folders import database_mounts
@@ -23,12 +23,11 @@ def waited_until(survey: Survey, service: Service) -> Iterator[Millis]:
         node = survey.node_of(task)
         if node is None or not database_mounts(survey.state.spec_of(task)):
             continue
-        if is_kept(survey.state, task, survey.now):
-            yield survey.now
-        elif node.status is NodeStatus.READY and (
-            not task.ended or task.since >= node.status_since
-        ):
-            yield node.status_since
+        if node.status is NodeStatus.READY:
+            if not task.ended or task.since >= node.status_since:
+                yield node.status_since
+        elif not task.ended and may_be_kept(survey.state, task):
+            yield survey.now  # also on a suspect node: its agent may have returned only briefly
 
 
 def with_clients(state: State, waiting: Sequence[Service]) -> list[Service]:

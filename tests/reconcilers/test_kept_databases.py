@@ -342,3 +342,20 @@ def test_a_service_that_needs_it_through_an_unchanged_one_waits_too():
     cluster.silent, cluster.behaviour = [], listens
     cluster.run(30, 2_000)
     assert cluster.release() == (3, ReleaseStatus.DONE, "")
+
+
+@pytest.mark.parametrize("mount", [NFS, BIND])
+def test_an_agent_that_returns_only_briefly_does_not_undo_scaling_up(mount):
+    cluster = without_agent(a_database(mount))
+    cluster.apply_app(a_database(mount, replicas=0))
+    cluster.run(30, 2_000)
+    cluster.apply_app(a_database(mount))
+    cluster.run(1_500, 20_000)
+    cluster.silent, cluster.stops_slowly = [], True
+    cluster.run(2)
+    cluster.silent = ["n1"]
+    cluster.run(30)
+    cluster.silent = []
+    cluster.run(60, 2_000)
+    assert cluster.release() == (3, ReleaseStatus.DONE, "")
+    assert cluster.living() == ["db/1@n1 r1 RUNNING"]
