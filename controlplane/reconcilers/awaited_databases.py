@@ -35,16 +35,24 @@ def with_clients(state: State, waiting: Sequence[Service]) -> list[Service]:
     others. The rest keep their deadlines: a broken version must not stay until an agent returns."""
     apps = {one.key.owner: None for one in waiting}
     keys = (ServiceKey(*app, name) for app in apps for name in state.services_of_app[app])
-    found, left = list(waiting), {key: state.services[key] for key in keys}
+    left = {key: state.services[key] for key in keys}
+    clients: dict[ServiceKey, list[ServiceKey]] = {}
+    for client, needed in (pair for one in left.values() for pair in _needs(one)):
+        clients.setdefault(needed, []).append(client)
+    found = list(waiting)
     for each in found:  # it grows
-        found += [left.pop(key) for key, one in list(left.items()) if _needs(one, each)]
+        found += [left.pop(key) for key in clients.get(each.key, ()) if key in left]
     return found
 
 
-def _needs(service: Service, other: Service) -> bool:
-    mine, its = service.spec, other.spec
-    needed = (*(one.service for one in mine.depends_on), *joined_by(mine.task.container))
-    return its.name in needed or mine.name in joined_by(its.task.container)
+def _needs(service: Service) -> Iterator[tuple[ServiceKey, ServiceKey]]:
+    """Pairs of a service and one that it needs. Joined services need each other."""
+    own, app = service.key, service.key.owner
+    for one in service.spec.depends_on:
+        yield own, ServiceKey(*app, one.service)
+    for name in joined_by(service.spec.task.container):
+        yield own, ServiceKey(*app, name)
+        yield ServiceKey(*app, name), own
 
 
 def _told_to_stop(survey: Survey, service: Service) -> Iterator[Task]:
