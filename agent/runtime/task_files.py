@@ -14,6 +14,7 @@ from shlex import quote
 from typing import Final
 
 from agent.runtime.mount_table import mount_entries
+from agent.runtime.personal_groups import group_is_only_owner
 from orb.contents import FileKind, Grant, memory_folders
 from orb.errors import InvalidInput
 from orb.ids import TaskId
@@ -126,7 +127,7 @@ def _check_private(folder: Path) -> None:
     there = folder.stat()
     if there.st_uid not in {0, os.geteuid()}:
         command = f"chown {os.geteuid()}"
-    elif there.st_mode & 0o022 and not there.st_mode & stat.S_ISVTX:
+    elif not there.st_mode & stat.S_ISVTX and _others_can_write(folder, there.st_mode):
         command = "chmod go-w"
     else:
         return
@@ -135,6 +136,10 @@ def _check_private(folder: Path) -> None:
         f"other users can change {folder}; if only the agent uses it, run "
         f"`{command} {quote(str(folder))}`, else give the agent a folder outside of it"
     )
+
+
+def _others_can_write(folder: Path, mode: int) -> bool:
+    return bool(mode & stat.S_IWOTH or (mode & stat.S_IWGRP and not group_is_only_owner(folder)))
 
 
 class _OpenFolderError(PermissionError):

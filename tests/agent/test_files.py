@@ -1,5 +1,6 @@
 """Where configs and secrets are put, with which owner and permissions, and how they go."""
 
+import grp
 import os
 from pathlib import Path
 
@@ -146,8 +147,9 @@ async def test_a_way_that_others_can_change_is_refused(tmp_path: Path) -> None:
 
 
 async def test_a_folder_that_others_can_change_is_named_while_tasks_have_configs_below_it(
-    tmp_path: Path,
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(grp, "getgrgid", lambda gid: grp.struct_group(("staff", "x", gid, ["b"])))
     data = tmp_path / "data"
     places = Places(data / "configs", None)
     store = DiskFiles(places)
