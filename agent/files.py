@@ -148,7 +148,8 @@ def _check(grants: Sequence[Grant], places: Places) -> None:
     foreign = next((one for one in grants if (one.uid, one.gid) != (0, 0)), None)
     if foreign is not None and os.geteuid() != 0:
         raise RuntimeFailure(
-            f"the agent is not root: it cannot give {foreign.name} to {foreign.uid}:{foreign.gid}"
+            f"the agent is not root: it cannot give {foreign.name} to {foreign.uid}:{foreign.gid}; "
+            "run the agent as root, or remove `uid`, `gid` and `mode`"
         )
 
 

@@ -138,7 +138,10 @@ def why_not(error: OSError) -> str:
 _WHY: Final[Mapping[int, str]] = {
     errno.EADDRINUSE: "it is taken on this machine",
     errno.EADDRNOTAVAIL: "this machine does not have the address",
-    errno.EACCES: "only root may use it",
+    errno.EACCES: (
+        "only root may use it; for other users, lower the sysctl "
+        "`net.ipv4.ip_unprivileged_port_start`"
+    ),
 }
 
 

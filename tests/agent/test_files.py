@@ -2,6 +2,7 @@
 
 import grp
 import os
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -136,6 +137,17 @@ async def test_without_a_folder_in_memory_secrets_are_refused_and_configs_are_no
         await store.put(task(SECRET, number=2), CONTENTS)
     assert store.missing(task(SECRET, number=2)) == [TWO]
     assert store.tasks() == [1]
+
+
+async def test_an_agent_that_is_not_root_says_how_to_do_without_an_owner(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    store, _ = a_store(tmp_path)
+    with pytest.raises(RuntimeFailure) as raised:
+        await store.put(task(replace(CONFIG, uid=33)), CONTENTS)
+    assert str(raised.value) == (
+        "the agent is not root: it cannot give site to 33:0; "
+        "run the agent as root, or remove `uid`, `gid` and `mode`"
+    )
 
 
 async def test_a_way_that_others_can_change_is_refused(tmp_path: Path) -> None:
