@@ -30,7 +30,7 @@ class _Known:
     """A node, with the versions at which its parts last changed."""
 
     blocks: tuple[str, ...]
-    is_lost: bool
+    status: NodeStatus
     kept: int = 0
     """The databases that are not given up, although it is lost."""
     part: pb.MeshPart | None = None
@@ -106,24 +106,24 @@ class Mesh:
         node = self._state.nodes.get(name)
         if node is not None and self._seen.get(name) is not node:
             self._seen[name] = node
-            self._note(name, node.blocks, is_lost=node.status is NodeStatus.DOWN)
+            self._note(name, node.blocks, node.status)
             if name in self._early:
                 self.heard(name, self._early.pop(name))
         known = self._known.get(name)
-        if known is not None and known.is_lost:
+        if known is not None and known.status is NodeStatus.DOWN:
             kept = sum(may_be_kept(self._state, task) for task in self._state.tasks_at(name))
             if kept != known.kept:
                 known.kept, known.at = kept, self._touch(name)
 
-    def _note(self, name: NodeName, blocks: tuple[str, ...], *, is_lost: bool) -> None:
+    def _note(self, name: NodeName, blocks: tuple[str, ...], status: NodeStatus) -> None:
         known = self._known.get(name)
         if known is None and not blocks:
             return
         if known is None:
-            known = self._known[name] = _Known(blocks, is_lost)
-        elif (known.blocks, known.is_lost) == (blocks, is_lost):
+            known = self._known[name] = _Known(blocks, status)
+        elif (known.blocks, known.status) == (blocks, status):
             return
-        known.blocks, known.is_lost, known.at = blocks, is_lost, self._touch(name)
+        known.blocks, known.status, known.at = blocks, status, self._touch(name)
         if self._last_of:
             self._last = max(self._last, _last_address(blocks, self._last_of))
 
@@ -152,7 +152,7 @@ class Mesh:
             self._keep_early(node, part)
             return False
         if known is None:  # it has no blocks yet, and says all the same why it cannot take part
-            known = self._known[node] = _Known((), stored.status is NodeStatus.DOWN)
+            known = self._known[node] = _Known((), stored.status)
         if part.same:
             if known.part is not None:
                 known.part.version = part.version
@@ -362,8 +362,9 @@ def _has_changed(known: _Known, since: int, networks: Iterable[str]) -> bool:
 
 
 def _node_of(name: NodeName, known: _Known, networks: frozenset[str]) -> pb.MeshNode:
-    node = pb.MeshNode(name=name, blocks=known.blocks, lost=known.is_lost)
-    node.kept = known.kept if known.is_lost else 0
+    node = pb.MeshNode(name=name, blocks=known.blocks, lost=known.status is NodeStatus.DOWN)
+    node.silent = known.status is not NodeStatus.READY
+    node.kept = known.kept if node.lost else 0
     if known.part is not None:
         part = known.part
         node.part.endpoint, node.part.port = part.endpoint, part.port

@@ -244,18 +244,20 @@ class Mesh(_message.Message):
     def __init__(self, version: _Optional[int] = ..., full: _Optional[bool] = ..., more: _Optional[bool] = ..., way: _Optional[str] = ..., ranges: _Optional[_Iterable[str]] = ..., set: _Optional[_Iterable[_Union[MeshNode, _Mapping]]] = ..., remove: _Optional[_Iterable[str]] = ..., settled: _Optional[int] = ...) -> None: ...
 
 class MeshNode(_message.Message):
-    __slots__ = ("name", "blocks", "part", "lost", "kept")
+    __slots__ = ("name", "blocks", "part", "lost", "kept", "silent")
     NAME_FIELD_NUMBER: _ClassVar[int]
     BLOCKS_FIELD_NUMBER: _ClassVar[int]
     PART_FIELD_NUMBER: _ClassVar[int]
     LOST_FIELD_NUMBER: _ClassVar[int]
     KEPT_FIELD_NUMBER: _ClassVar[int]
+    SILENT_FIELD_NUMBER: _ClassVar[int]
     name: str
     blocks: _containers.RepeatedScalarFieldContainer[str]
     part: MeshPart
     lost: bool
     kept: int
-    def __init__(self, name: _Optional[str] = ..., blocks: _Optional[_Iterable[str]] = ..., part: _Optional[_Union[MeshPart, _Mapping]] = ..., lost: _Optional[bool] = ..., kept: _Optional[int] = ...) -> None: ...
+    silent: bool
+    def __init__(self, name: _Optional[str] = ..., blocks: _Optional[_Iterable[str]] = ..., part: _Optional[_Union[MeshPart, _Mapping]] = ..., lost: _Optional[bool] = ..., kept: _Optional[int] = ..., silent: _Optional[bool] = ...) -> None: ...
 
 class Blocks(_message.Message):
     __slots__ = ("blocks", "network")

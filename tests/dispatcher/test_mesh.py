@@ -79,6 +79,19 @@ def test_a_node_learns_of_all_others_and_of_the_networks_that_it_shares() -> Non
     assert brief(mesh, N1, told) == []
 
 
+def test_a_node_learns_which_others_are_silent() -> None:
+    state, table, told, seen = three_nodes(), MeshTable(), Told(), []
+    mesh = Mesh(state)
+    mesh.heard(N1, part())
+    for status in (*NodeStatus, NodeStatus.READY):
+        indexes.put_node(state, replace(state.nodes[N2], status=status))
+        mesh.catch_up()
+        take_all(table, mesh, told)
+        seen.append((table.nodes[N2].silent, table.nodes[N2].lost))
+
+    assert seen == [(False, False), (True, False), (True, True), (False, False)]
+
+
 def test_a_node_keeps_what_it_knows_until_a_new_leader_has_its_report() -> None:
     """The leader cannot tell yet which networks of others it needs."""
     state = three_nodes()
