@@ -59,6 +59,8 @@ class Peer:
     """The servers have declared it lost: connections to its containers are closed."""
     kept: int = 0
     """Its databases that still get connections, although it is lost."""
+    unknown_blocks: tuple[IPv4Network, ...] = ()
+    """The blocks that this machine has got since the agent there fell silent."""
 
     def __post_init__(self) -> None:
         if self.key and not _is_key(self.key):

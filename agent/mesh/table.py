@@ -18,6 +18,7 @@ from math import gcd
 from typing import Final
 
 from agent.mesh.plan import Backend, Plan, Way, Zone
+from agent.mesh.sources import changing_sources
 
 DIGITS: Final = 12
 """The length of a digest that replaces a name in the firewall: enough for millions of networks."""
@@ -164,7 +165,7 @@ def _fixed_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
             f"{to_proxy} accept",
             f"ip daddr {services} ip daddr vmap @count",
         ),
-        "post": _changing_sources(plan),
+        "post": changing_sources(plan),
         "passing": (
             "type filter hook forward priority -10; policy accept;",
             *([spoofed] if plan.way is Way.WIREGUARD else []),
@@ -195,29 +196,6 @@ def _fixed_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
             f"ip daddr {services} goto outer",
         ),
     }
-
-
-def _changing_sources(plan: Plan) -> tuple[str, ...]:
-    """The chain for callers that would get no answer at their own address."""
-    balanced = f"ip daddr @inside ct original ip daddr {plan.service_range}"
-    return (
-        "type nat hook postrouting priority 95; policy accept;",
-        # A container may call its own service. It drops packets from its own address.
-        "ip saddr . ip daddr @self masquerade",
-        # Other nodes have no route to callers outside of the cluster's ranges: programs of this
-        # machine, and containers on other networks.
-        f"ip saddr != @inside {balanced} snat to {plan.address}",
-        f"ip saddr @guests ct original ip daddr @inside snat to {plan.address}",
-        *_to_kept_databases(plan),
-        "ip saddr @own ip daddr != @inside masquerade",
-    )
-
-
-def _to_kept_databases(plan: Plan) -> Iterator[str]:
-    """A machine without its agent has no route to blocks that this one has got since, as for the
-    callers that have moved here from there. It does know this machine's own address."""
-    for block in (block for peer in plan.peers if peer.kept for block in peer.blocks):
-        yield f"ip saddr @own ip daddr {block} snat to {plan.address}"
 
 
 def _judging_chains(plan: Plan) -> dict[str, tuple[str, ...]]:

@@ -53,6 +53,14 @@ class OwnPart:
         return self._number
 
 
+def shortened(part: pb.MeshPart, told: pb.MeshPart) -> pb.MeshPart:
+    """The message for *part*: only its version if the rest was *told* before."""
+    other = pb.MeshPart()
+    other.CopyFrom(part)
+    other.version = told.version
+    return pb.MeshPart(version=part.version, same=True) if other == told else part
+
+
 def _container(one: OnZone) -> pb.MeshContainer:
     replica = one.replica
     key = types_pb2.ServiceKey(

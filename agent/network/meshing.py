@@ -12,10 +12,11 @@ from agent.mesh.mesh import Mesh
 from agent.mesh.plan import PORT, Plan, Way
 from agent.mesh.state import MeshState
 from agent.network.kernel_ways import KernelWays
-from agent.network.mesh_part import OwnPart, machine
+from agent.network.mesh_part import OwnPart, machine, shortened
 from agent.network.mesh_plan import Ground, MeshTable, plan_of
 from agent.network.own_key import OwnKey
 from agent.network.route_table import Table
+from agent.network.silent_peers import SilentPeers
 from agent.network.store import MeshStore
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.blocks import Blocks
@@ -71,6 +72,7 @@ class NodeMeshing:
     def __init__(self, parts: MeshingParts) -> None:
         self._parts = parts
         self._table = MeshTable()
+        self._silent = SilentPeers(self._table, parts.blocks, parts.clock, parts.store)
         self._changed, self._done = asyncio.Event(), asyncio.Event()
         self._tried = asyncio.Event()
         """Set after the first attempt to apply a plan."""
@@ -324,7 +326,8 @@ class NodeMeshing:
                 routes if self._table.way else None, self.direct, self._table.running(zones)
             ),
         )
-        return self._own_key.guarded(plan_of(ground, self._table, routes))
+        plan, state = plan_of(ground, self._table, routes), self._parts.mesh.state
+        return self._own_key.guarded(self._silent.follow(plan, state, is_told=self._is_told))
 
     async def ready(self) -> None:
         """Wait until the first attempt to apply a plan, up to a time limit."""
@@ -377,12 +380,7 @@ class NodeMeshing:
         if part == self._told:
             return None
         told, self._told = self._told, part
-        if part is None or told is None:
-            return part
-        other = pb.MeshPart()
-        other.CopyFrom(part)
-        other.version = told.version
-        return pb.MeshPart(version=part.version, same=True) if other == told else part
+        return part if part is None or told is None else shortened(part, told)
 
     def _part(self) -> pb.MeshPart:
         zones, state = self._parts.blocks.zones, self._parts.mesh.state

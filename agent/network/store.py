@@ -1,8 +1,9 @@
-"""Saves the last known routes and container network for the next start of the agent.
+"""Saves the last known routes and container network for the next start of the agent."""
 
-Each is one file.
-"""
-
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -81,11 +82,24 @@ class DiskRoutes:
             self._failing = False
 
 
+@dataclass(frozen=True, slots=True)
+class OwnAddresses:
+    """The addresses of this node at one time."""
+
+    blocks: frozenset[IPv4Network]
+    subnets: frozenset[IPv4Network]
+
+
+KnownAddresses = Mapping[str, OwnAddresses]
+"""What each silent node knows, by its name. The empty name stands for all other nodes."""
+
+
 class MeshStore:
     """Saves the container network in a folder that only root reads. The nodes include this one."""
 
     def __init__(self, folder: Path, cluster: str) -> None:
         self._path = folder / FILE.format(cluster)
+        self._addresses = self._path.with_suffix(".json")
         self._failing = False
 
     def load(self) -> pb.Mesh | None:
@@ -100,14 +114,38 @@ class MeshStore:
 
     def keep(self, message: pb.Mesh) -> None:
         """Replace the saved state; if the disk fails, log it once."""
-        partial = self._path.with_suffix(".partial")
+        self._write(self._path, message.SerializeToString())
+
+    def load_addresses(self) -> KnownAddresses:
+        """The saved addresses; empty: nothing readable."""
+        found: dict[str, OwnAddresses] = {}
         try:
-            self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            partial.write_bytes(message.SerializeToString())
-            partial.replace(self._path)
+            for names, *lists in json.loads(self._addresses.read_bytes()):
+                blocks, subnets = (frozenset(map(IPv4Network, each)) for each in lists)
+                found |= dict.fromkeys(names, OwnAddresses(blocks, subnets))
+        except FileNotFoundError:
+            pass
+        except (OSError, ValueError, TypeError) as error:
+            mesh_log.warning("the kept addresses cannot be read", path=self._addresses, why=error)
+        return found
+
+    def keep_addresses(self, known: KnownAddresses) -> None:
+        """Replace the saved addresses. Nodes that know the same ones share a row."""
+        names: dict[OwnAddresses, list[str]] = {}
+        for name, one in known.items():
+            names.setdefault(one, []).append(name)
+        rows = [(each, sorted(one.blocks), sorted(one.subnets)) for one, each in names.items()]
+        self._write(self._addresses, json.dumps(rows, default=str).encode())
+
+    def _write(self, path: Path, data: bytes) -> None:
+        partial = path.with_suffix(".partial")
+        try:
+            path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            partial.write_bytes(data)
+            partial.replace(path)
         except OSError as error:
             if not self._failing:
-                mesh_log.warning("cannot keep the nodes on disk", path=self._path, why=error)
+                mesh_log.warning("cannot keep the nodes on disk", path=path, why=error)
             self._failing = True
         else:
             self._failing = False

@@ -66,6 +66,8 @@ class Blocks:
         """The last network from which the cluster took blocks; empty: none."""
         self.beside: tuple[str, ...] = ()
         """Blocks of other nodes on this machine whose networks this node must tell the firewall."""
+        self.held: frozenset[IPv4Network] = frozenset()
+        """Subnets to which machines without their agent may still send: not for other networks."""
         self.wanted = 0
         """How many blocks it needs; 0: none."""
         self.routed: tuple[str, ...] = ()

@@ -138,6 +138,27 @@ def test_a_kept_subnet_is_used_before_another_block_is_asked_for() -> None:
     assert (list(engine.made.values()), blocks.wanted) == (["198.18.0.32/27"], 1)
 
 
+@pytest.mark.parametrize(
+    ("app", "available", "start"), [("d", 2, "1.0"), ("b", 2, "0.64"), ("d", 1, "0.32")]
+)
+def test_another_network_gets_a_held_subnet_only_if_no_block_is_left(app, available, start) -> None:
+    given = ("198.18.0.0/25", "198.18.1.0/25")[:available]
+    engine, blocks = Real(), Blocks(reaches=nothing)
+    blocks.take(given[:1])
+    networks = networks_on(engine, blocks)
+
+    async def work() -> None:
+        await three_apps(networks)
+        blocks.held = frozenset(map(IPv4Network, engine.made.values()))
+        await networks.remove(list(engine.made))
+        asyncio.get_running_loop().call_later(1, blocks.take, given)
+        await networks.have("default", app, NetworkSpec(name="default"))
+
+    run(work())
+
+    assert list(engine.made.values()) == [f"198.18.{start}/27"]
+
+
 def test_a_subnet_stays_kept_while_the_engine_does_not_answer() -> None:
     class Busy(Real):
         is_busy = False

@@ -108,12 +108,14 @@ class Subnets:
             return free_subnet(self._ranges, taken)
         own = [one for one, whose in self._former.items() if whose == name]
         kept = self._former.keys() - own
-        found = blocks.free(prefix, [*taken, *kept], own) or blocks.free(prefix, taken)
+        held = blocks.held.difference(own)
+        found = blocks.free(prefix, [*taken, *held, *kept], own)
+        found = found or blocks.free(prefix, [*taken, *held])
         while found is None and await blocks.more():
             # Orb's route to a new container network counts as taken until a block lies in it.
             taken = [*tried, *await self._taken()]
-            found = blocks.free(prefix, taken)
-        found = found or blocks.free(SMALL, taken)
+            found = blocks.free(prefix, [*taken, *held])
+        found = found or blocks.free(SMALL, [*taken, *held]) or blocks.free(SMALL, taken)
         if found is None:
             return free_subnet(self._ranges, taken)
         if blocks.free(SMALL, [*taken, found]) is None:

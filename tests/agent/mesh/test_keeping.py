@@ -250,12 +250,15 @@ def test_connections_to_a_lost_machine_end(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("way", Way)
-def test_a_kept_database_answers_a_block_that_it_does_not_know(way: Way, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "silent", [{"is_lost": True, "kept": 1}, {"unknown_blocks": (IPv4Network("10.234.1.32/27"),)}]
+)
+def test_a_silent_node_answers_a_block_that_it_does_not_know(way, silent, tmp_path: Path) -> None:
     with a_cluster(2, tmp_path, way=way) as cluster:
         first, second = (peer.key for peer in cluster.peers)
         as_it_was = a_peer(1, first, blocks=(IPv4Network("10.234.1.0/27"),))
         cluster.agents[2].put(a_plan(2, [as_it_was], way=way, version=9))
-        cluster.peers[1] = a_peer(2, second, is_lost=True, kept=1)
+        cluster.peers[1] = a_peer(2, second, **silent)
         services = (a_service(SHOP, "shop", shop_task(2)),)
         cluster.agents[1].put(cluster.plan(1, way=way, services=services))
         answers = [cluster.ask("shop1", at) for at in (SHOP, shop_task(2), news_task(2))]
