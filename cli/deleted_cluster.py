@@ -3,12 +3,13 @@ command would find them any more."""
 
 import contextlib
 import os
+import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cli.devplan import Plan
+from cli.devplan import Plan, holds_local_cluster
 from cli.processes import Process, end, process
 from orb.errors import OrbError
 from orb.tls import cluster_mark
@@ -43,6 +44,17 @@ class Traces:
             with contextlib.suppress(OrbError):
                 engine.remove_all(self.docker_host, f"orb.cluster={self.mark}", volumes=False)
         end(list(self._processes()), END_WITHIN_S)
+
+    def remove_proxy_folders(self) -> None:
+        """Agents have created them again meanwhile, and a new cluster needs an empty folder."""
+        if holds_local_cluster(self.directory):
+            return
+        data = self.directory / "data"
+        for folder in data.glob("*/proxy"):
+            shutil.rmtree(folder, ignore_errors=True)
+        for folder in (*data.glob("*"), data, self.directory):
+            with contextlib.suppress(OSError):  # anything else stays: it may be data
+                folder.rmdir()
 
     def _processes(self) -> Iterator[Process]:
         """The processes that run in a folder of the cluster, but not those of a new cluster at the

@@ -9,7 +9,10 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
+
 from cli import devplan
+from cli.deleted_cluster import Traces
 from cli.dev_supervisor import LOG_BYTES_MAX
 from cli.devplan import Plan, new_nodes, new_servers
 from tests.cluster.harness import PATIENCE_SECONDS
@@ -50,6 +53,24 @@ def test_a_cluster_ends_with_its_tasks_if_its_folder_is_deleted(tmp_path: Path) 
         assert sleeping.wait(PATIENCE_SECONDS) == -signal.SIGTERM
         assert other.poll() is None
         other.terminate()
+
+
+@pytest.mark.parametrize(
+    ("other", "left"),
+    [
+        ("data/n2/proxy/cfg", []),
+        ("data/n1/volumes/rows", ["data", "dev", "n1", "rows", "volumes"]),
+        ("cluster.json", ["cfg", "cluster.json", "data", "dev", "n1", "proxy"]),
+    ],
+)
+def test_only_the_files_of_a_deleted_clusters_proxies_are_removed(tmp_path, other, left):
+    project = tmp_path / "deleted"
+    for name in ("data/n1/proxy/cfg", other):
+        path = project / "dev" / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.touch()
+    Traces(project / "dev", 0, "", "").remove_proxy_folders()
+    assert sorted(path.name for path in project.rglob("*")) == left
 
 
 def test_a_full_disk_does_not_end_the_cluster(tmp_path: Path) -> None:
