@@ -73,6 +73,12 @@ def database_mounts(task: TaskSpec) -> list[Mount]:
     return [*_of_server(task, MountKind.VOLUME), *_of_server(task, MountKind.BIND)]
 
 
+def may_be_shared(mount: Mount) -> bool:
+    """Whether several nodes may reach the data of a volume or a bind."""
+    is_external = mount.volume is not None and mount.volume.external
+    return mount.kind is MountKind.BIND or is_external or not mount.is_local
+
+
 def share_database(one: TaskSpec, other: TaskSpec) -> bool:
     """Whether both surely are databases with the same bound folder."""
     return not {*_own_folders(one)}.isdisjoint(_own_folders(other))

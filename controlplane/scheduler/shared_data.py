@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 
 from controlplane.scheduler.placement_request import PlacementRequest
-from controlplane.state.kept_databases import may_be_shared
 from controlplane.state.tables import State, Task
+from orb.data_folders import may_be_shared
 from orb.spec import MountKind
 from orb.work import written_paths
 

@@ -12,10 +12,9 @@ from typing import Final
 from controlplane.state import colocation
 from controlplane.state.tables import State, Task
 from orb.colocation import service_in
-from orb.data_folders import database_mounts
+from orb.data_folders import database_mounts, may_be_shared
 from orb.ids import Millis, NodeName, TaskId
 from orb.lifecycle import NodeStatus, TaskState
-from orb.spec import Mount, MountKind
 from orb.work import BoundPort
 
 PORTS_MAX: Final = 8
@@ -36,12 +35,6 @@ def may_be_kept(state: State, task: Task) -> bool:
         return False
     is_alone = service is not None and service.spec.replicas == 1 and task.wanted
     return is_alone or any(map(may_be_shared, mounts))
-
-
-def may_be_shared(mount: Mount) -> bool:
-    """Whether several nodes may reach the data of a volume or a bind."""
-    is_external = mount.volume is not None and mount.volume.external
-    return mount.kind is MountKind.BIND or is_external or not mount.is_local
 
 
 def with_joined(state: State, task: Task) -> Iterator[Task]:

@@ -4,11 +4,10 @@ from collections.abc import Iterator
 
 from controlplane.state import colocation
 from controlplane.state.former_revisions import earlier_spec, is_outgoing
-from controlplane.state.kept_databases import may_be_shared
 from controlplane.state.records import Cause
 from controlplane.state.tables import Service, State, Task
 from orb.colocation import VOLUMES_FROM, joined_by
-from orb.data_folders import database_mounts
+from orb.data_folders import database_mounts, may_be_shared
 from orb.ids import Millis, ReplicaKey, ServiceKey
 from orb.lifecycle import Desired
 from orb.sidecars import scaled_with, why_own_number

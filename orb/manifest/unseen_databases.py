@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable
 
-from orb.data_folders import database_mounts
+from orb.data_folders import database_mounts, may_be_shared
 from orb.manifest.context import Context
 from orb.manifest.fixed_addresses import pinned_to
-from orb.spec import MountKind, Protocol, ServiceSpec
+from orb.spec import Protocol, ServiceSpec
 
 
 def warn_of_unseen_databases(services: Iterable[ServiceSpec], context: Context) -> None:
@@ -19,10 +19,7 @@ def warn_of_unseen_databases(services: Iterable[ServiceSpec], context: Context) 
         is_unseen = task.container.networking.mode == "host" and not has_port
         if not is_unseen or service.is_global or service.is_job or pinned_to(service):
             continue
-        if any(
-            one.kind is MountKind.BIND or not one.is_local or (one.volume and one.volume.external)
-            for one in database_mounts(task)
-        ):
+        if any(map(may_be_shared, database_mounts(task))):
             context.problems.warn(
                 context.place(("services", service.name)),
                 f"with `network_mode: host`, Orb knows only the ports that the image of "
