@@ -73,7 +73,7 @@ def _check_global(state: State, app: AppKey, spec: AppSpec) -> None:
     keys = {ServiceKey(*app, one.name) for one in spec.services if one.is_global}
     silent = (node for node in state.nodes.values() if node.status is not NodeStatus.READY)
     for task in (task for node in silent for task in state.tasks_at(node.name)) if keys else ():
-        if task.replica.owner in keys and may_be_kept(state, task):
+        if task.replica.owner in keys and not task.was_global and may_be_kept(state, task):
             raise Conflict(
                 f"{task.replica.service} cannot become global now: {task.replica.name} may still "
                 f"run on {task.node}, whose agent does not answer",

@@ -91,6 +91,8 @@ class Task:
     """A drain has stopped it, so that its replica leaves the node."""
     place: int = 0
     """That of its removed service: others still reach it at this address while they stop."""
+    was_global: bool = False
+    """Its removed service was global."""
 
     @property
     def ended(self) -> bool:

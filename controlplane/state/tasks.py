@@ -38,7 +38,7 @@ NO_TASK: Final = TaskId(0)
 NEEDS_RULES: Final = 2
 """Since these rules, tasks of a removed service store its dependencies."""
 PLACE_RULES: Final = 3
-"""Since these rules, they also store the place of its address, and indirect dependencies."""
+"""Since these rules, they also store its mode, its address, and indirect dependencies."""
 IDS_BY_TIME_RULES: Final = 3
 """Since these rules, ids of tasks grow with the time. Before, they followed from the log's index: a
 server that continued with older data gave new tasks the ids of tasks that still ran."""
@@ -267,10 +267,11 @@ def note_removal(
     more = [one.service for name in needed_by(needs, idle) for one in idle[name].depends_on]
     needs += tuple(sorted(set(more).difference(needs)))
     place = service.place if state.rules >= PLACE_RULES else 0
-    for task in tasks if (needs or place) and state.rules >= NEEDS_RULES else ():
+    was_global = service.spec.is_global and state.rules >= PLACE_RULES
+    for task in tasks if (needs or place or was_global) and state.rules >= NEEDS_RULES else ():
         now = state.tasks[task.id]
         if not now.ended:
-            indexes.put_task(state, changed(now, needs=needs, place=place))
+            indexes.put_task(state, changed(now, needs=needs, place=place, was_global=was_global))
 
 
 def _ended_if_unplaced(task: Task, stamp: Stamp) -> Task:

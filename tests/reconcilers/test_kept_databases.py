@@ -359,3 +359,11 @@ def test_an_agent_that_returns_only_briefly_does_not_undo_scaling_up(mount):
     cluster.run(60, 2_000)
     assert cluster.release() == (3, ReleaseStatus.DONE, "")
     assert cluster.living() == ["db/1@n1 r1 RUNNING"]
+
+
+def test_one_that_was_global_may_be_applied_after_its_removal():
+    db = replace(a_database(BIND), mode=Mode.GLOBAL)
+    cluster = without_agent(db, seconds=6)
+    cluster.do(DeleteApp(app=SHOP))
+    cluster.run(30, 2_000)
+    check_successors(cluster.state, SHOP, an_app_spec(db))
