@@ -59,8 +59,9 @@ def note(state: State, task: Task, reported: Folders) -> bool:
     folders = _news(state, task, reported)
     if folders is None:
         return False
-    service, replica = state.services[task.replica.owner], state.replicas[task.replica]
+    service = state.services[task.replica.owner]
     if service.keeps != folders:
+        _drop_homes_left(state, service)
         if not {*service.keeps} <= {*folders}:
             homes.remember(state, service)
             if state.rules >= UNNAMED_VOLUMES_STAY_RULES:  # a later release may mount them again
@@ -71,7 +72,7 @@ def note(state: State, task: Task, reported: Folders) -> bool:
         _drop_homes_without_data(state, service)
         lent_data.mark_users(state, service.key.owner)
     if folders and _makes_home(state, service, task):
-        indexes.put_replica(state, replace(replica, home=task.node))
+        indexes.put_replica(state, replace(state.replicas[task.replica], home=task.node))
     return True
 
 
@@ -101,4 +102,17 @@ def _drop_homes_without_data(state: State, service: Service) -> None:
         return
     for replica in state.replicas_in(service.key):
         if replica.home is not None:
+            indexes.put_replica(state, replace(replica, home=None, home_since=TaskId(0)))
+
+
+def _drop_homes_left(state: State, service: Service) -> None:
+    """Before the first data of a service, drop the homes of replicas whose newest version is on
+    other nodes. The first release also gave homes for volumes that all nodes reach."""
+    is_tied = service.spec.is_global or homes.has_local_data(state, service)
+    if is_tied or state.rules < NO_DATA_NO_HOME_RULES:
+        return
+    for replica in state.replicas_in(service.key):
+        new = (one for one in state.tasks_in(replica.key) if one.revision == service.revision)
+        nodes = {one.node for one in new if one.wanted and one.node}
+        if nodes and replica.home not in {None, *nodes}:
             indexes.put_replica(state, replace(replica, home=None, home_since=TaskId(0)))

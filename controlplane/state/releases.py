@@ -14,6 +14,7 @@ from controlplane.state import (
     environments,
     events,
     first_release,
+    former_homes,
     homes,
     indexes,
     last_uses,
@@ -299,6 +300,8 @@ def _take_effect(
     return_to_volumes(state, before)
     last_uses.correct_homes(state, before)
     own_copies.move_waiting(state, before)
+    for old in before:
+        former_homes.restore(state, old.key)
     lent_data.mark_users(state, key)
     tasks.prioritise(state, key)
 

@@ -6,6 +6,7 @@ from controlplane.state import (
     borrowed_folders,
     events,
     finishing,
+    former_homes,
     indexes,
     last_uses,
     path_reports,
@@ -58,6 +59,7 @@ def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
         taken += 1
         if after.ready and not before.ready:
             ready.append(after)
+            former_homes.restore(state, after.replica.owner)
         else:
             _record(state, stamp, before, after)
     events.record_tasks(state, stamp, "task.ready", ready, f"ready on {command.node}", command.node)
