@@ -15,6 +15,7 @@ from cli.scope import Duration, Scope, confirm, finish, timeout_option, with_sco
 from cli.screen import Screen, bar, note
 from cli.signals import postponed_end
 from cli.suggestions import in_scope, suggest_for_all
+from cli.unplaced import warn_of_unplaced
 from orb.cluster import NodeView
 from orb.constraints import check_label
 from orb.errors import InvalidInput, NotFound
@@ -333,6 +334,7 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
         if is_empty:
             screen.keep()
             _say_done(nodes, draining)
+            await warn_of_unplaced(client)
             return
 
 

@@ -13,6 +13,7 @@ from controlplane.reconcilers.returning import has_ended_for_good
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
 from controlplane.state.last_tasks import runs_once
+from controlplane.state.records import Cause
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Task
 from orb.ids import NodeName, ReplicaKey
 from orb.lifecycle import Availability, Desired, NodeStatus, TaskState
@@ -56,7 +57,7 @@ def drained_task(survey: Survey, place: Place) -> Task | None:
     """The last task that has run, if Orb has stopped it on a draining node and the replica waits
     for the same version again."""
     spec = place.service.spec
-    if spec.is_global or runs_once(spec) or any(map(_has_run, place.stopping)):
+    if spec.is_global or runs_once(spec) or any(map(_has_worked, place.stopping)):
         return None
     if any(_has_arrived(survey, task) for task in place.wanted):
         return None
@@ -70,13 +71,16 @@ def drained_task(survey: Survey, place: Place) -> Task | None:
 
 
 def _follows_drain(survey: Survey, last: Task) -> bool:
-    """Whether a drain has moved a container that the task joined, and that is still wanted."""
-    for key in colocation.leaders(survey.state, last.replica):
-        tasks = [*survey.state.tasks_in(key)]
-        has_left = any(task.drained and task.node == last.node for task in tasks)
-        if has_left and any(task.wanted for task in tasks):
-            return True
-    return False
+    """Whether a drain has moved a container that the task joined, and all are still wanted."""
+    leaders = [*colocation.all_leaders(survey.state, last.replica)]
+    wanted = [[task for task in survey.state.tasks_in(key) if task.wanted] for key in leaders]
+    tasks = (task for key in leaders for task in survey.state.tasks_in(key))
+    has_left = any(
+        (task.drained and task.node == last.node)
+        or (task.cause is Cause.DRAIN and task.id > last.id and not last.makes_room_for)
+        for task in tasks
+    )
+    return has_left and all(wanted)
 
 
 def _waits_in_vain(survey: Survey, place: Place) -> bool:
@@ -96,8 +100,10 @@ def _has_arrived(survey: Survey, task: Task) -> bool:
 
 
 def _has_worked(task: Task) -> bool:
-    """Whether an ended task has been ready, or has run until Orb stopped it."""
-    return task.served_since is not None or (_has_run(task) and task.desired is not Desired.RUN)
+    """Whether an ended task has been ready, or has run until Orb stopped it. One that was
+    preempted before it was ready has not."""
+    was_stopped = task.desired is not Desired.RUN and not task.makes_room_for
+    return task.served_since is not None or (_has_run(task) and was_stopped)
 
 
 def _has_tried(last: Task, failed: list[Task], enough: int) -> bool:

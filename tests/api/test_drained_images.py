@@ -163,3 +163,29 @@ def test_it_waits_for_a_sidecar_that_is_preempted_before_it_has_run_on_its_new_n
     release(toy, *services, replace(BIG, name="api", priority=Priority.HIGH))
     toy.run(120, step_ms=1_000)
     assert seen(toy, own) == (1, ("shop.side/1",))
+
+
+@pytest.mark.parametrize("order", [UpdateOrder.START_FIRST, UpdateOrder.STOP_FIRST])
+@pytest.mark.parametrize("joins", ["web", "vpn"])
+@pytest.mark.parametrize("has_run", [False, True])
+def test_it_waits_for_a_sidecar_that_is_preempted_before_it_is_ready(
+    *, order: UpdateOrder, joins: str, has_run: bool
+) -> None:
+    def starts(task: Task) -> Report | None:
+        runs = Report(task=task.id, state=TaskState.RUNNING, started_at=task.created_at)
+        is_slow = task.replica.service == "side" and task.node != own
+        return (runs if has_run else pulls(task)) if is_slow else None
+
+    toy, side = Real(nodes=2), replace(joining("side", joins, replicas=1), update=WEB.update)
+    side = replace(side, task=replace(side.task, reservations=BIG.task.reservations))
+    web, vpn = replace(WEB, update=UpdateConfig(order=order)), joining("vpn", "web", replicas=1)
+    services = [replace(one, priority=Priority.LOW) for one in (web, vpn, side)]
+    release(toy, *services)
+    own, toy.behaviour = NodeName(toy.where("web/1")[0]), starts
+    toy.set_availability(own, Availability.DRAINING)
+    toy.run(20, step_ms=1_000)
+    toy.stops_slowly = True
+    toy.apply_app(*services, replace(BIG, name="api", priority=Priority.HIGH))
+    for _ in range(30):
+        toy.run(2, step_ms=2_000)
+        assert seen(toy, own) == (1, ("shop.side/1",))

@@ -3,7 +3,13 @@
 import pytest
 
 from tests.cli.conftest import Orbctl
-from tests.cli.fake_control import FakeCluster, a_node_view, a_release_view, a_service_view
+from tests.cli.fake_control import (
+    FakeCluster,
+    a_node_view,
+    a_release_view,
+    a_replica_view,
+    a_service_view,
+)
 
 WARNING = (
     "warning: nothing was stopped on n1: containers on a node that is down may still run and "
@@ -37,3 +43,13 @@ def test_a_drain_counts_most_of_many_deleted_apps(orbctl: Orbctl, cluster: FakeC
         "lists all)"
     )
     assert "pr299 (deleted)" in orbctl("get", "nodes", "n1", "-o", "json").stdout
+
+
+def test_a_drain_names_replicas_that_are_left_without_a_node(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.nodes, cluster.services = [a_node_view("n1", tasks=0)], [a_service_view(ready=0)]
+    cluster.replicas = [a_replica_view(), a_replica_view(name="web/2", state="pending", node="")]
+    result = orbctl("drain", "n1", "-y")
+    warning = "warning: these replicas are down and wait for a node: shop.web/2\n"
+    assert (result.exit_code, result.stderr) == (0, warning)
