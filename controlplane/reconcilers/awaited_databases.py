@@ -9,25 +9,90 @@ from collections.abc import Iterator, Sequence
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.survey import Survey
+from controlplane.state.commands import RollBack, SetReleaseStatus
+from controlplane.state.former_revisions import is_off
 from controlplane.state.kept_databases import may_be_kept
-from controlplane.state.tables import Service, State, Task
+from controlplane.state.rollouts import after_rollback
+from controlplane.state.tables import Release, Service, State, Task
 from orb.colocation import joined_by
 from orb.data_folders import database_mounts
 from orb.ids import Millis, ServiceKey
-from orb.lifecycle import Desired, NodeStatus
+from orb.lifecycle import Desired, NodeStatus, ReleaseStatus
+from orb.spec import ServiceSpec
 
 
 def waited_until(survey: Survey, service: Service) -> Iterator[Millis]:
-    """For each such database: now, or when its agent has returned."""
+    """For each such database: now, or when its agent has returned. If its node has changed again
+    since it ended, the time of that end."""
     for task in _told_to_stop(survey, service):
         node = survey.node_of(task)
-        if node is None or not database_mounts(survey.state.spec_of(task)):
-            continue
-        if node.status is NodeStatus.READY:
-            if not task.ended or task.since >= node.status_since:
-                yield node.status_since
-        elif not task.ended and may_be_kept(survey.state, task):
-            yield survey.now  # also on a suspect node: its agent may have returned only briefly
+        if _is_awaited(survey, task):
+            yield survey.now
+        elif task.ended:
+            yield task.since if node is None else min(task.since, node.status_since)
+        elif node is not None and node.status is NodeStatus.READY:
+            yield node.status_since
+
+
+def unless_it_loses_one(
+    survey: Survey, release: Release, rollback: RollBack
+) -> RollBack | SetReleaseStatus:
+    """The *rollback*, or a pause if it would take away an awaited database."""
+    lost = ", ".join(_lost_by(survey, release, rollback))
+    if not lost or not _returns_in_pause(survey.state, release, rollback):
+        return rollback
+    return SetReleaseStatus(
+        app=release.app,
+        number=release.number,
+        status=ReleaseStatus.PAUSED,
+        message=f"{rollback.cause}; a rollback would take away {lost}, which had to wait for a "
+        "silent node",
+        failed_replica=rollback.failed_replica,
+    )
+
+
+def _returns_in_pause(state: State, release: Release, rollback: RollBack) -> bool:
+    """Whether a pause also brings back the old version of what has failed. It does not for one
+    that only serves badly, has served with its data, or has taken over from a removed service."""
+    service = state.services[ServiceKey(*release.app, rollback.service)]
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    has_served = any(task.served_since for task in tasks if task.revision == service.revision)
+    if not rollback.failed_replica or (service.is_stateful and has_served):
+        return False
+    former = after_rollback(state, release, rollback).services
+    return all(one.name in state.services_of_app[release.app] for one in former)
+
+
+def _lost_by(survey: Survey, release: Release, rollback: RollBack) -> list[str]:
+    """The services that wait for such a database now, and that the *rollback* would remove or scale
+    to 0. The failure may only be that of a client which lacks them."""
+    state = survey.state
+    services = (state.services[ServiceKey(*release.app, one.name)] for one in release.spec.services)
+    waiting = [
+        one.spec
+        for one in services
+        if not is_off(one.spec)
+        and any(_is_awaited(survey, task) for task in _told_to_stop(survey, one))
+    ]
+    spec = after_rollback(state, release, rollback) if waiting else release.spec
+    staying = [one for one in spec.services if not is_off(one)]
+    return [one.name for one in waiting if not any(_is_same(one, other) for other in staying)]
+
+
+def _is_same(one: ServiceSpec, other: ServiceSpec) -> bool:
+    """Whether both are one database, perhaps under two names."""
+    sources = {mount.source for mount in database_mounts(one.task)}
+    is_renamed = any(mount.source in sources for mount in database_mounts(other.task))
+    return one.name == other.name or is_renamed
+
+
+def _is_awaited(survey: Survey, task: Task) -> bool:
+    """Whether it is on a silent node and is not given up. A suspect node counts too: its agent may
+    have returned only briefly."""
+    node = survey.node_of(task)
+    if task.ended or node is None or node.status is NodeStatus.READY:
+        return False
+    return survey.state.brake_since is not None or may_be_kept(survey.state, task)
 
 
 def with_clients(state: State, waiting: Sequence[Service]) -> list[Service]:
@@ -60,4 +125,5 @@ def _told_to_stop(survey: Survey, service: Service) -> Iterator[Task]:
     tasks = [task for place in places for task in (*place.stopping, *place.ended)]
     if service.opened != service.revision or starts_no_tasks(survey, service):
         tasks += holders_of_data(survey, service)
-    return (task for task in tasks if task.desired is Desired.STOP)
+    told = (task for task in tasks if task.desired is Desired.STOP and task.node is not None)
+    return (task for task in told if database_mounts(survey.state.spec_of(task)))

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from controlplane.reconcilers.absent_nodes import awaited_nodes
+from controlplane.reconcilers.awaited_databases import unless_it_loses_one
 from controlplane.reconcilers.deadlines import (
     is_at_work,
     may_end,
@@ -141,7 +142,7 @@ def _consequence(survey: Survey, release: Release, service: Service, fault: Fail
     is_back = release.automatic and is_restored(survey.state, release, service.key.service)
     if action is FailureAction.CONTINUE and not is_back:
         return _ruling(release, ReleaseStatus.FAILED, fault)
-    return _back(release, service, fault)
+    return unless_it_loses_one(survey, release, _back(release, service, fault))
 
 
 def _held_up_by(survey: Survey, stuck: Service, late: Sequence[Service]) -> Service:

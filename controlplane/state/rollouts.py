@@ -239,6 +239,12 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
     return releases.release(state, stamp, now.app, way.spec, way.reason, origin)
 
 
+def after_rollback(state: State, now: Release, command: RollBack) -> AppSpec:
+    """The app that the rollback would leave."""
+    way = _way_back(state, now, command)
+    return now.spec if way is None else way.spec
+
+
 def _is_down_with_new_secrets(state: State, now: Release, name: str) -> bool:
     """Whether a release that was never done fails because of new stored secrets, which a rollback
     keeps, and its failing service has stopped the former tasks."""

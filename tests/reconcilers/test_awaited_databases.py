@@ -1,0 +1,125 @@
+"""A release that starts a database again outlasts the wait for its former task."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.commands import RemoveNode
+from orb.lifecycle import Availability, ReleaseStatus, TaskState
+from orb.spec import Dependency, UpdateConfig, UpdateOrder
+from orb.work import Report
+from tests.factories import a_service_spec, a_volume
+from tests.reconcilers.settling import failed
+from tests.reconcilers.test_kept_databases import (
+    BIND,
+    NFS,
+    a_database,
+    behind_a_vpn,
+    each_mount,
+    listens,
+    without_agent,
+)
+from tests.reconcilers.test_removed_data_user import on
+
+DONE = (3, ReleaseStatus.DONE, "")
+WEB = a_service_spec("web", replicas=1)
+
+
+def start_again(cluster, *services):
+    cluster.apply_app(*(replace(one, replicas=0) for one in services))
+    cluster.run(30, 2_000)
+    cluster.apply_app(*services)
+    cluster.run(1_500, 20_000)
+
+
+def recover(cluster):
+    cluster.silent, cluster.behaviour = [], listens
+    cluster.run(90, 2_000)
+
+
+def test_a_service_that_it_joins_waits_too():
+    cluster = without_agent(*behind_a_vpn())
+    cluster.behaviour = lambda task: replace(listens(task), ready=False)
+    start_again(cluster, *behind_a_vpn())
+    recover(cluster)
+    assert cluster.release() == DONE
+
+
+@pytest.mark.parametrize("mount", [NFS, BIND], ids=["nfs", "bind"])
+@pytest.mark.parametrize("then", ["silent", "returns", "forgotten"])
+def test_its_next_task_has_time_if_the_agent_only_returns_to_stop_it(mount, then):
+    cluster = without_agent(a_database(mount))
+    start_again(cluster, a_database(mount))
+    cluster.behaviour = lambda task: Report(task=task.id, state=TaskState.PREPARING)
+    cluster.set_availability("n1", Availability.CORDONED)
+    cluster.silent = []
+    cluster.run(2)
+    cluster.silent = ["n1"]
+    cluster.run(6)
+    if then == "returns":
+        cluster.silent = []
+    elif then == "forgotten":
+        cluster.do(RemoveNode(node="n1"))
+    cluster.run(300, 5_000)
+    assert cluster.release() == (3, ReleaseStatus.ROLLING, "")
+    cluster.run(400, 20_000)
+    assert cluster.release()[0] == 4
+
+
+@each_mount
+@pytest.mark.parametrize("has_client", [False, True])
+def test_it_waits_under_the_brake(mount, has_client):
+    client = replace(WEB, depends_on=(Dependency(service="db"),))
+    services = (a_database(mount), client)[: 1 + has_client]
+    cluster = without_agent(*services, seconds=0)
+    cluster.silent = ["n1", "n3"]
+    cluster.run(30, 2_000)
+    cluster.behaviour = lambda task: replace(listens(task), ready=False)
+    start_again(cluster, *services)
+    assert cluster.is_braked()
+    recover(cluster)
+    assert cluster.release() == DONE
+
+
+@pytest.mark.parametrize("order", [UpdateOrder.START_FIRST, UpdateOrder.STOP_FIRST])
+@pytest.mark.parametrize("crashes", [False, True])
+@pytest.mark.parametrize("is_removed", [False, True], ids=["scaled", "removed"])
+def test_a_client_that_fails_without_it_does_not_take_it_away(order, crashes, is_removed):
+    def behaviour(task):
+        if task.revision != 3:
+            return listens(task)
+        return failed(task) if crashes else replace(listens(task), ready=False)
+
+    web = replace(WEB, update=UpdateConfig(order=order))
+    cluster = without_agent(a_database(), web)
+    cluster.apply_app(*([] if is_removed else [a_database(replicas=0)]), web)
+    cluster.run(30, 2_000)
+    cluster.behaviour = behaviour
+    new = a_database(image="postgres:17"), replace(web, task=a_service_spec(image="app:2").task)
+    cluster.apply_app(*new)
+    cluster.run(1_500, 20_000)
+    assert cluster.release()[:2] == (3, ReleaseStatus.PAUSED)
+    assert "a rollback would take away db" in cluster.release()[2]
+    assert [one for one in cluster.living() if "web" in one and "r1 RUNNING" in one]
+    recover(cluster)
+    assert len(cluster.where("db/1")) == 1
+    cluster.apply_app(*new)
+    cluster.run(90, 2_000)
+    assert cluster.release()[1] is ReleaseStatus.DONE
+
+
+@pytest.mark.parametrize(("name", "lives_ms"), [("web", 40_000), ("renamed", -1)])
+def test_a_client_that_would_stay_down_in_a_pause_is_rolled_back(name, lives_ms):
+    def behaviour(task):
+        ends = task.revision == 3 and cluster.now - task.created_at > lives_ms
+        return failed(task) if ends else listens(task)
+
+    files = (a_volume("uploads", "/uploads"),)
+    web = on("n2", a_service_spec("web", replicas=1, mounts=files))
+    cluster = without_agent(a_database(), web)
+    cluster.apply_app(web)
+    cluster.run(30, 2_000)
+    cluster.behaviour = behaviour
+    cluster.apply_app(a_database(), a_service_spec(name, replicas=1, mounts=files, image="app:2"))
+    cluster.run(400, 4_000)
+    assert cluster.release() == (4, ReleaseStatus.DONE, "")
