@@ -43,6 +43,12 @@ def test_the_image_gets_no_keys_that_lie_in_the_clone(tmp_path: Path) -> None:
     assert {name for name in sent if (tmp_path / name).is_file()} == NEEDED
 
 
+@pytest.mark.parametrize("file", ["deploy/Dockerfile", "deploy/lab/lab.sh"])
+def test_the_image_has_the_packages_for_direct_connections(file: str) -> None:
+    words = set(re.findall(r"[\w-]+", (ROOT / file).read_text()))
+    assert {"conntrack", "iproute2", "nftables", "wireguard-go", "wireguard-tools"} - words == set()
+
+
 def builds_of_the_lab(folder: Path, fails_with: str) -> tuple[int, list[str]]:
     """The exit code of `lab.sh image`, and the flags for pip in each build. A build fails if its
     arguments match the pattern *fails_with*."""

@@ -36,7 +36,7 @@ base() {
   say "no registry answers: creating $made from Debian packages (a minute) …"
   root=$(mktemp -d)
   debootstrap --variant=minbase \
-    --include=ca-certificates,docker.io,haproxy,iptables,iproute2,nftables,procps,python3,python3-venv,tini \
+    --include=ca-certificates,conntrack,docker.io,haproxy,iptables,iproute2,nftables,procps,python3,python3-venv,tini,wireguard-go,wireguard-tools \
     bookworm "$root" >/dev/null
   rm -rf "$root"/var/cache/apt/* "$root"/var/lib/apt/lists/*
   tar -C "$root" -c . | docker import - "$made" >/dev/null

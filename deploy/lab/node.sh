@@ -18,6 +18,9 @@ if [ -f "$groups/cgroup.type" ]; then # the root group of a machine has no type
   done
   sed 's/[^ ][^ ]*/+&/g' "$groups/cgroup.controllers" >"$groups/cgroup.subtree_control"
 fi
+# For wireguard-go, if the kernel has no WireGuard.
+mkdir -p /dev/net
+[ -e /dev/net/tun ] || mknod /dev/net/tun c 10 200 || true
 rm -f /var/run/docker.pid
 dockerd --live-restore --userland-proxy=false \
   --cgroup-parent "/lab/$(hostname)" >/var/log/dockerd.log 2>&1 &
