@@ -22,6 +22,9 @@ NODES_PER_MESSAGE_MAX: Final = 500
 """Nodes in one message; more are split."""
 CHANGES_MAX: Final = 100
 """Changes that a new session receives one by one; after more, the complete list is rebuilt."""
+NODES_TOLD_OF_SUSPECTS_MAX: Final = 100
+"""Larger clusters hear only of lost nodes. The cost grows with the square of the size, and an
+overloaded leader finds many nodes suspect."""
 FIRST_RELEASE: Final = "the agent runs Orb 0.1, so proxies forward connections: upgrade it"
 
 
@@ -106,7 +109,7 @@ class Mesh:
         node = self._state.nodes.get(name)
         if node is not None and self._seen.get(name) is not node:
             self._seen[name] = node
-            self._note(name, node.blocks, node.status)
+            self._note(name, node.blocks, self._told_status(node))
             if name in self._early:
                 self.heard(name, self._early.pop(name))
         known = self._known.get(name)
@@ -114,6 +117,10 @@ class Mesh:
             kept = sum(may_be_kept(self._state, task) for task in self._state.tasks_at(name))
             if kept != known.kept:
                 known.kept, known.at = kept, self._touch(name)
+
+    def _told_status(self, node: Node) -> NodeStatus:
+        is_large = len(self._state.nodes) > NODES_TOLD_OF_SUSPECTS_MAX
+        return NodeStatus.READY if is_large and node.status is NodeStatus.SUSPECT else node.status
 
     def _note(self, name: NodeName, blocks: tuple[str, ...], status: NodeStatus) -> None:
         known = self._known.get(name)
@@ -152,7 +159,7 @@ class Mesh:
             self._keep_early(node, part)
             return False
         if known is None:  # it has no blocks yet, and says all the same why it cannot take part
-            known = self._known[node] = _Known((), stored.status)
+            known = self._known[node] = _Known((), self._told_status(stored))
         if part.same:
             if known.part is not None:
                 known.part.version = part.version

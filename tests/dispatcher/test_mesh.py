@@ -92,6 +92,21 @@ def test_a_node_learns_which_others_are_silent() -> None:
     assert seen == [(False, False), (True, False), (True, True), (False, False)]
 
 
+def test_suspect_nodes_cause_no_messages_in_a_large_cluster() -> None:
+    state, told, counts = three_nodes(), Told(), []
+    for number in range(100):
+        indexes.put_node(state, a_node(f"more{number}"))
+    mesh = Mesh(state)
+    mesh.heard(N1, part())
+    whole(mesh, N1, told)
+    for status in (NodeStatus.SUSPECT, *NodeStatus, NodeStatus.READY):
+        indexes.put_node(state, replace(state.nodes[N2], status=status))
+        mesh.catch_up()
+        counts.append(len(brief(mesh, N1, told)))
+
+    assert counts == [0, 0, 0, 1, 1]
+
+
 def test_a_node_keeps_what_it_knows_until_a_new_leader_has_its_report() -> None:
     """The leader cannot tell yet which networks of others it needs."""
     state = three_nodes()
