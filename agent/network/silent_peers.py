@@ -29,8 +29,8 @@ class SilentPeers:
         self._blocks = blocks
         self._clock = clock
         self._store = store
-        self._seen_at: dict[str, float] = {}
-        """When this node last had each of its recent subnets."""
+        self._missed_at: dict[IPv4Network, float] = {}
+        """When each removed subnet was first missing from a noted plan."""
         self._known: KnownAddresses = store.load_addresses() if store else {}
 
     def follow(self, plan: Plan, state: MeshState, *, is_told: bool) -> Plan:
@@ -60,10 +60,13 @@ class SilentPeers:
         self._known = known
 
     def _recent_subnets(self) -> frozenset[IPv4Network]:
-        now = self._clock.monotonic()
-        self._seen_at = {one: at for one, at in self._seen_at.items() if now - at < NOTICED_SECONDS}
-        self._seen_at |= {one: now for zone in self._blocks.zones.here for one in zone.subnets}
-        return frozenset(map(IPv4Network, self._seen_at))
+        """The present subnets, and those that were just removed. The plan before may be old, as
+        after a time without a leader, or that of the previous agent."""
+        now, zones = self._clock.monotonic(), self._blocks.zones.here
+        present = frozenset(IPv4Network(one) for zone in zones for one in zone.subnets)
+        before = self._known[""].subnets if "" in self._known else present
+        self._missed_at = {one: self._missed_at.get(one, now) for one in before - present}
+        return present | {one for one, at in self._missed_at.items() if now - at < NOTICED_SECONDS}
 
 
 def _with_unknown(peer: Peer, plan: Plan, known: OwnAddresses | None) -> Peer:

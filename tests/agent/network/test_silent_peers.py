@@ -82,6 +82,26 @@ def test_the_next_agent_remembers_the_addresses(was_silent, tmp_path: Path) -> N
     play(second, MeshStore(tmp_path, "c"), known=BLOCKS)
 
 
+@pytest.mark.parametrize("restarts", [True, False])
+def test_a_subnet_is_held_if_it_was_freed_at_the_start_of_a_session(restarts, tmp_path) -> None:
+    async def first(meshing: NodeMeshing, blocks: Blocks, mesh: OnPaper) -> None:
+        await start_shop(meshing, blocks)
+        meshing.begin()
+        await asyncio.sleep(10 * NOTICED_SECONDS)
+        if not restarts:
+            await second(meshing, blocks, mesh)
+
+    async def second(meshing: NodeMeshing, blocks: Blocks, _: OnPaper) -> None:
+        blocks.zones.keep([])
+        await tell(meshing)  # a new leader has not missed the other agent yet
+        await tell(meshing, silent=True)
+        assert blocks.held == {SHOP}
+
+    play(first, MeshStore(tmp_path, "c"))
+    if restarts:
+        play(second, MeshStore(tmp_path, "c"))
+
+
 def test_nothing_is_held_while_the_machine_is_off() -> None:
     async def story(meshing: NodeMeshing, blocks: Blocks, mesh: OnPaper) -> None:
         await start_shop(meshing, blocks)
