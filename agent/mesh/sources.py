@@ -1,6 +1,7 @@
 """The firewall rules that replace the addresses of callers. Pure functions."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from ipaddress import IPv4Network
 
 from agent.mesh.plan import Plan
 
@@ -23,8 +24,17 @@ def changing_sources(plan: Plan) -> tuple[str, ...]:
 
 def _to_silent_peers(plan: Plan) -> Iterator[str]:
     """A machine without its agent has no route to blocks that this one has got since, as for the
-    callers that have moved here from there. It does know this machine's own address."""
+    callers that have moved here from there. It does know this machine's own address.
+
+    Peers share rules, because each new connection passes all of them."""
+    targets: dict[str, list[IPv4Network]] = {}
     for peer in plan.peers:
-        for callers in ("@own",) if peer.kept else peer.unknown_blocks:
-            for block in peer.blocks:
-                yield f"ip saddr {callers} ip daddr {block} snat to {plan.address}"
+        if peer.kept or peer.unknown_blocks:
+            callers = "@own" if peer.kept else _any_of(peer.unknown_blocks)
+            targets.setdefault(callers, []).extend(peer.blocks)
+    for callers, blocks in targets.items():
+        yield f"ip saddr {callers} ip daddr {_any_of(blocks)} snat to {plan.address}"
+
+
+def _any_of(blocks: Iterable[IPv4Network]) -> str:
+    return f"{{ {', '.join(map(str, blocks))} }}"

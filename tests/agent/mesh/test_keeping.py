@@ -251,7 +251,12 @@ def test_connections_to_a_lost_machine_end(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("way", Way)
 @pytest.mark.parametrize(
-    "silent", [{"is_lost": True, "kept": 1}, {"unknown_blocks": (IPv4Network("10.234.1.32/27"),)}]
+    "silent",
+    [
+        {"is_lost": True, "kept": 1},
+        {"unknown_blocks": (IPv4Network("10.234.1.32/27"),)},
+        {"unknown_blocks": tuple(IPv4Network(f"10.234.1.{at}/27") for at in (128, 64, 32))},
+    ],
 )
 def test_a_silent_node_answers_a_block_that_it_does_not_know(way, silent, tmp_path: Path) -> None:
     with a_cluster(2, tmp_path, way=way) as cluster:
