@@ -8,10 +8,12 @@ import errno
 import grp
 import os
 import pwd
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
 ACCESS_LIST: Final = "system.posix_acl_access"
+USERS: Final = Path("/etc/passwd")
 
 
 def group_is_only_owner(folder: Path) -> bool:
@@ -31,8 +33,15 @@ def _is_personal(gid: int, uid: int) -> bool:
         # The name counts too, because directory services often do not list their users.
         (user.pw_gid, user.pw_name) == (gid, group.gr_name)
         and set(group.gr_mem) <= {user.pw_name}
-        and all(other.pw_uid == uid for other in pwd.getpwall() if other.pw_gid == gid)
+        and _users_of(gid, (USERS, USERS.exists() and USERS.stat().st_mtime_ns)) <= {uid}
     )
+
+
+@lru_cache(maxsize=8)
+def _users_of(gid: int, _version: object) -> frozenset[int]:
+    """The users with this primary group, listed once for each version of the local users. A
+    directory service may need seconds, during which no other thread runs."""
+    return frozenset(user.pw_uid for user in pwd.getpwall() if user.pw_gid == gid)
 
 
 def _may_have_access_list(folder: Path) -> bool:

@@ -24,6 +24,8 @@ def project(tmp_path, monkeypatch):
         monkeypatch.setattr(pwd, "getpwuid", {one.pw_uid: one for one in users}.__getitem__)
         monkeypatch.setattr(grp, "getgrgid", lambda _: grp.struct_group((group, "x", gid, members)))
         monkeypatch.setattr(os, "listxattr", lambda _: list(attributes))
+        monkeypatch.setattr("agent.runtime.personal_groups.USERS", tmp_path / "passwd")
+        (tmp_path / "passwd").touch()
         folder = tmp_path / "project"
         folder.mkdir()
         os.chown(folder, UID, gid)
@@ -65,3 +67,16 @@ def test_a_folder_that_anybody_else_may_write_to_is_refused(project, machine):
     folder = project(**machine)
     with pytest.raises(PermissionError, match=f"other users can change {folder};"):
         own_folder(folder / "configs" / "1")
+
+
+def test_users_are_listed_again_only_after_a_change(project, tmp_path, monkeypatch):
+    folder, users, calls = project() / "configs" / "1", [user()], []
+    monkeypatch.setattr(pwd, "getpwall", lambda: calls.append(1) or users)
+    own_folder(folder)
+    own_folder(folder)
+    assert len(calls) == 1
+
+    users.append(user("other", UID + 1))
+    os.utime(tmp_path / "passwd", (1, 1))
+    with pytest.raises(PermissionError):
+        own_folder(folder)
