@@ -46,7 +46,7 @@ def an_app(round_: int, tasks: int) -> AppSpec:
     )
 
 
-def start_fleet(cluster: Cluster, agents: int) -> subprocess.Popen[bytes]:
+def start_fleet(cluster: Cluster, agents: int, *options: str) -> subprocess.Popen[bytes]:
     """Start the agents in two processes."""
     folder = cluster.folder / "ca"
     cluster.authority.save(folder)
@@ -59,6 +59,7 @@ def start_fleet(cluster: Cluster, agents: int) -> subprocess.Popen[bytes]:
             f"--ca={folder}",
             f"--servers={servers}",
             f"--agents={agents}",
+            *options,
         ],
         stdout=subprocess.DEVNULL,
     )

@@ -1,6 +1,6 @@
 """Thousands of real agents with the fake runtime, in a few processes.
 
-    python bench/fleet.py --ca .orb/dev/certs/ca --servers 127.0.0.1:7400 --agents 1000
+    python -m bench.fleet --ca .orb/dev/certs/ca --servers 127.0.0.1:7400 --agents 1000
 
 Each agent has its own certificate and connection. The program runs until it is interrupted.
 """
@@ -13,7 +13,7 @@ import resource
 import signal
 import tempfile
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from multiprocessing.context import SpawnProcess
 from pathlib import Path
 from random import Random
@@ -24,6 +24,7 @@ from agent.files import MemoryFiles
 from agent.link import dial_with
 from agent.runtime.fake import FakeRuntime, FakeTimes
 from agent.store import MemoryStore
+from bench.fleet_network import ListingRuntime, ReportedNetwork
 from orb.clock import SystemClock
 from orb.ids import NodeName
 from orb.logs import LogFormat, LogLevel, configure
@@ -50,6 +51,7 @@ class Share:
     times: FakeTimes
     folder: Path
     ramp_seconds: float
+    has_network: bool = False
 
 
 class FixedFacts:
@@ -95,6 +97,7 @@ def main() -> None:
                 ),
                 folder=Path(folder),
                 ramp_seconds=options.ramp_seconds,
+                has_network=options.network,
             )
             for first in range(0, options.agents, per_process)
         ]
@@ -124,6 +127,7 @@ def read_options() -> argparse.Namespace:
     parser.add_argument(
         "--ramp-seconds", type=float, default=5.0, help="start the agents one by one over this time"
     )
+    parser.add_argument("--network", action="store_true", help="report a container network")
     parser.add_argument("--prepare-ms", type=int, default=0)
     parser.add_argument("--start-ms", type=int, default=0)
     parser.add_argument("--stop-ms", type=int, default=0)
@@ -164,19 +168,22 @@ async def run_agents(share: Share, names: list[str]) -> None:
 
 def an_agent(share: Share, name: str, number: int) -> Agent:
     clock = SystemClock()
-    return Agent(
-        AgentParts(
-            addresses=share.servers,
-            dial=dial_with(share.folder / name),
-            clock=clock,
-            chance=Random(name),  # noqa: S311 - it spreads tries over time
-            runtime=FakeRuntime(clock, share.times),
-            store=MemoryStore(),
-            files=MemoryFiles(),
-            facts=FixedFacts(name, ZONES[number % len(ZONES)]),
-            meter=FixedMeter(),
-        )
+    parts = AgentParts(
+        addresses=share.servers,
+        dial=dial_with(share.folder / name),
+        clock=clock,
+        chance=Random(name),  # noqa: S311 - it spreads tries over time
+        runtime=FakeRuntime(clock, share.times),
+        store=MemoryStore(),
+        files=MemoryFiles(),
+        facts=FixedFacts(name, ZONES[number % len(ZONES)]),
+        meter=FixedMeter(),
     )
+    if share.has_network:
+        runtime = ListingRuntime(clock, share.times)
+        network = ReportedNetwork(name, runtime, parts.reporter.wake.set)
+        parts = replace(parts, runtime=runtime, blocks=network.blocks, meshing=network)
+    return Agent(parts)
 
 
 def raise_file_limit(needed: int) -> None:
