@@ -4,6 +4,7 @@ nothing."""
 from collections.abc import Callable
 from hashlib import sha256
 from ipaddress import IPv4Network
+from typing import TYPE_CHECKING
 
 from agent.network.mesh_base import NoMeshing
 from agent.network.mesh_part import shortened
@@ -11,10 +12,12 @@ from agent.runtime.base import Running
 from agent.runtime.blocks import Blocks
 from agent.runtime.fake import FakeRuntime, FakeTimes
 from orb.clock import Clock
-from orb.ids import ReplicaKey, TaskId
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 from orb.work import Assignment
+
+if TYPE_CHECKING:
+    from orb.ids import ReplicaKey, TaskId
 
 
 class ListingRuntime(FakeRuntime):

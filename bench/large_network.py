@@ -1,6 +1,6 @@
 """The leader's work for the container network of a large cluster, beside a cluster without one.
 
-Repeat with: python -m bench.large_network [agents] [on] [off]. The server and the sessions are real.
+Repeat with: python -m bench.large_network [agents] [on] [off]. Server and sessions are real.
 The agents report networks, but set up nothing (bench/fleet_network.py), and have no proxies.
 """
 

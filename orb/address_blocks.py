@@ -68,6 +68,7 @@ def networks_of(hosts: Iterable[str]) -> Iterator[str]:
         yield f"{host}/32"
 
 
+@lru_cache(maxsize=16)
 def used_part(network: str, last: int) -> str:
     """The part of *network* from its begin that contains the address *last*. Nodes reserve only
     this part, because the rest may be in use behind their gateway."""

@@ -17,6 +17,7 @@ from controlplane.dispatcher.lags import EVERY_S, Lags
 from controlplane.dispatcher.listener import Listener
 from controlplane.dispatcher.lost_changes import NOTHING, WHY, LostChanges, Obeyed
 from controlplane.dispatcher.mesh import Mesh
+from controlplane.dispatcher.mesh_sender import MeshSender
 from controlplane.dispatcher.messages import Encoder
 from controlplane.dispatcher.relays import Relays
 from controlplane.dispatcher.replaced_machines import ended_tasks, lost_volumes, paths_in_doubt
@@ -41,9 +42,6 @@ from orb.work import MESSAGE_CHARACTERS_MAX, UNCONNECTED_MAX, NodeFacts, Report,
 
 SWEEP_EVERY_S: Final = 1.0
 """How often to look for silent sessions and reaped tasks, in seconds."""
-
-MESH_EVERY_S: Final = 0.1
-"""How often agents are sent changes of the container network, in seconds."""
 
 log = Logger("dispatcher")
 _START: Final = telemetry.Histogram(
@@ -96,7 +94,7 @@ class Dispatcher:
             "watch": self._watch,
             "sweep": self._sweep,
             "lags": self._ask_for_lags,
-            "mesh": self._tell_mesh,
+            "mesh": MeshSender(self.mesh, self.state, self.sessions, self._clock).run,
             "witnesses": self.witnesses.run,
             "collector": self._collector.run,
             "images": self.images.run,
@@ -327,18 +325,6 @@ class Dispatcher:
                     session.look_again()
             if len(self.sessions):
                 self.traffic.sweep()
-
-    async def _tell_mesh(self) -> None:
-        """Send changes of the container network in batches."""
-        told = (0, "")
-        while True:
-            await self._clock.sleep(MESH_EVERY_S)
-            if len(self.sessions) and self.state.container_way:
-                self.mesh.catch_up()
-            now = (self.mesh.version, self.state.container_way)
-            if self.mesh.settle() or now != told:
-                told = now
-                self.sessions.wake_those_without_mesh(self.mesh, self.state.container_way)
 
     async def _ask_for_lags(self) -> None:
         while True:

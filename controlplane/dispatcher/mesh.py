@@ -5,11 +5,11 @@ nodes keep what they know.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from heapq import nsmallest
-from itertools import takewhile
 from typing import Final
 
+from controlplane.dispatcher.mesh_nodes import Known, encoded
 from controlplane.dispatcher.mesh_reports import NETWORKS_MAX, checked_part
 from controlplane.state.kept_databases import may_be_kept
 from controlplane.state.tables import Node, State
@@ -29,23 +29,6 @@ FIRST_RELEASE: Final = "the agent runs Orb 0.1, so proxies forward connections: 
 
 
 @dataclass(slots=True)
-class _Known:
-    """A node, with the versions at which its parts last changed."""
-
-    blocks: tuple[str, ...]
-    status: NodeStatus
-    kept: int = 0
-    """The databases that are not given up, although it is lost."""
-    part: pb.MeshPart | None = None
-    at: int = 0
-    """The version of its blocks, endpoint, key or state."""
-    networks: dict[str, int] = field(default_factory=dict)
-    """The version of each of its networks, including removed ones."""
-    settled: int = 0
-    """The newest number of its report whose subnets all other nodes have applied."""
-
-
-@dataclass(slots=True)
 class Told:
     """What the agent of a session has been told."""
 
@@ -61,7 +44,7 @@ class Mesh:
     def __init__(self, state: State) -> None:
         self._state = state
         self.version = 0
-        self._known: dict[NodeName, _Known] = {}
+        self._known: dict[NodeName, Known] = {}
         self._changed: dict[NodeName, int] = {}
         """The version of each node's last change, newest last; includes removed nodes."""
         self._members: dict[str, dict[NodeName, None]] = {}
@@ -71,6 +54,8 @@ class Mesh:
         self._seen: dict[NodeName, Node] = {}
         self._unsettled: dict[NodeName, None] = {}
         """Nodes with subnets that others may not have applied yet."""
+        self._news: dict[str, None] = {}
+        """The networks that have changed since the last `concerned`."""
         self._early: dict[NodeName, pb.MeshPart] = {}
         """Reports of connected nodes that are not in the state yet; agents do not repeat them."""
         self._last, self._last_of = 0, ""
@@ -87,7 +72,7 @@ class Mesh:
     def clear(self) -> None:
         """Drop all data when another server leads."""
         self._known, self._changed, self._members, self._seen = {}, {}, {}, {}
-        self._machines, self._unsettled, self._early = {}, {}, {}
+        self._machines, self._unsettled, self._early, self._news = {}, {}, {}, {}
         self._made, self._made_for = (), ""
 
     def catch_up(self) -> bool:
@@ -127,7 +112,7 @@ class Mesh:
         if known is None and not blocks:
             return
         if known is None:
-            known = self._known[name] = _Known(blocks, status)
+            known = self._known[name] = Known(blocks, status)
         elif (known.blocks, known.status) == (blocks, status):
             return
         known.blocks, known.status, known.at = blocks, status, self._touch(name)
@@ -145,6 +130,8 @@ class Mesh:
         return [used_part(network, self._last)]
 
     def _touch(self, name: NodeName) -> int:
+        if known := self._known.get(name):
+            known.encoded.clear()
         self.version += 1
         self._changed.pop(name, None)
         self._changed[name] = self.version
@@ -159,14 +146,14 @@ class Mesh:
             self._keep_early(node, part)
             return False
         if known is None:  # it has no blocks yet, and says all the same why it cannot take part
-            known = self._known[node] = _Known((), self._told_status(stored))
+            known = self._known[node] = Known((), self._told_status(stored))
         if part.same:
             if known.part is not None:
                 known.part.version = part.version
             return False
         part = checked_part(part, known.blocks)
         old, before = known.part, self.version
-        known.part = part
+        known.part, known.network_names = part, frozenset(one.name for one in part.networks)
         if part.number != known.settled:
             self._unsettled[node] = None
         if old is None or _outside(old) != _outside(part):
@@ -209,7 +196,7 @@ class Mesh:
         return self._machines[part.machine] if part is not None and part.machine else (node,)
 
     def _note_networks(
-        self, node: NodeName, known: _Known, old: pb.MeshPart | None, part: pb.MeshPart
+        self, node: NodeName, known: Known, old: pb.MeshPart | None, part: pb.MeshPart
     ) -> None:
         was = {} if old is None else {one.name: one for one in old.networks}
         now = {one.name: one for one in part.networks}
@@ -218,10 +205,11 @@ class Mesh:
             known.networks.update(dict.fromkeys(changed, self._touch(node)))
             for name in changed:
                 self._members.setdefault(name, {})[node] = None
+                self._news[name] = None
         if len(known.networks) > 2 * NETWORKS_MAX:
             self._forget_gone(node, known, now)
 
-    def _forget_gone(self, node: NodeName, known: _Known, there: Collection[str]) -> None:
+    def _forget_gone(self, node: NodeName, known: Known, there: Collection[str]) -> None:
         """Drop removed networks of a node. Others receive the complete remaining list."""
         for name in [name for name in known.networks if name not in there]:
             del known.networks[name], self._members[name][node]
@@ -229,13 +217,21 @@ class Mesh:
                 del self._members[name]
         known.at = self._touch(node)
 
-    def settle(self) -> bool:
-        """Find nodes whose subnets all others have applied now. Returns whether there are any."""
+    def concerned(self, most: int) -> Iterator[NodeName]:
+        """The nodes of the networks that have changed since the last call, except for networks
+        with more than *most* nodes."""
+        news, self._news = self._news, {}
+        for network in news:
+            if len(members := self._members.get(network, ())) <= most:
+                yield from members
+
+    def settle(self) -> list[NodeName]:
+        """Find the nodes whose subnets all others have applied since the last call."""
         slowest: dict[str, list[tuple[int, NodeName]]] = {}
         found = [node for node in self._unsettled if self._is_settled(node, slowest)]
         for node in found:
             del self._unsettled[node]
-        return bool(found)
+        return found
 
     def _is_settled(self, node: NodeName, slowest: dict[str, list[tuple[int, NodeName]]]) -> bool:
         """*slowest* caches, for each network, the two nodes that are furthest behind."""
@@ -261,9 +257,9 @@ class Mesh:
             if part and part.endpoint and can_apply:
                 yield part.version, name
 
-    def _networks_of(self, node: NodeName) -> Iterator[str]:
-        part = self.part_of(node)
-        return (one.name for one in part.networks) if part is not None else iter(())
+    def _networks_of(self, node: NodeName) -> frozenset[str]:
+        known = self._known.get(node)
+        return known.network_names if known else frozenset()
 
     def owes(self, node: NodeName, told: Told) -> bool:
         """Whether the node must still be told that others have applied its subnets."""
@@ -291,7 +287,7 @@ class Mesh:
         told.version, told.way, told.networks = self.version, way, mine
         names = self._names(since, mine, had)
         found = [
-            _node_of(name, self._known[name], mine)
+            encoded(name, self._known[name], mine)
             for name in names
             if name != node and name in self._known
         ]
@@ -319,7 +315,7 @@ class Mesh:
         if not self._made or way != self._made_for or self.version - self._made_at > CHANGES_MAX:
             self.catch_up()  # receivers drop nodes that the list lacks
             nobody = frozenset[str]()
-            found = [_node_of(name, known, nobody) for name, known in self._known.items()]
+            found = [encoded(name, known, nobody) for name, known in self._known.items()]
             messages = list(self._parts(found, [], way, is_full=True))
             messages[-1].mesh.more = True
             self._made, self._made_at, self._made_for = messages, self.version, way
@@ -330,28 +326,31 @@ class Mesh:
         another network with it."""
         names = {name: None for network in mine - had for name in self._members.get(network, ())}
         newest = reversed(self._changed.items())
-        for name, _ in takewhile(lambda item: item[1] > since, newest):
+        for name, version in newest:
+            if version <= since:
+                break
             known = self._known.get(name)
             if known is None or known.at > since or _has_changed(known, since, mine):
                 names[name] = None
         return names
 
     def _parts(
-        self, found: list[pb.MeshNode], gone: list[NodeName], way: str, *, is_full: bool
+        self, found: list[bytes], gone: list[NodeName], way: str, *, is_full: bool
     ) -> Iterator[pb.ServerMessage]:
         for start in range(0, max(1, len(found)), NODES_PER_MESSAGE_MAX):
             is_last = start + NODES_PER_MESSAGE_MAX >= len(found)
-            yield pb.ServerMessage(
+            message = pb.ServerMessage(
                 mesh=pb.Mesh(
                     version=self.version,
                     full=is_full,
                     more=not is_last,
                     way=way,
                     ranges=self.ranges(),
-                    set=found[start : start + NODES_PER_MESSAGE_MAX],
                     remove=gone if is_last else (),
                 )
             )
+            message.mesh.MergeFromString(b"".join(found[start : start + NODES_PER_MESSAGE_MAX]))
+            yield message
 
 
 def _last_address(blocks: Iterable[str], network: str) -> int:
@@ -364,35 +363,6 @@ def _outside(part: pb.MeshPart) -> tuple[object, ...]:
     return part.endpoint, part.port, part.key, part.machine
 
 
-def _has_changed(known: _Known, since: int, networks: Iterable[str]) -> bool:
-    return any(known.networks.get(name, -1) > since for name in networks)
-
-
-def _node_of(name: NodeName, known: _Known, networks: frozenset[str]) -> pb.MeshNode:
-    node = pb.MeshNode(name=name, blocks=known.blocks, lost=known.status is NodeStatus.DOWN)
-    node.silent = known.status is not NodeStatus.READY
-    node.kept = known.kept if node.lost else 0
-    if known.part is not None:
-        part = known.part
-        node.part.endpoint, node.part.port = part.endpoint, part.port
-        node.part.key, node.part.machine = part.key, part.machine
-        node.part.networks.extend(_shared(part, networks))
-    return node
-
-
-def _shared(part: pb.MeshPart, networks: frozenset[str]) -> Iterator[pb.MeshNetwork]:
-    """The networks that both nodes have; also the other networks with containers, because packets
-    may come from any of their addresses."""
-    shared = [one for one in part.networks if one.name in networks]
-    yield from shared
-    there = {_replica(each): None for one in shared for each in one.containers}
-    for other in part.networks:
-        if other.name not in networks:
-            found = [each for each in other.containers if _replica(each) in there]
-            if found:
-                yield pb.MeshNetwork(name=other.name, containers=found)
-
-
-def _replica(container: pb.MeshContainer) -> tuple[str, str, str, int]:
-    key = container.service
-    return key.environment, key.app, key.service, container.number
+def _has_changed(known: Known, since: int, networks: frozenset[str]) -> bool:
+    shared = networks.intersection(known.networks)
+    return bool(shared) and max(map(known.networks.__getitem__, shared)) > since

@@ -173,6 +173,11 @@ class Session:
         is_behind = mesh.lacks(told, way) or mesh.owes(self.node, told)
         return has_blocks and bool(way or told.way or must_end) and is_behind
 
+    @property
+    def mesh_version(self) -> int:
+        """The version of the container network that was sent last."""
+        return self._mesh_told.version
+
     def must_clear(self, state: State) -> bool:
         """Whether tasks that the agent keeps for their output have been reaped."""
         return self._keeps_ended and has_ended_for_good(state, self._told or ())
@@ -300,6 +305,10 @@ class Sessions:
             for session in self._of_node.values():
                 session.servers = addresses
 
+    def get(self, node: NodeName) -> Session | None:
+        """The session of a node, if its agent is connected."""
+        return self._of_node.get(node)
+
     def enter(self, session: Session) -> None:
         """Add a session; it replaces an older one of the same node."""
         session.servers = self._servers
@@ -350,12 +359,6 @@ class Sessions:
         for session in lacking:
             session.wake.set()
         return len(lacking)
-
-    def wake_those_without_mesh(self, mesh: Mesh, way: str) -> None:
-        """Wake the sessions that lack changes of the container network."""
-        for session in self._of_node.values():
-            if session.lacks_mesh(mesh, way):
-                session.wake.set()
 
     def wake_those_behind(self, state: State) -> None:
         """Wake the sessions whose assignments have changed."""

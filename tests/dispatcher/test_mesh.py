@@ -287,8 +287,8 @@ def test_a_node_hears_when_all_others_with_its_networks_know_its_subnets() -> No
 
     version, own = told(N2, n2)
     mesh.heard(N2, pb.MeshPart(same=True, version=version))
-    assert (own, mesh.settle(), mesh.owes(N1, n1), told(N1, n1)[1]) == (5, True, True, 7)
-    assert (mesh.settle(), mesh.owes(N1, n1)) == (False, False)
+    assert (own, mesh.settle(), mesh.owes(N1, n1), told(N1, n1)[1]) == (5, [N1], True, 7)
+    assert (mesh.settle(), mesh.owes(N1, n1)) == ([], False)
 
 
 def test_nobody_waits_for_a_node_that_does_not_answer() -> None:
