@@ -3,12 +3,16 @@
 A version inherits the folders of unnamed volumes until it runs, because its image may declare them.
 If its named volumes are on another node, it can start nowhere. But if the same image has already
 run there with the same mounts, that node has all its data.
+
+Later images no longer inherit the folders that it leaves, and may start without their data. So it
+only leaves the home of a version that has failed or was replaced already.
 """
 
 from dataclasses import replace
 
 from controlplane.state import colocation, homes, indexes, last_uses
-from controlplane.state.former_folders import contents_of
+from controlplane.state.former_folders import contents_of, has_good_contents
+from controlplane.state.former_revisions import in_last_done, is_off
 from controlplane.state.tables import Replica, Service, State
 from controlplane.state.used_volumes import with_volumes
 from orb.ids import NodeName, ServiceKey, TaskId
@@ -60,10 +64,20 @@ def _former_home(state: State, service: Service, replica: Replica) -> NodeName |
         for data in volumes
     ):
         return None
-    served = (one for one in state.tasks_in(key) if one.node == node and one.served_since)
-    has_served = any(
+    return node if _may_return(state, service, replica, node) else None
+
+
+def _may_return(state: State, service: Service, replica: Replica, node: NodeName) -> bool:
+    """Whether this version serves on *node*, or has done so and is the last good one."""
+    spec = service.spec.task
+    served = [one for one in state.tasks_in(replica.key) if one.served_since]
+    if any(one.wanted and one.ready and one.node != node for one in served):
+        return False
+    good = in_last_done(state, service)
+    is_good = good is not None and not is_off(good) and has_good_contents(state, service)
+    there = (one for one in served if one.node == node and (is_good or one.wanted))
+    return any(
         old.container.mounts == spec.container.mounts
         and contents_of(old, state.rules) == contents_of(spec, state.rules)
-        for old in map(state.spec_of, served)
+        for old in map(state.spec_of, there)
     )
-    return node if has_served else None

@@ -30,9 +30,27 @@ def test_a_rollback_finds_its_volume(volumes: str) -> None:
     assert serves_on(after(Version("x"), broken)) == ["n1"]
 
 
-def test_each_version_finds_its_data_again() -> None:
-    versions = [Version("x"), ELSEWHERE, Version("x"), Version("@"), Version("x")]
-    assert [serves_on(after(*versions[:count])) for count in (3, 4, 5)] == [["n1"], ["n2"], ["n1"]]
+def test_a_corrected_version_finds_its_data_after_a_rollback() -> None:
+    broken = ELSEWHERE._replace(is_broken=True)
+    assert serves_on(after(Version("x"), broken, Version("@"))) == ["n2"]
+
+
+@pytest.mark.parametrize("seconds", [4, 40], ids=["rolling", "done"])
+@pytest.mark.parametrize("volumes", ["#", "#x", "#y"])
+@pytest.mark.parametrize(
+    "between", [Version("x", avoids="n1"), Version("x", is_broken=True), Version("x", replicas=0)]
+)
+def test_a_new_image_keeps_the_data_that_has_served(
+    seconds: int, volumes: str, between: Version
+) -> None:
+    disks = after(Version("x"))
+    disks.release(seconds, db=ELSEWHERE._replace(volumes="#"))
+    disks.release(20, db=between)
+    new = Version(volumes).spec("db")
+    container = replace(new.task.container, image="db-with-volume:2")
+    disks.cluster.apply_app(replace(new, task=replace(new.task, container=container)))
+    disks.cluster.run(40, step_ms=2_000)
+    assert disks.empty_starts == []
 
 
 @pytest.mark.parametrize("volumes", ["@", "#"])
