@@ -10,7 +10,7 @@ from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import RollBack, SetReleaseStatus
-from controlplane.state.former_revisions import is_off
+from controlplane.state.former_revisions import data_of, is_off
 from controlplane.state.kept_databases import may_be_kept
 from controlplane.state.rollouts import after_rollback
 from controlplane.state.tables import Release, Service, State, Task
@@ -52,15 +52,26 @@ def unless_it_loses_one(
 
 
 def _returns_in_pause(state: State, release: Release, rollback: RollBack) -> bool:
-    """Whether a pause also brings back the old version of what has failed. It does not for one
-    that only serves badly, has served with its data, or has taken over from a removed service."""
-    service = state.services[ServiceKey(*release.app, rollback.service)]
-    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
-    has_served = any(task.served_since for task in tasks if task.revision == service.revision)
-    if not rollback.failed_replica or (service.is_stateful and has_served):
+    """Whether a pause also brings back all old versions. It does not for a service that only serves
+    badly, for one that is removed already, or for others than the one that has failed."""
+    if not rollback.failed_replica:
         return False
-    former = after_rollback(state, release, rollback).services
-    return all(one.name in state.services_of_app[release.app] for one in former)
+    for old in after_rollback(state, release, rollback).services:
+        service = state.services.get(ServiceKey(*release.app, old.name))
+        if service is None:
+            return False
+        is_changed = not is_off(old) and not old.task.runs_as(service.spec.task)
+        if is_changed and (old.name != rollback.service or _stays_new(state, service, old)):
+            return False
+    return True
+
+
+def _stays_new(state: State, service: Service, old: ServiceSpec) -> bool:
+    """Whether a new task has served, and still runs or has had data: a pause does not undo that."""
+    has_data = service.is_stateful or data_of(service.spec.task) or data_of(old.task)
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    served = (task for task in tasks if task.revision == service.revision and task.served_since)
+    return any(has_data or task.wanted for task in served)
 
 
 def _lost_by(survey: Survey, release: Release, rollback: RollBack) -> list[str]:

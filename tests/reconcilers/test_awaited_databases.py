@@ -123,3 +123,27 @@ def test_a_client_that_would_stay_down_in_a_pause_is_rolled_back(name, lives_ms)
     cluster.apply_app(a_database(), a_service_spec(name, replicas=1, mounts=files, image="app:2"))
     cluster.run(400, 4_000)
     assert cluster.release() == (4, ReleaseStatus.DONE, "")
+
+
+@pytest.mark.parametrize("case", ["hangs", "second service", "bound folder"])
+def test_a_pause_leaves_no_new_version_that_fails_after_it_has_served(case):
+    def behaviour(task):
+        is_early = task.replica.service == "web" and cluster.now - task.created_at < 40_000
+        if task.revision != 3 or is_early:
+            return listens(task)
+        return replace(listens(task), ready=False) if case == "hangs" else failed(task)
+
+    def clients(image):
+        mounts = () if case == "hangs" else (replace(BIND, source="/srv/up", target="/up"),)
+        web = a_service_spec("web", replicas=1, mounts=mounts, image=image)
+        web = replace(web, update=UpdateConfig(order=UpdateOrder.STOP_FIRST))
+        worker = a_service_spec("worker", replicas=1, image=image)
+        return [on("n2", one) for one in (web, worker)[: 1 + (case == "second service")]]
+
+    cluster = without_agent(a_database(), *clients("app:1"))
+    cluster.apply_app(*clients("app:1"))
+    cluster.run(30, 2_000)
+    cluster.behaviour = behaviour
+    cluster.apply_app(a_database(), *clients("app:2"))
+    cluster.run(1_500, 10_000)
+    assert cluster.release() == (4, ReleaseStatus.DONE, "")
