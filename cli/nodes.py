@@ -141,6 +141,7 @@ def drain(
             uncordon = f"`orbctl uncordon {' '.join(nodes)}`"
             note(f"\nStopped watching; the drain continues. {uncordon} ends it.")
             raise
+        await warn_of_unplaced(client)
 
     scope.run(work)
 
@@ -334,7 +335,6 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
         if is_empty:
             screen.keep()
             _say_done(nodes, draining)
-            await warn_of_unplaced(client)
             return
 
 

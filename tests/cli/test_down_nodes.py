@@ -1,7 +1,10 @@
 """Commands that stop tasks do not let a node that is down pass for a stopped one."""
 
+import asyncio
+
 import pytest
 
+from cli.client import Client
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import (
     FakeCluster,
@@ -53,3 +56,13 @@ def test_a_drain_names_replicas_that_are_left_without_a_node(
     result = orbctl("drain", "n1", "-y")
     warning = "warning: these replicas are down and wait for a node: shop.web/2\n"
     assert (result.exit_code, result.stderr) == (0, warning)
+
+
+def test_a_drain_is_done_even_if_these_names_never_arrive(
+    orbctl: Orbctl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.nodes, cluster.services = [a_node_view("n1", tasks=0)], [a_service_view(ready=0)]
+    monkeypatch.setattr(Client, "replicas", lambda *_: asyncio.Event().wait())
+    monkeypatch.setattr("cli.unplaced.ASKS_S_MAX", 0, raising=False)
+    result = orbctl("drain", "n1", "-y", "--timeout", "5s")
+    assert (result.exit_code, result.stderr) == (0, "")
