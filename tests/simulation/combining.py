@@ -19,6 +19,7 @@ from controlplane.state.commands import (
     SteerRollout,
     UndoRelease,
 )
+from controlplane.state.suitability import Suitability
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Availability
 from orb.resources import Resources
@@ -68,6 +69,8 @@ class Combining(People):
     parts: Random | None = None
     """Selects services that alone return to an earlier version; None: none."""
     unsaid: float = UNSAID
+    lifts_limits: bool = False
+    """Whether they finally drop a limit per node that a shared volume makes impossible."""
 
     refused: dict[str, None] = field(default_factory=dict)
     """Deleted apps that may not return, because another one uses their volume now."""
@@ -120,7 +123,7 @@ class Combining(People):
             self.ask(SetAvailability(node=node, availability=Availability.ACTIVE))
         self._set_secret()
         for name, spec in list(self.wishes.items()):
-            self._put(name, map(self._healed, spec.services))
+            self._put(name, (self._healed(self._with_room(one, spec)) for one in spec.services))
 
     # --- services ------------------------------------------------------------------------------
     def _new(self, name: str, names: Sequence[str], replicas: int) -> ServiceSpec:
@@ -151,6 +154,22 @@ class Combining(People):
         """A new image with the behaviour of its kind."""
         self._version += 1
         return f"{kind}:v{self._version}"
+
+    def _with_room(self, spec: ServiceSpec, app: AppSpec) -> ServiceSpec:
+        """The service without its limit per node, if only the constraints of another one with the
+        same volume leave too few nodes for it."""
+        placement, nodes = spec.task.placement, self.control.state.nodes
+        most, suits = placement.max_replicas_per_node, Suitability(nodes).suits
+        own = [node for node in nodes if suits(placement, node)]
+        if not self.lifts_limits or spec.replicas > most * len(own):
+            return spec
+        for other in app.services:
+            shares = not {*spec.task.local_volumes}.isdisjoint(other.task.local_volumes)
+            room = most * sum(suits(other.task.placement, node) for node in own)
+            if shares and 0 < room < min(spec.replicas, other.replicas):
+                free = replace(placement, max_replicas_per_node=0)
+                return replace(spec, task=replace(spec.task, placement=free))
+        return spec
 
     def _healed(self, spec: ServiceSpec) -> ServiceSpec:
         if spec.rollout is not None:

@@ -38,6 +38,8 @@ PARTS_FROM: Final = 150_000
 """From this seed on, users also undo the changes of single services."""
 SIDECARS_FROM: Final = 200_000
 """From this seed on, users also have a service whose port a sidecar serves."""
+LIFTS_LIMITS_FROM: Final = 1_770_000
+"""From this seed on, users correct a limit per node that a shared volume makes impossible."""
 ACTS_EVERY_MS: Final = (300, 4_000)
 """The time between two user actions: most defects need several in a row."""
 CALM_ACTS: Final = 8
@@ -88,6 +90,7 @@ def mixed_world(seed: int, nodes: int) -> tuple[World, Combining, MachineFaults]
     if seed >= PARTS_FROM:
         people.parts = world.chance("who returns alone")
     people.shares_with_apps = world.chance("volumes of all apps").random() < 0.5
+    people.lifts_limits = seed >= LIFTS_LIMITS_FROM
     world.people = people
     faults = MachineFaults(
         world.agents, world.control, world.clockwork, world.trace, world.chance("machine faults")
