@@ -16,6 +16,8 @@ from orb.tls import cluster_mark
 
 END_WITHIN_S: Final = 5.0
 """How long tasks that are processes have to end, in seconds; then they are killed."""
+_WITH_DATA: Final = ("processes", "volumes")
+"""The folders of an agent that may have data of tasks."""
 _DELETED: Final = " (deleted)"
 """How the kernel marks the working directory of a process if it was deleted."""
 
@@ -45,13 +47,16 @@ class Traces:
                 engine.remove_all(self.docker_host, f"orb.cluster={self.mark}", volumes=False)
         end(list(self._processes()), END_WITHIN_S)
 
-    def remove_proxy_folders(self) -> None:
+    def remove_files_of_agents(self) -> None:
         """Agents have created them again meanwhile, and a new cluster needs an empty folder."""
         if holds_local_cluster(self.directory):
             return
         data = self.directory / "data"
-        for folder in data.glob("*/proxy"):
-            shutil.rmtree(folder, ignore_errors=True)
+        for path in data.glob("n[0-9]*/*"):
+            if path.name not in _WITH_DATA:
+                shutil.rmtree(path, ignore_errors=True)
+                with contextlib.suppress(OSError):  # it was a folder
+                    path.unlink()
         for folder in (*data.glob("*"), data, self.directory):
             with contextlib.suppress(OSError):  # anything else stays: it may be data
                 folder.rmdir()

@@ -93,7 +93,7 @@ class Supervisor:
             await asyncio.to_thread(end, alive, END_WITHIN_S)
             if self._traces.folder_was_deleted:
                 await asyncio.to_thread(self._traces.end_tasks)
-                self._traces.remove_proxy_folders()
+                self._traces.remove_files_of_agents()
             else:
                 (self._plan.directory / "processes.json").unlink(missing_ok=True)
             say("all processes have ended")

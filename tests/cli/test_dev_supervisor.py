@@ -59,17 +59,21 @@ def test_a_cluster_ends_with_its_tasks_if_its_folder_is_deleted(tmp_path: Path) 
     ("other", "left"),
     [
         ("data/n2/proxy/cfg", []),
+        ("data/n1/mesh/nodes.pb", []),
+        ("data/n1/volumes.json", []),
+        ("data/s1/log", ["data", "dev", "log", "s1"]),
+        ("data/n1/processes/rows", ["data", "dev", "n1", "processes", "rows"]),
         ("data/n1/volumes/rows", ["data", "dev", "n1", "rows", "volumes"]),
         ("cluster.json", ["cfg", "cluster.json", "data", "dev", "n1", "proxy"]),
     ],
 )
-def test_only_the_files_of_a_deleted_clusters_proxies_are_removed(tmp_path, other, left):
+def test_only_the_files_of_a_deleted_clusters_agents_are_removed(tmp_path, other, left):
     project = tmp_path / "deleted"
     for name in ("data/n1/proxy/cfg", other):
         path = project / "dev" / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.touch()
-    Traces(project / "dev", 0, "", "").remove_proxy_folders()
+    Traces(project / "dev", 0, "", "").remove_files_of_agents()
     assert sorted(path.name for path in project.rglob("*")) == left
 
 
