@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from cli.contexts import home
 from orb.errors import InvalidInput
+from orb.file_owners import keep_owner
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -57,6 +58,7 @@ def write_json(path: Path, value: object) -> None:
     handle, name = tempfile.mkstemp(dir=path.parent)
     try:
         with os.fdopen(handle, "w", encoding="utf-8") as file:
+            keep_owner(handle, path)
             json.dump(value, file)
         Path(name).replace(path)
     except OSError:

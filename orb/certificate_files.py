@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from orb.errors import InvalidInput
+from orb.file_owners import keep_owner
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -96,7 +97,7 @@ def write_together(*files: tuple[Path, bytes, int]) -> None:
     try:
         for partial, (path, content, mode) in zip(partials, files, strict=True):
             path.parent.mkdir(parents=True, exist_ok=True)
-            _write(partial, content, mode)
+            _write(partial, content, mode, replaced=path)
         for partial, (path, _, _) in zip(partials, files, strict=True):
             partial.replace(path)
     except OSError:
@@ -105,10 +106,11 @@ def write_together(*files: tuple[Path, bytes, int]) -> None:
         raise
 
 
-def _write(path: Path, content: bytes, mode: int) -> None:
+def _write(path: Path, content: bytes, mode: int, replaced: Path) -> None:
     path.unlink(missing_ok=True)
     try:
         with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
+            keep_owner(file.fileno(), replaced)
             file.write(content)
             file.flush()
             os.fsync(file.fileno())
