@@ -199,6 +199,8 @@ def _has_content(path: str) -> bool:
     found = Path(path)
     try:
         return found.is_file() or any(found.iterdir())
+    except PermissionError:  # such as the files of a database, or keys of root
+        return True
     except (OSError, ValueError):  # such as a path with a zero byte
         return False
 
