@@ -107,7 +107,8 @@ def build_all(
         return {}
     program = _program()
     if isinstance(found := engine.find(at), str):
-        raise Unavailable(found, remedy="start Docker, or set DOCKER_HOST to where it runs")
+        remedy = "start Docker, join the group `docker`, or set DOCKER_HOST to where it runs"
+        raise Unavailable(found, remedy=remedy)
     builder = _builder(program)
     images = {job.service: job.image for job in work}
     command = (program, *program_options(at))

@@ -208,14 +208,22 @@ def _of_folder(known: list[Context], standing_in: Path) -> Context | None:
 def _refuse_local_cluster(
     known: list[Context], standing_in: Path, environ: Mapping[str, str]
 ) -> None:
-    """Raises NotFound if the current folder has a moved or copied local cluster, and InvalidInput
-    if it has one whose context is damaged: commands for it must not reach the current context,
-    which may be production."""
+    """Raises NotFound if the current folder has a moved or copied local cluster or that of another
+    user, and InvalidInput if it has one whose context is damaged: commands for it must not reach
+    the current context, which may be production."""
     from cli import devplan
 
     directory = devplan.directory_of(None, standing_in)
     if not devplan.holds_local_cluster(directory):
         return
+    if devplan.is_of_another_user(directory):
+        raise NotFound(
+            f"the local cluster in {directory} belongs to another user",
+            remedy=(
+                "run this as the user who has started it (with or without `sudo`), or choose "
+                "another cluster with --context NAME"
+            ),
+        )
     try:
         name = devplan.load(directory).context
     except OrbError:  # another version, or damaged: `orbctl dev` reports it

@@ -124,6 +124,7 @@ def prepare(plan: Plan) -> None:
     devplan.check_ports(plan.servers)
     is_new = not devplan.holds_local_cluster(plan.directory)
     devplan.make_folder(plan.directory, 0o700)
+    _warn_of_other_owner(plan.directory.resolve())
     (plan.directory / ".gitignore").write_text(devplan.IGNORE_ALL, encoding="utf-8")
     authority, _ = authority_in(plan.certificates, plan.context)
     wanted = {Identity("server", server.name): [LOOPBACK] for server in plan.servers}
@@ -141,6 +142,17 @@ def prepare(plan: Plan) -> None:
             note(f"warning: {error.message}: {error.remedy}")
     if not current_name():
         use(plan.context)
+
+
+def _warn_of_other_owner(directory: Path) -> None:
+    """Agents write no configs below a folder of another user, such as a project under `sudo`."""
+    for folder in (*reversed(directory.parents), directory):
+        if folder.stat().st_uid not in {0, os.geteuid()}:
+            note(
+                f"warning: services with configs will fail, because {folder} belongs to another "
+                "user\n  → start the cluster as that user, or with a --dir outside of that folder"
+            )
+            return
 
 
 def context_of(plan: Plan) -> Context:
@@ -329,7 +341,12 @@ def _is_name_taken(plan: Plan) -> bool:
 def _has_no_cluster(context: Context) -> bool:
     """Whether the context is that of a local cluster whose folder was deleted."""
     is_local = all(server.startswith(f"{LOOPBACK}:") for server in context.servers)
-    return is_local and not context.certificates.exists()
+    try:
+        if is_local:
+            context.certificates.stat()
+    except OSError as error:
+        return not isinstance(error, PermissionError)
+    return False
 
 
 async def _status_if_answered(client: "Client") -> StatusView | None:

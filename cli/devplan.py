@@ -125,14 +125,28 @@ def directory_of(given: Path | None, standing_in: Path) -> Path:
     if given is not None:
         return given.absolute()
     for folder in (standing_in, *standing_in.parents):
-        if _file(folder / DEFAULT_DIRECTORY).is_file():
+        if holds_local_cluster(folder / DEFAULT_DIRECTORY):
             return folder / DEFAULT_DIRECTORY
     return (standing_in / DEFAULT_DIRECTORY).absolute()
 
 
 def holds_local_cluster(directory: Path) -> bool:
-    """Whether the folder contains the plan of a local cluster."""
-    return _file(directory).is_file()
+    """Whether the folder contains the plan of a local cluster. A `.orb/dev` that this user cannot
+    enter counts as one."""
+    if directory.parts[-2:] == DEFAULT_DIRECTORY.parts and _is_closed(directory):
+        return True
+    return os.path.isfile(_file(directory))  # noqa: PTH113 - it never raises
+
+
+def is_of_another_user(directory: Path) -> bool:
+    """Whether another user has created the local cluster in this folder."""
+    return _is_closed(directory) or directory.stat().st_uid != os.geteuid()
+
+
+def _is_closed(directory: Path) -> bool:
+    """Whether this user cannot enter the folder or its parent."""
+    folders = filter(os.path.isdir, (directory, directory.parent))
+    return not all(os.access(folder, os.X_OK) for folder in folders)
 
 
 def check_folder(directory: Path) -> None:
@@ -179,6 +193,11 @@ def load(directory: Path) -> Plan:
     except FileNotFoundError:
         raise NotFound(
             f"there is no local cluster in {directory}", remedy="start one with `orbctl dev`"
+        ) from None
+    except PermissionError as error:
+        raise InvalidInput(
+            f"{path} cannot be read: {error.strerror}",
+            remedy="if you have started this cluster with `sudo`, use that for each command",
         ) from None
     except (ValueError, KeyError, TypeError) as error:
         raise InvalidInput(

@@ -3,6 +3,7 @@ so `COPY . .` would never use the builder's cache."""
 
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path, PurePath
 from posixpath import normpath
@@ -25,7 +26,9 @@ def exclude_clusters(context: Path, dockerfile: str = "") -> None:
     own = root / f"{dockerfile or 'Dockerfile'}{IGNORE_FILE}"
     files = [root / IGNORE_FILE, *([own] if own.is_file() else [])]
     for cluster in sorted(set(_clusters_in(root))):
-        keys = [each.relative_to(root) for each in (cluster / "certs").rglob("*.pem")]
+        keys = []
+        with suppress(PermissionError):  # then the builder cannot read them either
+            keys = [each.relative_to(root) for each in (cluster / "certs").rglob("*.pem")]
         for file in files:
             _exclude(root, cluster.relative_to(root), keys, file)
 
