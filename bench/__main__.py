@@ -15,6 +15,7 @@ MEASUREMENTS: Final = (
     ("traffic", ()),
     ("proxy", ()),
     ("mesh", ()),
+    ("large_network", ()),
     ("images", ()),
     ("raft", ()),
     ("state", ()),

@@ -1,0 +1,136 @@
+"""The sessions of a large container network take turns, and all end with the same knowledge."""
+
+from dataclasses import replace
+from ipaddress import IPv4Network
+from random import Random
+
+import pytest
+
+from agent.network.mesh_plan import MeshTable
+from controlplane.dispatcher import mesh_nodes, mesh_sender
+from controlplane.dispatcher.mesh import Mesh
+from controlplane.dispatcher.mesh_sender import MESSAGES_MAX, MeshSender
+from controlplane.dispatcher.messages import Encoder
+from controlplane.dispatcher.sessions import Session, Sessions
+from controlplane.state import indexes
+from orb.clock import SystemClock
+from orb.lifecycle import NodeStatus
+from orb.v1 import agent_pb2 as pb
+from tests.dispatcher.test_mesh import network, part
+from tests.factories import a_node, a_state_with
+
+
+class Fleet:
+    def __init__(self, size):
+        blocks = IPv4Network("10.9.0.0/16").subnets(new_prefix=26)
+        nodes = [replace(a_node(f"n{n}"), blocks=(str(next(blocks)),)) for n in range(size)]
+        self.state = a_state_with(*nodes)
+        self.state.container_network, self.state.container_way = "10.9.0.0/16", "wireguard"
+        self.mesh, self.sessions = Mesh(self.state), Sessions(lambda _: None)
+        self.sender = MeshSender(self.mesh, self.state, self.sessions, SystemClock())
+        self.tables = {node.name: MeshTable() for node in nodes}
+        self.number = 0
+        for node in nodes:
+            self.connect(node.name)
+            self.report(node.name)
+        self.until_quiet()
+
+    def connect(self, name):
+        session = Session(name, ())
+        session.facts = replace(self.state.nodes[name].facts, blocks=1)
+        self.sessions.enter(session)
+
+    def report(self, name, *networks, host=2):
+        block = self.state.nodes[name].blocks[0]
+        said = part(*(network(one, block, str(IPv4Network(block)[host])) for one in networks))
+        said.version = self.tables[name].version
+        said.number = self.number = self.number + 1
+        self.mesh.heard(name, said)
+
+    def lose(self, name, status=NodeStatus.DOWN):
+        indexes.put_node(self.state, replace(self.state.nodes[name], status=status))
+
+    def batch(self):
+        self.sender.wake_batch()
+        woken = [session for session in self.sessions if session.wake.is_set()]
+        for session in woken:
+            session.wake.clear()
+            table = self.tables[session.node]
+            for message in session.messages(self.state, Encoder(), mesh=self.mesh):
+                if message.HasField("mesh"):
+                    table.take(pb.Mesh.FromString(message.mesh.SerializeToString()))
+            self.mesh.heard(session.node, pb.MeshPart(same=True, version=table.version))
+        return len(woken)
+
+    def until_quiet(self):
+        return [count for count in (self.batch() for _ in range(40)) if count]
+
+
+def test_a_small_cluster_hears_of_a_change_at_once():
+    fleet = Fleet(MESSAGES_MAX)
+    fleet.lose("n0")
+    assert fleet.until_quiet() == [MESSAGES_MAX]
+
+
+def test_a_large_cluster_takes_turns_and_shares_one_description(monkeypatch):
+    fleet, built, build = Fleet(4 * MESSAGES_MAX), [], mesh_nodes._node_of
+    monkeypatch.setattr(mesh_nodes, "_node_of", lambda *a: built.append(a[0]) or build(*a))
+    fleet.lose("n0")
+    assert (fleet.until_quiet(), built) == ([MESSAGES_MAX] * 4, ["n0"])
+    assert [name for name, table in fleet.tables.items() if not table.nodes["n0"].lost] == ["n0"]
+
+
+def test_long_messages_make_the_batches_smaller():
+    fleet = Fleet(4 * MESSAGES_MAX)
+    for name in fleet.tables:
+        fleet.lose(name)
+    assert fleet.until_quiet() == [MESSAGES_MAX // 2] * 8
+
+
+def test_a_new_container_does_not_wait_for_the_turn_of_unrelated_nodes():
+    fleet = Fleet(4 * MESSAGES_MAX)
+    fleet.report("n198", "shop")
+    fleet.until_quiet()
+    fleet.report("n199", "shop")
+    fleet.batch()
+    assert [one.name for one in fleet.tables["n198"].nodes["n199"].part.networks] == ["shop"]
+    fleet.batch()
+    assert fleet.tables["n199"].settled == fleet.number
+
+
+def test_steady_changes_starve_no_node():
+    fleet = Fleet(4 * MESSAGES_MAX)
+    fleet.lose("n0")
+    for host in range(4):
+        fleet.report("n1", "shop", host=host)
+        fleet.batch()
+    assert fleet.tables["n199"].nodes["n0"].lost
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_after_any_changes_each_node_knows_the_last_reports(seed, monkeypatch):
+    monkeypatch.setattr(mesh_sender, "MESSAGES_MAX", 2)
+    monkeypatch.setattr(mesh_sender, "SMALL_NETWORK_NODES", 4)
+    monkeypatch.setattr(mesh_nodes, "ENCODED_MAX", 3)
+    fleet, chance = Fleet(12), Random(seed)
+    actions = [
+        lambda name: fleet.report(name, *chance.sample("abcdef", 2), host=chance.randrange(9)),
+        lambda name: fleet.lose(name, chance.choice([*NodeStatus])),
+        fleet.connect,
+        lambda _: fleet.batch(),
+    ]
+    for action in chance.choices(actions, [5, 2, 1, 4], k=200):
+        action(chance.choice([*fleet.tables]))
+    fleet.until_quiet()
+
+    def shared(said, own):
+        names = {one.name for one in own.networks}
+        return {one.name: one for one in said.networks if one.name in names}
+
+    for name, table in fleet.tables.items():
+        own, others = fleet.mesh.part_of(name), fleet.tables.keys() - {name}
+        assert {n: (table.nodes[n].lost, shared(table.nodes[n].part, own)) for n in others} == {
+            n: (fleet.state.nodes[n].status is NodeStatus.DOWN, shared(fleet.mesh.part_of(n), own))
+            for n in others
+        }
+        assert table.settled == own.number
