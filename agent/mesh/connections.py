@@ -11,6 +11,7 @@ answer tries again at the same address.
 
 import contextlib
 import re
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
@@ -22,7 +23,11 @@ from agent.mesh.plan import Plan, Service
 
 PER_CALL: Final = 100
 """Connections that one call of `ss` closes."""
+UNCHECKED_MAX: Final = 10
+"""For more tasks, it is faster to ask first which of them have connections."""
 
+_OVER: Final = frozenset({"SYN_SENT", "LAST_ACK", "TIME_WAIT", "CLOSE"})
+"""Connection states without pending data, or without any answer."""
 _ENTRY: Final = re.compile(
     r"src=([\d.]+) dst=([\d.]+) sport=(\d+) dport=(\d+) .*?src=([\d.]+) dst=[\d.]+ sport="
 )
@@ -53,19 +58,34 @@ async def end_connections(lost: Sequence[IPv4Network], commands: Commands, proc:
         listed = await commands.run("conntrack", "-L", "-p", "tcp")
     except MeshFailure:
         return
-    found = [each for each in connections(listed) if any(each.task in block for block in lost)]
+    blocks = sorted(lost)
+    found = [one for one in connections(listed) if _is_in(one.task, blocks)]
     for first in range(0, len(found), PER_CALL):
         which = " or ".join(each.filter for each in found[first : first + PER_CALL])
         for process in spaces(proc):
             with contextlib.suppress(MeshFailure):
                 await commands.run("nsenter", f"--net={process}/ns/net", "ss", "-K", which)
-    for task in sorted({each.task for each in found}):
+    # Health checks leave an entry for every lost task. These lead no packet astray.
+    used = {each.task for each in open_connections(listed)}
+    for task in sorted({one.task for one in found if one.task in used or one.to != str(one.task)}):
         with contextlib.suppress(MeshFailure):  # `conntrack` fails if there are none
             await commands.run("conntrack", "-D", "-p", "tcp", "--reply-src", str(task))
 
 
+def _is_in(address: IPv4Address, blocks: Sequence[IPv4Network]) -> bool:
+    """The *blocks* are sorted and do not overlap."""
+    after = bisect_right(blocks, address, key=lambda block: block.network_address)
+    return after > 0 and address in blocks[after - 1]
+
+
+def open_connections(listed: str) -> Iterator[Connection]:
+    """Those in the output of `conntrack -L -p tcp` that may have data under way."""
+    alive = (line for line in listed.splitlines() if _OVER.isdisjoint(line.split(None, 4)[:4]))
+    return (found for line in alive for found in connections(line))
+
+
 def connections(listed: str) -> Iterator[Connection]:
-    """Parse the output of `conntrack -L -p tcp`."""
+    """Parse the output of `conntrack -L`."""
     for caller, to, caller_port, port, task in _ENTRY.findall(listed):
         yield Connection(caller, int(caller_port), to, int(port), IPv4Address(task))
 
@@ -107,12 +127,18 @@ def _open(
     return frozenset(at for task in tasks for at in joined.get(task, (task,)))
 
 
-async def forget(connections: Iterable[Stale], commands: Commands) -> None:
+async def forget(old: Sequence[Stale], services: IPv4Network, commands: Commands) -> None:
     """Make the kernel forget these connections, so that a caller's next packet goes to another
     task. Established TCP connections stay: the task may still finish them."""
-    for each in connections:
-        which = ("--orig-dst", str(each.service), "--reply-src", str(each.task))
-        for kind in (("udp",), ("tcp", "--state", "SYN_SENT")):
+    for kind in (("udp",), ("tcp", "--state", "SYN_SENT")):
+        found = old
+        if len(old) > UNCHECKED_MAX:
+            with contextlib.suppress(MeshFailure):  # then all are tried
+                listed = await commands.run(PROGRAM, "-L", "-p", *kind, "--orig-dst", str(services))
+                used = {(one.to, one.task) for one in connections(listed)}
+                found = [one for one in old if (str(one.service), one.task) in used]
+        for each in found:
+            which = ("--orig-dst", str(each.service), "--reply-src", str(each.task))
             with contextlib.suppress(MeshFailure):  # `conntrack` fails if there are none
                 await commands.run(PROGRAM, "-D", "-p", *kind, *which)
 

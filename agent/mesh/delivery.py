@@ -21,6 +21,8 @@ ANSWER_SECONDS: Final = 2.0
 """The time limit of an answer."""
 CHECK_SECONDS: Final = 5.0
 """The interval between two checks of a machine."""
+CHECKS_A_SECOND_MAX: Final = 200
+"""With more machines, each is checked less often."""
 AGAIN_SECONDS: Final = 0.5
 """The interval while it is unclear whether the machine drops packets."""
 MISSED_MAX: Final = 2
@@ -112,7 +114,8 @@ class Delivery:
         elif asked in machine.containers:  # else it has left meanwhile
             machine.missed += 1
         is_unclear = machine.missed and not machine.is_blocked
-        machine.next_at = self._now() + (AGAIN_SECONDS if is_unclear else CHECK_SECONDS)
+        usual = max(CHECK_SECONDS, len(self._machines) / CHECKS_A_SECOND_MAX)
+        machine.next_at = self._now() + (AGAIN_SECONDS if is_unclear else usual)
         return before != machine.is_blocked
 
 

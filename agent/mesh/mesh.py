@@ -148,7 +148,7 @@ class Mesh:
         before, self._cleaned = self._cleaned, self._in_force
         if before is None or self._in_force is None or before is self._in_force:
             return
-        await forget(stale(before, self._in_force), self._commands)
+        await forget([*stale(before, self._in_force)], before.service_range, self._commands)
         if gone := lost(before, self._in_force):
             await end_connections(gone, self._commands, PROCESSES)
 

@@ -9,7 +9,7 @@ import contextlib
 import os
 import socket
 import struct
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address
 from typing import Final
@@ -24,6 +24,12 @@ NEW_SECONDS: Final = 0.5
 """The interval while the state of a peer is unknown."""
 ASKED_A_SECOND_MAX: Final = 200
 """Requests per second to all peers; with more peers, each gets fewer."""
+BURST_MAX: Final = 32
+"""Requests without a pause. Queues on the way would drop the same end of each longer burst."""
+BURST_PAUSE_SECONDS: Final = 0.02
+BUFFER_BYTES: Final = 16 << 20
+"""The limit of each buffer of the socket. The usual one holds about 90 packets, and a request to a
+machine that is off may stay there for 3 s."""
 MISSED_MAX: Final = 4
 """A peer that misses more answers in a row is silent."""
 PACKET_BYTES_MAX: Final = 65_535
@@ -34,6 +40,8 @@ _HEADER: Final = struct.Struct("!BBHHH")
 _ECHO, _REPLY = 8, 0
 _RAW, _ICMP_FILTER = 255, 1
 """Constants of Linux' `socket.h` and `icmp.h`."""
+_SO_SNDBUFFORCE, _SO_RCVBUFFORCE = 32, 33
+"""Constants of Linux' `socket.h`: buffer sizes beyond the limits of the machine."""
 _IP_MTU_DISCOVER, _DO = 10, 2
 """Constants of Linux' `in.h`: packets are not fragmented on the way."""
 
@@ -50,9 +58,10 @@ class Reach:
     """Sends requests to peers while it runs."""
 
     def __init__(self, clock: Clock, changed: Callable[[], None]) -> None:
-        """*changed* is called when a peer starts or stops answering."""
+        """*changed* is called when peers have started or stopped answering."""
         self._clock = clock
         self._changed = changed
+        self._has_news = self._is_asking = False
         self._source = ""
         self._question = b""
         self._peers: dict[IPv4Address, _Peer] = {}
@@ -99,8 +108,7 @@ class Reach:
             await self._is_new.wait()
         while asked:
             self._is_new.clear()
-            for address, peer in asked:
-                self._ask(link, address, peer)
+            await self._ask_in_bursts(link, asked)
             pause = max(NEW_SECONDS, len(asked) / ASKED_A_SECOND_MAX)
             await run_until_set(self._is_new, self._clock.sleep(pause))
             rest -= pause
@@ -108,11 +116,27 @@ class Reach:
         if self._peers and rest > 0:
             await run_until_set(self._is_new, self._clock.sleep(rest))
 
+    async def _ask_in_bursts(
+        self, link: socket.socket, asked: Sequence[tuple[IPv4Address, _Peer]]
+    ) -> None:
+        self._is_asking = True
+        for count, (address, peer) in enumerate(asked):
+            if count and count % BURST_MAX == 0:
+                await self._clock.sleep(BURST_PAUSE_SECONDS)
+            self._ask(link, address, peer)
+        self._is_asking = False
+        self._report()
+
+    def _report(self) -> None:
+        """Report all changes at once: each report leads to work for every peer."""
+        if self._has_news and not self._is_asking:
+            self._has_news = False
+            self._changed()
+
     def _ask(self, link: socket.socket, address: IPv4Address, peer: _Peer) -> None:
         peer.missed += 1
         if peer.missed > MISSED_MAX and peer.answers is not False:
-            peer.answers = False
-            self._changed()
+            peer.answers, self._has_news = False, True
         with contextlib.suppress(OSError):  # without a route the request counts as missed
             link.sendto(self._question, (str(address), 0))
 
@@ -124,8 +148,8 @@ class Reach:
                 if peer is not None and is_answer(packet, self._asker):
                     peer.missed = 0
                     if not peer.answers:
-                        peer.answers = True
-                        self._changed()
+                        peer.answers = self._has_news = True
+        self._report()
 
 
 def question(asker: int, mtu: int) -> bytes:
@@ -151,6 +175,9 @@ def _socket(source: str) -> socket.socket:
         link.setblocking(False)  # noqa: FBT003 - as the standard library has it
         link.setsockopt(_RAW, _ICMP_FILTER, struct.pack("I", ~(1 << _REPLY) & 0xFFFFFFFF))
         link.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _DO)
+        for option in (socket.SO_SNDBUF, socket.SO_RCVBUF, _SO_SNDBUFFORCE, _SO_RCVBUFFORCE):
+            with contextlib.suppress(PermissionError):  # as in a user namespace
+                link.setsockopt(socket.SOL_SOCKET, option, BUFFER_BYTES)
         link.bind((source, 0))
     except OSError:
         link.close()
