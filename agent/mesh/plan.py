@@ -8,7 +8,7 @@ import binascii
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields
 from enum import StrEnum
 from ipaddress import IPv4Address, IPv4Network, IPv6Address
 from itertools import pairwise
@@ -182,9 +182,9 @@ class Plan:
             raise ValueError(fault)
 
 
-def _without_rules(plan: Plan) -> Plan:
-    bare = replace(plan, version=0, zones=(), services=(), containers={})
-    return replace(bare, joined=(), mixed={}, free=None, listed=None)
+def _without_rules(plan: Plan) -> list[object]:
+    rules = {"version", "zones", "services", "containers", "joined", "mixed", "free", "listed"}
+    return [getattr(plan, one.name) for one in fields(plan) if one.name not in rules]
 
 
 def _is_key(text: str) -> bool:
@@ -217,9 +217,9 @@ def _faults(plan: Plan) -> Iterator[str]:
 
 
 def _overlaps(what: str, networks: Iterable[IPv4Network]) -> Iterator[str]:
-    ordered = sorted(networks)
+    ordered = sorted(networks, key=lambda one: (int(one.network_address), one.prefixlen))
     for one, other in pairwise(ordered):
-        if one.overlaps(other):
+        if other.network_address in one:
             yield f"the {what} {one} and {other} share addresses"
 
 

@@ -8,6 +8,7 @@ import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
+from itertools import accumulate
 from typing import Final
 
 TTL_SECONDS: Final = 5
@@ -110,16 +111,13 @@ def read_question(data: bytes) -> Question | None:
 def write_answer(question: Question, answer: Answer, zone: str, bytes_max: int) -> bytes:
     """Encode an answer. Records that exceed *bytes_max* are omitted and the message is marked as
     truncated: clients then ask again over TCP."""
-    records = [*_records(answer)]
-    whole = b"".join(records)
+    records = _records(answer)
     room = bytes_max - _HEADER.size - len(question.section)
-    is_cut = len(whole) > room
-    while len(whole) > room:
-        records.pop()
-        whole = b"".join(records)
+    fitting = sum(size <= room for size in accumulate(map(len, records)))
+    whole, is_cut = b"".join(records[:fitting]), fitting < len(records)
     authority = _soa(zone) if answer.is_empty and answer.code in _NEGATIVE else b""
     flags = _ANSWER | (question.flags & _RECURSION) | answer.code | (0x0200 if is_cut else 0)
-    counts = (1, len(records), 1 if authority else 0, 0)
+    counts = (1, fitting, 1 if authority else 0, 0)
     return _HEADER.pack(question.number, flags, *counts) + question.section + whole + authority
 
 

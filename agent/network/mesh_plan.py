@@ -6,6 +6,7 @@ The messages name the other nodes, with the networks that this node shares with 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, collapse_addresses, ip_address
 from itertools import chain
 from typing import Final
@@ -27,6 +28,13 @@ NODES_MAX: Final = 20_000
 
 TASKS_CHECKED_MAX: Final = 3
 """Tasks on each other machine that are used to check whether packets arrive there."""
+
+Everywhere = Mapping[str, Mapping[ServiceKey, Mapping[int, OnZone]]]
+"""Containers by network, service and replica number."""
+
+# Each plan has almost the same addresses as the one before, and parsing them is slow.
+_network = lru_cache(maxsize=65_536)(IPv4Network)
+_endpoint = lru_cache(maxsize=NODES_MAX)(ip_address)
 
 log = Logger("mesh")
 
@@ -142,26 +150,10 @@ class MeshTable:
         for name, node in self.nodes.items():
             yield from ((name, network) for network in node.part.networks)
 
-    def members(
-        self,
-        here: Iterable[Zone],
-        service: ServiceKey,
-        asker: ServiceKey | None,
-        without: Collection[str] = (),
-    ) -> Mapping[int, str]:
-        """The container addresses of a service by replica number, on the first network that they
-        share with the asking service. Containers on some nodes are left out."""
-        everywhere = self._everywhere(here, without)
-        for name in sorted(everywhere):
-            on = everywhere[name]
-            if service in on and (asker is None or asker in on):
-                return {number: one.address for number, one in on[service].items()}
-        return {}
-
     def running(self, here: Iterable[Zone]) -> Mapping[ServiceKey, Sequence[OnZone]]:
         """The containers of each service, on the first network that they share with this node.
         Those of its app come before those that several apps may share."""
-        everywhere = self._everywhere(here)
+        everywhere = self.everywhere(here)
         found: dict[ServiceKey, Sequence[OnZone]] = {}
         for name in sorted(everywhere, key=lambda name: (name.startswith("/"), name)):
             for key, numbered in everywhere[name].items():
@@ -169,9 +161,7 @@ class MeshTable:
                     found.setdefault(key, tuple(numbered.values()))
         return found
 
-    def _everywhere(
-        self, here: Iterable[Zone], without: Collection[str] = ()
-    ) -> Mapping[str, dict[ServiceKey, dict[int, OnZone]]]:
+    def everywhere(self, here: Iterable[Zone], without: Collection[str] = ()) -> Everywhere:
         """The containers on each network of this node, on all nodes. The last report of a lost
         node counts only for replicas that no other node runs."""
         everywhere: dict[str, dict[ServiceKey, dict[int, OnZone]]] = {}
@@ -186,6 +176,18 @@ class MeshTable:
                     one = _on_zone(each)
                     on.setdefault(one.replica.owner, {}).setdefault(each.number, one)
         return everywhere
+
+
+def members_in(
+    everywhere: Everywhere, service: ServiceKey, asker: ServiceKey | None
+) -> Mapping[int, str]:
+    """The container addresses of a service by replica number, on the first network that they share
+    with the asking service."""
+    for name in sorted(everywhere):
+        on = everywhere[name]
+        if service in on and (asker is None or asker in on):
+            return {number: one.address for number, one in on[service].items()}
+    return {}
 
 
 def _on_zone(told: pb.MeshContainer) -> OnZone:
@@ -273,7 +275,7 @@ def _some_tasks(routes: Table, peers: Sequence[Peer]) -> dict[IPv4Address, tuple
 
 
 def _networks(texts: Iterable[str]) -> tuple[IPv4Network, ...]:
-    return tuple(dict.fromkeys(map(IPv4Network, texts)))
+    return tuple(dict.fromkeys(map(_network, texts)))
 
 
 def _ranges(known: Iterable[str], blocks: Iterable[IPv4Network]) -> tuple[IPv4Network, ...]:
@@ -298,7 +300,7 @@ def _peers(nodes: Iterable[pb.MeshNode], way: Way) -> Iterator[Peer]:
         blocks = _networks(block for node in found for block in node.blocks)
         yield Peer(
             name=speaker.name,
-            endpoint=ip_address(speaker.part.endpoint),
+            endpoint=_endpoint(speaker.part.endpoint),
             port=speaker.part.port,
             key=speaker.part.key,
             address=blocks[0][1],

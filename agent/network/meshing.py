@@ -12,8 +12,9 @@ from agent.mesh.mesh import Mesh
 from agent.mesh.plan import PORT, Plan, Way
 from agent.mesh.state import MeshState
 from agent.network.kernel_ways import KernelWays
+from agent.network.members import ReachedMembers
 from agent.network.mesh_part import OwnPart, machine, shortened
-from agent.network.mesh_plan import Ground, MeshTable, plan_of
+from agent.network.mesh_plan import Ground, MeshTable, members_in, plan_of
 from agent.network.own_key import OwnKey
 from agent.network.route_table import Table
 from agent.network.silent_peers import SilentPeers
@@ -70,8 +71,8 @@ class NodeMeshing:
     """Always applies the newest plan."""
 
     def __init__(self, parts: MeshingParts) -> None:
-        self._parts = parts
-        self._table = MeshTable()
+        self._parts, self._table = parts, MeshTable()
+        self._members = ReachedMembers(self._table)
         self._silent = SilentPeers(self._table, parts.blocks, parts.clock, parts.store)
         self._changed, self._done = asyncio.Event(), asyncio.Event()
         self._tried = asyncio.Event()
@@ -189,13 +190,11 @@ class NodeMeshing:
     def members(self, service: ServiceKey, asker: ServiceKey | None) -> Mapping[int, str]:
         """The containers of a service by replica number: addresses on a network that the asking
         service shares. Those on live nodes that are not directly reachable are left out."""
-        zones, table, own = self._parts.blocks.zones, self._table, machine()
+        zones, peers = self._parts.blocks.zones, self._parts.mesh.state.peers
         if not zones.is_on:
             return {}
-        silent = {peer.name for peer in self._parts.mesh.state.peers if peer.answers is False}
-        out = {*table.beside(silent), *table.apart(own, is_alone=self._is_alone)}
-        live = {name for name in out if not table.nodes[name].lost}
-        return table.members(table.on_machine(zones.here, own), service, asker, live)
+        reached = self._members.of(zones.here, peers, is_alone=self._is_alone)
+        return members_in(reached, service, asker)
 
     @property
     def direct(self) -> frozenset[str]:

@@ -6,7 +6,7 @@ from ipaddress import IPv4Address, IPv4Network, ip_address
 from agent.mesh.plan import Peer, Plan, Service, Way
 from agent.mesh.plan import Zone as PlannedZone
 from agent.network.kernel_services import Leading
-from agent.network.mesh_plan import Ground, MeshTable, plan_of
+from agent.network.mesh_plan import Ground, MeshTable, members_in, plan_of
 from agent.network.names import Names
 from agent.runtime.zones import OnZone, Zone, Zones
 from orb.ids import ReplicaKey, ServiceKey, TaskId
@@ -143,7 +143,11 @@ def test_some_tasks_on_each_machine_show_whether_packets_arrive_there() -> None:
 
 def test_replicas_are_found_by_name_on_all_nodes() -> None:
     table = a_mesh(a_node("n3", "10.9.2.0/26", "there", "10.9.2.32/27", "10.9.2.34"))
-    names = Names(ROUTES, lambda _: {}, members=lambda *asked: table.members([HERE, OTHER], *asked))
+    names = Names(
+        ROUTES,
+        lambda _: {},
+        members=lambda *asked: members_in(table.everywhere([HERE, OTHER]), *asked),
+    )
 
     def found(name: str, asker: ServiceKey) -> tuple[str, ...] | None:
         answer = names.answer(question(name), asker)
@@ -374,6 +378,8 @@ def test_the_name_of_a_replica_leads_to_a_lost_node_only_until_another_node_runs
     lost = a_node("n3", "10.9.2.0/26", "there", "10.9.2.32/27", "10.9.2.34", lost=True)
     heir = a_node("n4", "10.9.3.0/26", "else", "10.9.3.32/27", "10.9.3.34")
 
-    found = [a_mesh(*nodes).members([HERE], DB, WEB) for nodes in ([lost], [lost, heir])]
+    found = [
+        members_in(a_mesh(*nodes).everywhere([HERE]), DB, WEB) for nodes in ([lost], [lost, heir])
+    ]
 
     assert found == [{1: "10.9.0.35", 2: "10.9.2.34"}, {1: "10.9.0.35", 2: "10.9.3.34"}]
