@@ -25,6 +25,7 @@ from agent.link import dial_with
 from agent.runtime.fake import FakeRuntime, FakeTimes
 from agent.store import MemoryStore
 from bench.fleet_network import ListingRuntime, ReportedNetwork
+from bench.fleet_proxy import ReportedProxy
 from orb.clock import SystemClock
 from orb.ids import NodeName
 from orb.logs import LogFormat, LogLevel, configure
@@ -52,6 +53,7 @@ class Share:
     folder: Path
     ramp_seconds: float
     has_network: bool = False
+    has_proxy: bool = False
 
 
 class FixedFacts:
@@ -98,6 +100,7 @@ def main() -> None:
                 folder=Path(folder),
                 ramp_seconds=options.ramp_seconds,
                 has_network=options.network,
+                has_proxy=options.proxy,
             )
             for first in range(0, options.agents, per_process)
         ]
@@ -128,6 +131,7 @@ def read_options() -> argparse.Namespace:
         "--ramp-seconds", type=float, default=5.0, help="start the agents one by one over this time"
     )
     parser.add_argument("--network", action="store_true", help="report a container network")
+    parser.add_argument("--proxy", action="store_true", help="acknowledge routes")
     parser.add_argument("--prepare-ms", type=int, default=0)
     parser.add_argument("--start-ms", type=int, default=0)
     parser.add_argument("--stop-ms", type=int, default=0)
@@ -183,6 +187,8 @@ def an_agent(share: Share, name: str, number: int) -> Agent:
         runtime = ListingRuntime(clock, share.times)
         network = ReportedNetwork(name, runtime, parts.reporter.wake.set)
         parts = replace(parts, runtime=runtime, blocks=network.blocks, meshing=network)
+    if share.has_proxy:
+        parts = replace(parts, network=ReportedProxy(parts.reporter.wake.set))
     return Agent(parts)
 
 

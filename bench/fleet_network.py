@@ -4,10 +4,10 @@ nothing."""
 from collections.abc import Callable
 from hashlib import sha256
 from ipaddress import IPv4Network
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from agent.network.mesh_base import NoMeshing
-from agent.network.mesh_part import shortened
+from agent.network.mesh_part import PEERS_MAX
 from agent.runtime.base import Running
 from agent.runtime.blocks import Blocks
 from agent.runtime.fake import FakeRuntime, FakeTimes
@@ -18,6 +18,10 @@ from orb.work import Assignment
 
 if TYPE_CHECKING:
     from orb.ids import ReplicaKey, TaskId
+
+PEERS: Final = [
+    pb.MeshPeer(name=f"f{number}", handshake_seconds=1, answers=True) for number in range(PEERS_MAX)
+]
 
 
 class ListingRuntime(FakeRuntime):
@@ -41,11 +45,10 @@ class ReportedNetwork(NoMeshing):
         self._identity = sha256(name.encode()).hexdigest()
         self._runtime, self._wake = runtime, wake
         self._version, self._is_on = 0, False
-        self._told: pb.MeshPart | None = None
-        self._basis: object = None
+        self._told: tuple[int, list[TaskId]] | None = None
 
     def begin(self) -> None:
-        self._told, self._basis, self._version = None, None, 0
+        self._told, self._version = None, 0
 
     def take(self, message: pb.Mesh) -> None:
         if not message.more:
@@ -53,11 +56,12 @@ class ReportedNetwork(NoMeshing):
             self._wake()
 
     def news(self) -> pb.MeshPart | None:
-        basis = self._version, [*self._runtime.started.values()]
-        if not (self._is_on and self.blocks.known) or basis == self._basis:
+        now = self._version, [*self._runtime.started.values()]
+        if not (self._is_on and self.blocks.known) or now == self._told:
             return None
-        told, self._told, self._basis = self._told, self._part(), basis
-        return self._told if told is None else shortened(self._told, told)
+        told, self._told = self._told, now
+        is_same = told is not None and told[1] == now[1]
+        return pb.MeshPart(version=self._version, same=True) if is_same else self._part()
 
     def _part(self) -> pb.MeshPart:
         block = IPv4Network(self.blocks.known[0])
@@ -74,6 +78,8 @@ class ReportedNetwork(NoMeshing):
             key=self._identity[:44],
             machine=self._identity[:16],
             networks=networks.values(),
+            mtu=1420,
+            peers=PEERS,
             number=len(networks) + 1,
             version=self._version,
         )

@@ -1,7 +1,8 @@
 """The leader's work for the container network of a large cluster, beside a cluster without one.
 
-Repeat with: python -m bench.large_network [agents] [on] [off]. Server and sessions are real.
-The agents report networks, but set up nothing (bench/fleet_network.py), and have no proxies.
+Repeat with: python -m bench.large_network [agents] [off] [on] [proxies]; the last is `on` with
+proxies. Server and sessions are real. The agents report networks and acknowledge routes, but set up
+nothing (bench/fleet_network.py, bench/fleet_proxy.py).
 """
 
 import asyncio
@@ -18,7 +19,7 @@ from bench.endtoend import FILES, cpu_seconds, start_fleet
 from bench.fleet import raise_file_limit
 from cli.client import Client
 from orb.errors import OrbError
-from orb.spec import AppSpec, ContainerSpec, Mode, ServiceSpec, TaskSpec
+from orb.spec import AppSpec, ContainerSpec, Mode, Port, ServiceSpec, TaskSpec
 from tests.cluster.harness import Cluster, a_cluster
 
 SERVER: Final = "s1"
@@ -26,10 +27,11 @@ STEP_SECONDS: Final = 30.0
 """Each step is watched for this long, or until the cluster is well again."""
 STEP_SECONDS_MAX: Final = 180.0
 APPS: Final = 50
+OPTIONS: Final = {"off": (), "on": ("--network",), "proxies": ("--network", "--proxy")}
 
 
 def an_app(name: str, mode: Mode) -> AppSpec:
-    task = TaskSpec(container=ContainerSpec(image="bench:v1"))
+    task = TaskSpec(container=ContainerSpec(image="bench:v1"), ports=(Port(target=80),))
     return AppSpec(name=name, services=(ServiceSpec(name="s", task=task, mode=mode, replicas=10),))
 
 
@@ -82,13 +84,13 @@ async def steps(cluster: Cluster, agents: int) -> None:
 def main() -> None:
     agents = int(sys.argv[1]) if sys.argv[1:] else 1_000
     raise_file_limit(FILES)
-    for network in sys.argv[2:] or ("off", "on"):
+    for network in sys.argv[2:] or OPTIONS:
         print(f"{agents} agents, container network {network}", flush=True)
         with (
             tempfile.TemporaryDirectory(prefix="orb-bench-") as folder,
             a_cluster(Path(folder), (SERVER,)) as cluster,
         ):
-            fleet = start_fleet(cluster, agents, *{"on": ["--network"], "off": []}[network])
+            fleet = start_fleet(cluster, agents, *OPTIONS[network])
             try:
                 asyncio.run(steps(cluster, agents))
             finally:
