@@ -13,7 +13,7 @@ NAMED_MAX = 3
 """Nodes that one problem names."""
 
 
-def mesh_of(look: Look, node: Node) -> MeshView | None:
+def mesh_of(look: Look, node: Node, peers_max: int | None = None) -> MeshView | None:
     """How the node's containers reach others; None without a container network or a report."""
     way = look.state.container_way
     part = look.mesh.part_of(node.name) if look.mesh is not None and way else None
@@ -27,7 +27,7 @@ def mesh_of(look: Look, node: Node) -> MeshView | None:
             else None,
             answers=peer.answers if peer.HasField("answers") else None,
         )
-        for peer in part.peers
+        for peer in part.peers[:peers_max]
     )
     return MeshView(way=effective_way(way), mtu=part.mtu, trouble=part.trouble, peers=tuple(peers))
 
@@ -54,7 +54,7 @@ def problems(look: Look) -> Iterator[str]:
             f"{inside}, so blocks of containers may hide other machines in it; set another one "
             "on all servers"
         )
-    seen = {name: mesh_of(look, node) for name, node in look.state.nodes.items()}
+    seen = {name: mesh_of(look, node, peers_max=1) for name, node in look.state.nodes.items()}
     able = (
         view for view in seen.values() if view and view.mtu and (view.peers or not view.trouble)
     )

@@ -26,17 +26,20 @@ from orb.spec import DEFAULT_ENVIRONMENT, REPLICAS_MAX
 
 NAMES_MAX: Final = 5
 """Names in one sentence; the rest are counted."""
+LISTED_PEERS_MAX: Final = 10_000
+"""Peers in the list of all nodes, which every `apply` reads. Agents name silent ones first."""
 
 
 def nodes(look: Look, wanted: Filter) -> Iterator[NodeView]:
     """The requested nodes, by name; each view is made when it is consumed."""
+    listed = 1 if wanted.name or wanted.node else len(look.state.nodes)
     for name in sorted(look.state.nodes, key=natural):
         node = look.state.nodes.get(name)
         if node is not None and {wanted.name, wanted.node} <= {"", name}:
-            yield node_view(look, node)
+            yield node_view(look, node, max(1, LISTED_PEERS_MAX // listed))
 
 
-def node_view(look: Look, node: Node) -> NodeView:
+def node_view(look: Look, node: Node, peers_max: int | None = None) -> NodeView:
     """The view of one node."""
     facts, usage = node.facts, look.usage.get(node.name)
     used = (
@@ -74,7 +77,7 @@ def node_view(look: Look, node: Node) -> NodeView:
         obstacles=tuple(obstacles(look, node)),
         blocks=node.blocks,
         without_blocks=why_without_blocks(look.state, node),
-        mesh=mesh_of(look, node),
+        mesh=mesh_of(look, node, peers_max),
         tied_tasks=sum(homes.ties_to_node(look.state, each) for each in _to_move(look, node)),
         last_images=tuple(_turned_off_with_image(look, node)),
         idle_data=tuple(_idle_data(look, node)),

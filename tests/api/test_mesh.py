@@ -5,7 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from controlplane.api import mesh as mesh_views
+from controlplane.api.look import Filter
 from controlplane.api.mesh import mesh_of, problems
+from controlplane.api.nodes import nodes
 from controlplane.dispatcher.mesh import Mesh
 from orb.ids import NodeName
 from orb.v1 import agent_pb2 as pb
@@ -134,3 +137,26 @@ def test_servers_with_different_ways_for_packets_are_named() -> None:
             "the leader applies, and only auto and wireguard encrypt; set the same on all"
         )
     ]
+
+
+def with_many_peers(size):
+    state = a_state_with(*(a_node(f"n{number}") for number in range(size)))
+    state.container_way = "auto"
+    mesh, peers = Mesh(state), [pb.MeshPeer(name=f"n{number}") for number in range(100)]
+    for name in state.nodes:
+        mesh.heard(name, pb.MeshPart(mtu=1420, peers=peers))
+    return replace(a_look(state), mesh=mesh)
+
+
+@pytest.mark.parametrize(
+    ("size", "name", "peers"), [(100, "", 100), (500, "", 20), (500, "n1", 100)]
+)
+def test_only_a_long_list_of_nodes_has_fewer_peers(size, name, peers):
+    views = nodes(with_many_peers(size), Filter(name=name))
+    assert {len(view.mesh.peers) for view in views} == {peers}
+
+
+def test_the_status_does_not_read_all_peers(monkeypatch):
+    read = []
+    monkeypatch.setattr(mesh_views, "MeshPeerView", lambda **peer: read.append(peer))
+    assert (list(problems(with_many_peers(3))), len(read)) == ([], 3)
