@@ -56,6 +56,12 @@ class Traffic:
         self.troubles: dict[NodeName, tuple[Trouble, ...]] = {}
         """Problems that the proxies of connected nodes report."""
         self._said: dict[NodeName, tuple[Trouble, ...]] = {}
+        self._lacking: Counter[Trouble] = Counter()
+        """How many nodes have said each problem that counts only if all have it."""
+        self._shared: set[Trouble] = set()
+        """Those that all nodes had at the last change."""
+        self._proxies = (-1, 0)
+        """The number of ready nodes with a proxy, for one index of the state."""
         self._ignored: tuple[int, tuple[Trouble, ...]] = (-1, ())
         """What agents of the first release ignore, for one version of the routes."""
         self._state, self._clock = state, clock
@@ -100,14 +106,12 @@ class Traffic:
         self.handover.routes_changed(self._now())
         self.troubles.clear()
         self._said.clear()
+        self._lacking.clear()
 
     def in_force(self, index: int) -> bool | None:
         """Whether every proxy on a ready node has applied the routes of that index; late proxies
         are ignored. None if no ready node has a proxy."""
-        nodes = self._state.nodes.values()
-        names = [
-            node.name for node in nodes if node.status is NodeStatus.READY and node.facts.proxy
-        ]
+        names = self._ready_proxies()
         if not names:
             return None
         proxies = [self.handover.proxies.get(name) for name in names]
@@ -136,7 +140,7 @@ class Traffic:
         """Record the end of a node's session."""
         self.handover.disconnected(node, self._now())
         self.troubles.pop(node, None)
-        self._said.pop(node, None)
+        self._lacking -= _lacks(self._said.pop(node, ()))
         self._due.set()
 
     def seen(self, node: NodeName, seen: Seen, *, is_first_release: bool = False) -> None:
@@ -148,9 +152,10 @@ class Traffic:
         if troubles != (before := self._said.get(node, ())):
             self._said[node] = troubles
             if any(one.elsewhere for one in (*before, *troubles)):
+                self._lacking += _lacks(troubles)
+                self._lacking -= _lacks(before)
                 self._weigh()
-            else:  # thousands of nodes may report the same at once
-                self._show(node, troubles)
+            self._show(node)
 
     def _ignored_now(self) -> tuple[Trouble, ...]:
         if self._ignored[0] != self.routes.version:
@@ -173,15 +178,22 @@ class Traffic:
             self._due.set()
 
     def _weigh(self) -> None:
-        """Select the problems to report: those of one node, and those that all nodes share."""
-        nodes = self._state.nodes.values()
-        count = sum(node.status is NodeStatus.READY and bool(node.facts.proxy) for node in nodes)
-        lacking = Counter(one for said in self._said.values() for one in said if one.elsewhere)
-        for node, said in self._said.items():
-            now = tuple(one for one in said if not one.elsewhere or lacking[one] >= count)
-            self._show(node, now)
+        """Find the problems that all nodes share. Thousands may report the same at once."""
+        if self._proxies[0] != self._state.index:
+            self._proxies = self._state.index, len(self._ready_proxies())
+        shared = {one for one, nodes in self._lacking.items() if nodes >= self._proxies[1]}
+        if shared != self._shared:
+            self._shared = shared
+            for node in self._said:
+                self._show(node)
 
-    def _show(self, node: NodeName, now: tuple[Trouble, ...]) -> None:
+    def _ready_proxies(self) -> list[NodeName]:
+        nodes = self._state.nodes.values()
+        return [node.name for node in nodes if node.status is NodeStatus.READY and node.facts.proxy]
+
+    def _show(self, node: NodeName) -> None:
+        """Report the node's own problems, and those that all nodes share."""
+        now = tuple(one for one in self._said[node] if not one.elsewhere or one in self._shared)
         if now != (before := self.troubles.get(node, ())):
             self.troubles[node] = now
             self._tell_troubles(node, before, now)
@@ -231,6 +243,10 @@ class Traffic:
     def _now(self) -> Millis:
         """The time on the monotonic clock."""
         return Millis(int(self._clock.monotonic() * 1000))
+
+
+def _lacks(troubles: Iterable[Trouble]) -> Counter[Trouble]:
+    return Counter(one for one in troubles if one.elsewhere)
 
 
 def _ignored_options(routes: Iterable[Route]) -> Iterator[Trouble]:

@@ -77,3 +77,27 @@ def test_a_trouble_of_one_node_costs_no_look_at_the_others(monkeypatch: pytest.M
         traffic.seen(name, Seen(version=1, troubles=(own,)))
     traffic.seen(N1, Seen(version=2))
     assert traffic.troubles == {N1: (), N2: (own,)}
+
+
+def test_nor_does_an_address_that_one_node_of_many_has(monkeypatch: pytest.MonkeyPatch) -> None:
+    scene, shown = a_scene(nodes=50), []
+    traffic = Traffic(scene, SystemClock(), Sessions(lambda _: None), lambda _: None)
+    monkeypatch.setattr(traffic, "_show", lambda node, *_: shown.append(node))
+    lack = Trouble(service=a_service_key("web"), message="no node has it", elsewhere=True)
+    others = list(scene.nodes)[1:]
+    for name in others:
+        traffic.seen(name, Seen(version=1, troubles=(lack,)))
+    assert shown == others
+
+
+def test_a_node_that_reconnects_lacks_an_address_only_once() -> None:
+    scene = a_scene()
+    traffic = Traffic(scene, SystemClock(), Sessions(lambda _: None), lambda _: None)
+    lack = Trouble(service=a_service_key("web"), message="no node has it", elsewhere=True)
+    for _ in range(2):
+        traffic.seen(N1, Seen(version=1, troubles=(lack,)))
+        assert traffic.troubles == {}
+        traffic.left(N1)
+    fall_silent(scene, N2)
+    traffic.seen(N1, Seen(version=1, troubles=(lack,)))
+    assert traffic.troubles == {N1: (lack,)}
