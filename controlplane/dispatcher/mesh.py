@@ -36,6 +36,8 @@ class Told:
     way: str = ""
     networks: frozenset[str] = frozenset()
     settled: int = 0
+    has_turn: bool = False
+    """Whether it is to be told the rest now."""
 
 
 class Mesh:
@@ -222,8 +224,13 @@ class Mesh:
         with more than *most* nodes."""
         news, self._news = self._news, {}
         for network in news:
-            if len(members := self._members.get(network, ())) <= most:
-                yield from members
+            if len(nodes := self._applying(network)) <= most:
+                yield from nodes
+
+    def _applying(self, network: str) -> Collection[NodeName]:
+        """The nodes on the machines that have a network now."""
+        have = (one for one in self._members.get(network, ()) if network in self._networks_of(one))
+        return dict.fromkeys(mate for one in have for mate in self._on_machine_of(one))
 
     def settle(self) -> list[NodeName]:
         """Find the nodes whose subnets all others have applied since the last call."""
@@ -250,8 +257,7 @@ class Mesh:
     def _progress(self, network: str) -> Iterator[tuple[int, NodeName]]:
         """The versions that the ready nodes on machines with a network have applied. One whose
         engine does not answer applies nothing, so nobody waits for it."""
-        have = [name for name in self._members[network] if network in self._networks_of(name)]
-        for name in dict.fromkeys(mate for one in have for mate in self._on_machine_of(one)):
+        for name in self._applying(network):
             node, part = self._state.nodes.get(name), self.part_of(name)
             can_apply = node and node.status is NodeStatus.READY and not node.facts.trouble
             if part and part.endpoint and can_apply:

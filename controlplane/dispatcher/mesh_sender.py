@@ -66,4 +66,4 @@ class MeshSender:
             if session is not None and session.lacks_mesh(self._mesh, self._state.container_way):
                 changed = min(self._mesh.version - session.mesh_version, len(self._state.nodes))
                 spent += 1 + changed // NODES_PER_MESSAGE
-                session.wake.set()
+                session.give_mesh_turn()

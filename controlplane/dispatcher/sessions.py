@@ -178,6 +178,12 @@ class Session:
         """The version of the container network that was sent last."""
         return self._mesh_told.version
 
+    def give_mesh_turn(self) -> None:
+        """Send the changes of the container network. Out of turn, they only go with blocks and
+        tasks: routes and questions wake all sessions at once."""
+        self._mesh_told.has_turn = True
+        self.wake.set()
+
     def must_clear(self, state: State) -> bool:
         """Whether tasks that the agent keeps for their output have been reaped."""
         return self._keeps_ended and has_ended_for_good(state, self._told or ())
@@ -217,11 +223,18 @@ class Session:
             told, self._routes_told = self._routes_told, routes.version
             yield from routes.messages(told)
         yield from self._blocks(state)
-        if mesh is not None and self.lacks_mesh(mesh, state.container_way):
-            yield from mesh.messages(self.node, self._mesh_told, state.container_way)
+        if mesh is not None:
+            yield from self._mesh(state, mesh)
         if self._told is None or self.is_behind(state):
             holds = at_once if traffic is None else traffic.holds
             yield from self._assignments(state, encoder, holds)
+
+    def _mesh(self, state: State, mesh: Mesh) -> Iterator[pb.ServerMessage]:
+        told, way = self._mesh_told, state.container_way
+        is_due = told.has_turn or told.way != way or self.is_behind(state)
+        told.has_turn = False
+        if is_due and self.lacks_mesh(mesh, way):
+            yield from mesh.messages(self.node, told, way)
 
     def _blocks(self, state: State) -> Iterator[pb.ServerMessage]:
         """The address blocks of the node; they precede the tasks, whose networks use them."""

@@ -17,14 +17,14 @@ from orb.clock import SystemClock
 from orb.lifecycle import NodeStatus
 from orb.v1 import agent_pb2 as pb
 from tests.dispatcher.test_mesh import network, part
-from tests.factories import a_node, a_state_with
+from tests.factories import a_node, a_service, a_state_with, a_task
 
 
 class Fleet:
     def __init__(self, size):
         blocks = IPv4Network("10.9.0.0/16").subnets(new_prefix=26)
         nodes = [replace(a_node(f"n{n}"), blocks=(str(next(blocks)),)) for n in range(size)]
-        self.state = a_state_with(*nodes)
+        self.state = a_state_with(a_service("web"), *nodes)
         self.state.container_network, self.state.container_way = "10.9.0.0/16", "wireguard"
         self.mesh, self.sessions = Mesh(self.state), Sessions(lambda _: None)
         self.sender = MeshSender(self.mesh, self.state, self.sessions, SystemClock())
@@ -40,10 +40,10 @@ class Fleet:
         session.facts = replace(self.state.nodes[name].facts, blocks=1)
         self.sessions.enter(session)
 
-    def report(self, name, *networks, host=2):
+    def report(self, name, *networks, host=2, machine=""):
         block = self.state.nodes[name].blocks[0]
         said = part(*(network(one, block, str(IPv4Network(block)[host])) for one in networks))
-        said.version = self.tables[name].version
+        said.version, said.machine = self.tables[name].version, machine
         said.number = self.number = self.number + 1
         self.mesh.heard(name, said)
 
@@ -96,6 +96,42 @@ def test_a_new_container_does_not_wait_for_the_turn_of_unrelated_nodes():
     assert [one.name for one in fleet.tables["n198"].nodes["n199"].part.networks] == ["shop"]
     fleet.batch()
     assert fleet.tables["n199"].settled == fleet.number
+
+
+def test_nor_for_the_turn_of_another_node_on_the_same_machine():
+    fleet = Fleet(4 * MESSAGES_MAX)
+    fleet.report("n197", machine="shared")
+    fleet.report("n198", "shop", machine="shared")
+    fleet.until_quiet()
+    fleet.report("n199", "shop")
+    fleet.batch()
+    fleet.batch()
+    assert fleet.tables["n199"].settled == fleet.number
+
+
+def test_a_network_is_small_although_many_nodes_once_had_it():
+    fleet = Fleet(4 * MESSAGES_MAX)
+    for name in fleet.tables:
+        fleet.report(name, "shop")
+        fleet.report(name)
+    fleet.report("n198", "shop")
+    fleet.until_quiet()
+    fleet.report("n199", "shop")
+    fleet.batch()
+    fleet.batch()
+    assert fleet.tables["n199"].settled == fleet.number
+
+
+def test_when_routes_wake_all_sessions_only_one_with_new_tasks_skips_the_queue():
+    fleet = Fleet(4 * MESSAGES_MAX)
+    fleet.lose("n100")
+    fleet.state.index += 1
+    indexes.put_task(fleet.state, a_task(1, "web/1", node="n199"))
+    for session in fleet.sessions:
+        session.wake.set()
+    fleet.batch()
+    told = [name for name, table in fleet.tables.items() if table.nodes["n100"].lost]
+    assert told == [*list(fleet.tables)[:MESSAGES_MAX], "n199"]
 
 
 def test_steady_changes_starve_no_node():
