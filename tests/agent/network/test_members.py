@@ -15,6 +15,7 @@ def test_nodes_are_searched_again_only_after_a_change() -> None:
         return sorted(members_in(members.of([HERE], peers, is_alone=is_alone), DB, WEB))
 
     assert members.of([], (), is_alone=False) == {}
+    assert numbers() == [1, 2]
     assert members.of([HERE], (), is_alone=False) is members.of([HERE], (), is_alone=False)
     silent = PeerState(name="n3", endpoint="", answers=False)
     assert [numbers(silent), numbers(), numbers(is_alone=True), numbers()] == [[1], [1, 2]] * 2
