@@ -23,6 +23,11 @@ ENDED: Final = "traffic.well"
 PAUSE_PER_NODE_S: Final = 0.0003
 """The minimum pause between two versions of the routes per node with a proxy, in seconds: about the
 time it takes to send them and receive the acknowledgements. Changes meanwhile are batched."""
+PAUSE_PER_SENDING: Final = 5
+"""The pause as a multiple of the time that sending took: routes may be long, or the leader busy.
+Without time for heartbeats it finds nodes suspect, which changes the routes again."""
+PAUSE_PER_NODE_S_MAX: Final = 0.003
+"""The longest pause per node, in seconds: the machine may have stalled."""
 IGNORED_MAX: Final = 10
 """Services that are named because an older agent ignores their options; the rest are left out."""
 PAUSE_PER_LOOK: Final = 2
@@ -81,7 +86,11 @@ class Traffic:
             self._moved.clear()
             if self._catch_up():
                 told = self._sessions.wake_those_without(self.routes.version)
-                await self._clock.sleep(PAUSE_PER_NODE_S * told)
+                began = self._clock.monotonic()
+                await asyncio.sleep(0)  # the sessions send
+                pause = PAUSE_PER_SENDING * (self._clock.monotonic() - began)
+                least, most = PAUSE_PER_NODE_S * told, PAUSE_PER_NODE_S_MAX * told
+                await self._clock.sleep(min(max(least, pause), most))
 
     async def _let_go(self) -> None:
         """Free stopping tasks as soon as the last proxy allows it."""
