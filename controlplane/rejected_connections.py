@@ -19,6 +19,9 @@ TABLE_BYTES_MAX: Final = 256 * 1024
 """How much of a table is read: some 1,700 connections. With more, some addresses may be missed."""
 LOOK_AT_MOST_EVERY_S: Final = 0.2
 """The minimum time between two reads of the tables, in seconds."""
+PAUSE_PER_CONNECTION_S: Final = 0.01
+"""The same for each connection found. A read holds up handshakes, and all agents connect to a new
+leader at once."""
 WAIT_S: Final = 0.5
 """How long a client may take to make a call, in seconds; also the interval of the checks."""
 CALLERS_MAX: Final = 20_000
@@ -40,6 +43,7 @@ class RejectedConnections:
         self._clock = clock
         self._look = look or connected
         self._looked_s = -LOOK_AT_MOST_EVERY_S
+        self._pause_s = LOOK_AT_MOST_EVERY_S
         self._since: dict[str, float] = {}
         """When each address without a call was first seen."""
         self._known: dict[str, None] = {}
@@ -48,9 +52,9 @@ class RejectedConnections:
     def connection_started(self) -> None:
         """Note new connections. gRPC calls this at each handshake, on a thread of its own."""
         now = self._clock.monotonic()
-        if now - self._looked_s >= LOOK_AT_MOST_EVERY_S:
+        if now - self._looked_s >= self._pause_s:
             self._looked_s = now
-            for address in self._look(self._port):
+            for address in self._connected():
                 if address not in self._known and len(self._since) < CALLERS_MAX:
                     self._since.setdefault(address, now)
 
@@ -62,12 +66,12 @@ class RejectedConnections:
     async def run(self) -> None:
         """Log refused clients until cancelled."""
         while True:
-            await self._clock.sleep(WAIT_S)
+            await self._clock.sleep(max(WAIT_S, self._pause_s))
             before = self._clock.monotonic() - WAIT_S
             found = [address for address, since in list(self._since.items()) if since <= before]
             if not found:
                 continue
-            there = set(self._look(self._port))
+            there = set(self._connected())
             gone = [address for address in found if address not in there]
             for address in gone:
                 self._since.pop(address, None)
@@ -79,6 +83,11 @@ class RejectedConnections:
                     "may lack a valid certificate of this cluster",
                     addresses=", ".join(sorted(gone)[:NAMED_MAX]) + more,
                 )
+
+    def _connected(self) -> list[str]:
+        found = list(self._look(self._port))
+        self._pause_s = max(LOOK_AT_MOST_EVERY_S, PAUSE_PER_CONNECTION_S * len(found))
+        return found
 
     def _remember(self, address: str) -> None:
         if len(self._known) >= CALLERS_MAX:

@@ -37,6 +37,24 @@ def test_who_is_gone_without_a_call_is_named_once(caplog: pytest.LogCaptureFixtu
     ], "10.0.0.5 has made a call, and 10.0.0.7 may still make one"
 
 
+@pytest.mark.parametrize(("connections", "expected"), [(3, 60), (1_000, 2)])
+def test_a_long_table_is_read_less_often(connections, expected):
+    reads = []
+
+    def look(port):
+        reads.append(port)
+        return iter(["10.0.0.5"] * connections)
+
+    async def story():
+        rejected = RejectedConnections(7400, LoopClock(), look)
+        for _ in range(60):
+            rejected.connection_started()
+            await asyncio.sleep(0.25)
+
+    run(story())
+    assert len(reads) == expected
+
+
 @pytest.mark.parametrize(
     ("family", "host"), [(socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1")]
 )
