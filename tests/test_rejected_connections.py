@@ -75,3 +75,24 @@ def test_a_connection_that_is_listed_twice_counts_once(tmp_path: Path) -> None:
     other, cut = "2: 7F00007F:1CE8 0A00000A:9001 01", "3: 7F00007F:1CE8 0A00"
     (tmp_path / "tcp").write_text("\n".join(("header", *rows, other, cut)))
     assert list(connected(7400, (tmp_path / "tcp",))) == ["10.0.0.10", "10.0.0.10"]
+
+
+def test_a_client_that_stays_without_a_call_causes_few_reads_of_a_long_table():
+    read_at = []
+
+    async def story():
+        clock = LoopClock()
+
+        def look(_port):
+            read_at.append(clock.monotonic())
+            return iter(["10.0.0.5"] * 1_000)
+
+        rejected = RejectedConnections(7400, clock, look)
+        rejected.connection_started()
+        async with asyncio.TaskGroup() as group:
+            running = group.create_task(rejected.run())
+            await asyncio.sleep(25)
+            running.cancel()
+
+    run(story())
+    assert [at - read_at[0] for at in read_at] == pytest.approx([0, 10, 20])

@@ -160,3 +160,8 @@ def test_the_status_does_not_read_all_peers(monkeypatch):
     read = []
     monkeypatch.setattr(mesh_views, "MeshPeerView", lambda **peer: read.append(peer))
     assert (list(problems(with_many_peers(3))), len(read)) == ([], 3)
+
+
+def test_a_list_for_one_node_has_all_its_peers():
+    views = nodes(with_many_peers(101), Filter(node="n1"))
+    assert [len(view.mesh.peers) for view in views] == [100]

@@ -101,3 +101,12 @@ def test_a_node_that_reconnects_lacks_an_address_only_once() -> None:
     fall_silent(scene, N2)
     traffic.seen(N1, Seen(version=1, troubles=(lack,)))
     assert traffic.troubles == {N1: (lack,)}
+
+
+def test_a_server_that_leads_again_counts_lacking_addresses_anew() -> None:
+    traffic = Traffic(a_scene(), SystemClock(), Sessions(lambda _: None), lambda _: None)
+    lack = Trouble(service=a_service_key("web"), message="no node has it", elsewhere=True)
+    for _ in range(2):
+        asyncio.run(traffic.begin())
+        traffic.seen(N1, Seen(version=1, troubles=(lack,)))
+    assert traffic.troubles == {}

@@ -1,8 +1,10 @@
 """The sessions of a large container network take turns, and all end with the same knowledge."""
 
+import asyncio
 from dataclasses import replace
 from ipaddress import IPv4Network
 from random import Random
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -170,3 +172,62 @@ def test_after_any_changes_each_node_knows_the_last_reports(seed, monkeypatch):
             for n in others
         }
         assert table.settled == own.number
+
+
+def test_a_turn_that_comes_while_the_session_writes_is_kept():
+    fleet = Fleet(3)
+    fleet.lose("n0")
+    fleet.sender.wake_batch()
+    writing = fleet.sessions.get("n2").messages(fleet.state, Encoder(), mesh=fleet.mesh)
+    fleet.tables["n2"].take(next(writing).mesh)
+    fleet.lose("n1")
+    fleet.sender.wake_batch()
+    assert list(writing) == []
+    fleet.until_quiet()
+    assert fleet.tables["n2"].nodes["n1"].lost
+
+
+@pytest.mark.parametrize("way", ["", "routes"])
+def test_another_transport_reaches_nodes_that_have_no_other_news(way):
+    fleet = Fleet(3)
+    fleet.state.container_way = way
+    fleet.until_quiet()
+    assert {table.way for table in fleet.tables.values()} == {way}
+
+
+def test_an_agent_that_asks_for_blocks_late_needs_no_turn():
+    fleet = Fleet(3)
+    fleet.connect("n0")
+    fleet.tables["n0"], session = MeshTable(), fleet.sessions.get("n0")
+    for blocks, way in ((0, ""), (1, "wireguard")):
+        session.facts = replace(session.facts, blocks=blocks)
+        session.wake.set()
+        fleet.until_quiet()
+        assert fleet.tables["n0"].way == way
+
+
+def test_a_member_without_a_session_does_not_hold_up_the_others():
+    fleet = Fleet(3)
+    fleet.report("n0", "shop")
+    fleet.report("n1", "shop")
+    fleet.sessions.leave(fleet.sessions.get("n0"))
+    fleet.batch()
+    assert [one.name for one in fleet.tables["n1"].nodes["n0"].part.networks] == ["shop"]
+
+
+@pytest.mark.parametrize(("most", "urgent"), [(2, ["n0", "n1"]), (1, [])])
+def test_only_small_networks_skip_the_queue(most, urgent):
+    fleet = Fleet(3)
+    fleet.report("n0", "shop")
+    fleet.report("n1", "shop")
+    assert list(fleet.mesh.concerned(most)) == urgent
+
+
+@pytest.mark.parametrize(("takes", "pause"), [(0.001, 0.1), (0.1, 0.5), (3_600, 1.0)])
+def test_the_pause_follows_a_slow_batch_but_not_a_stall(takes, pause):
+    fleet = Fleet(3)
+    sleep = AsyncMock(side_effect=[None, asyncio.CancelledError])
+    clock = Mock(monotonic=Mock(side_effect=[0.0, takes]), sleep=sleep)
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(MeshSender(fleet.mesh, fleet.state, fleet.sessions, clock).run())
+    sleep.assert_awaited_with(pytest.approx(pause))
