@@ -49,11 +49,12 @@ class Traces:
 
     def remove_files_of_agents(self) -> None:
         """Agents have created them again meanwhile, and a new cluster needs an empty folder."""
-        if holds_local_cluster(self.directory):
-            return
         data = self.directory / "data"
+        if holds_local_cluster(self.directory) or data.is_symlink():
+            return
         for path in data.glob("n[0-9]*/*"):
-            if path.name not in _WITH_DATA:
+            is_of_agent = path.parent.name[1:].isdecimal() and not path.parent.is_symlink()
+            if is_of_agent and path.name not in _WITH_DATA:
                 shutil.rmtree(path, ignore_errors=True)
                 with contextlib.suppress(OSError):  # it was a folder
                     path.unlink()

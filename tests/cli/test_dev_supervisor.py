@@ -61,6 +61,7 @@ def test_a_cluster_ends_with_its_tasks_if_its_folder_is_deleted(tmp_path: Path) 
         ("data/n2/proxy/cfg", []),
         ("data/n1/mesh/nodes.pb", []),
         ("data/n1/volumes.json", []),
+        ("data/n1.bak/rows", ["data", "dev", "n1.bak", "rows"]),
         ("data/s1/log", ["data", "dev", "log", "s1"]),
         ("data/n1/processes/rows", ["data", "dev", "n1", "processes", "rows"]),
         ("data/n1/volumes/rows", ["data", "dev", "n1", "rows", "volumes"]),
@@ -75,6 +76,17 @@ def test_only_the_files_of_a_deleted_clusters_agents_are_removed(tmp_path, other
         path.touch()
     Traces(project / "dev", 0, "", "").remove_files_of_agents()
     assert sorted(path.name for path in project.rglob("*")) == left
+
+
+@pytest.mark.parametrize("link", ["data", "data/n1"])
+def test_no_files_are_removed_behind_a_link(tmp_path: Path, link: str) -> None:
+    directory, disk = tmp_path / "dev", tmp_path / "disk"
+    (disk / "data/n1").mkdir(parents=True)
+    (disk / "data/n1/rows").touch()
+    (directory / link).parent.mkdir(parents=True)
+    (directory / link).symlink_to(disk / link)
+    Traces(directory, 0, "", "").remove_files_of_agents()
+    assert (disk / "data/n1/rows").exists()
 
 
 def test_a_full_disk_does_not_end_the_cluster(tmp_path: Path) -> None:
