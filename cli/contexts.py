@@ -66,7 +66,7 @@ def resolve(
     here = _of_folder(known, standing_in)
     if here is not None:
         return here
-    _refuse_local_cluster(known, standing_in, environ)
+    _refuse_local_cluster(known, standing_in, environ, changes=changes)
     current = current_name(environ)
     if current and not CONTEXT_NAME.fullmatch(current):
         raise _damaged(home(environ) / "current", "it has no valid name of a context")
@@ -206,7 +206,7 @@ def _of_folder(known: list[Context], standing_in: Path) -> Context | None:
 
 
 def _refuse_local_cluster(
-    known: list[Context], standing_in: Path, environ: Mapping[str, str]
+    known: list[Context], standing_in: Path, environ: Mapping[str, str], *, changes: bool
 ) -> None:
     """Raises NotFound if the current folder has a moved or copied local cluster or that of another
     user, and InvalidInput if it has one whose context is damaged: commands for it must not reach
@@ -226,8 +226,13 @@ def _refuse_local_cluster(
         )
     try:
         name = devplan.load(directory).context
-    except OrbError:  # another version, or damaged: `orbctl dev` reports it
-        return
+    except OrbError as error:  # another version, or damaged
+        if not changes:
+            return
+        raise InvalidInput(
+            f"it is not clear which cluster is meant: {error.message}",
+            remedy=f"choose one with --context NAME, or remove {directory}",
+        ) from None
     with suppress(NotFound):  # the user has removed it
         load(name, environ)
     old = next((each.folder for each in known if each.name == name and each.folder), None)
