@@ -55,7 +55,7 @@ class SilentPeers:
         now = OwnAddresses(frozenset(plan.blocks), self._recent_subnets())
         before = self._known.get("", now)
         known = {"": now} | {name: self._known.get(name, before) for name in self._silent(plan)}
-        if self._store and known != self._known:
+        if self._store:
             self._store.keep_addresses(known)
         self._known = known
 

@@ -100,6 +100,7 @@ class MeshStore:
     def __init__(self, folder: Path, cluster: str) -> None:
         self._path = folder / FILE.format(cluster)
         self._addresses = self._path.with_suffix(".json")
+        self._saved: KnownAddresses = {}
         self._failing = False
 
     def load(self) -> pb.Mesh | None:
@@ -130,12 +131,16 @@ class MeshStore:
         return found
 
     def keep_addresses(self, known: KnownAddresses) -> None:
-        """Replace the saved addresses. Nodes that know the same ones share a row."""
+        """Replace the saved addresses if they differ. Nodes that know the same ones share a row."""
+        if known == self._saved:
+            return
         names: dict[OwnAddresses, list[str]] = {}
         for name, one in known.items():
             names.setdefault(one, []).append(name)
         rows = [(each, sorted(one.blocks), sorted(one.subnets)) for one, each in names.items()]
         self._write(self._addresses, json.dumps(rows, default=str).encode())
+        if not self._failing:
+            self._saved = known
 
     def _write(self, path: Path, data: bytes) -> None:
         partial = path.with_suffix(".partial")

@@ -127,3 +127,18 @@ def test_nothing_is_held_for_a_machine_on_which_another_agent_answers() -> None:
 def test_a_damaged_file_is_ignored(text: str, tmp_path: Path) -> None:
     (tmp_path / "nodes-c.json").write_text(text)
     assert MeshStore(tmp_path, "c").load_addresses() == {}
+
+
+def test_the_addresses_are_saved_once_the_disk_works_again(tmp_path: Path) -> None:
+    obstacle = tmp_path / "nodes-c.partial"
+    obstacle.mkdir()
+
+    async def story(meshing: NodeMeshing, blocks: Blocks, _: OnPaper) -> None:
+        await start_shop(meshing, blocks)
+        await tell(meshing, silent=True)
+        obstacle.rmdir()
+        await asyncio.sleep(LOOK_SECONDS + 1)
+
+    play(story, MeshStore(tmp_path, "c"))
+    saved = MeshStore(tmp_path, "c").load_addresses()
+    assert {name: one.subnets for name, one in saved.items()} == {"": {SHOP}, "n2": {SHOP}}
