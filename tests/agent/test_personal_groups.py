@@ -1,12 +1,13 @@
 """Configs below a folder that was created with the umask 002."""
 
+import errno
 import grp
 import os
 import pwd
 
 import pytest
 
-from agent.runtime.personal_groups import ACCESS_LIST
+from agent.runtime.personal_groups import ACCESS_LIST, group_is_only_owner
 from agent.runtime.task_files import own_folder
 
 UID, GID = os.geteuid(), os.getegid() or 4321
@@ -80,3 +81,13 @@ def test_users_are_listed_again_only_after_a_change(project, tmp_path, monkeypat
     os.utime(tmp_path / "passwd", (1, 1))
     with pytest.raises(PermissionError):
         own_folder(folder)
+
+
+@pytest.mark.parametrize(("code", "expected"), [(errno.ENOTSUP, True), (errno.EIO, False)])
+def test_an_access_list_that_cannot_be_read_may_name_others(project, monkeypatch, code, expected):
+    def fail(_):
+        raise OSError(code, os.strerror(code))
+
+    folder = project()
+    monkeypatch.setattr(os, "listxattr", fail)
+    assert group_is_only_owner(folder) is expected

@@ -89,6 +89,17 @@ def test_no_files_are_removed_behind_a_link(tmp_path: Path, link: str) -> None:
     assert (disk / "data/n1/rows").exists()
 
 
+def test_a_deleted_cluster_removes_the_files_of_its_agents(tmp_path: Path) -> None:
+    left = tmp_path / "data/n1/proxy"
+    left.mkdir(parents=True)
+    with subprocess.Popen(_command(tmp_path), stdout=subprocess.PIPE) as running:
+        running.stdout.readline()  # it has its lock
+        (tmp_path / "cluster.json").unlink()
+        (tmp_path / "lock").unlink()
+        running.communicate(timeout=PATIENCE_SECONDS)
+    assert (running.returncode, left.exists()) == (0, False)
+
+
 def test_a_full_disk_does_not_end_the_cluster(tmp_path: Path) -> None:
     """Its log is full from the start."""
     command = _command(tmp_path)

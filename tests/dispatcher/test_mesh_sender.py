@@ -231,3 +231,11 @@ def test_the_pause_follows_a_slow_batch_but_not_a_stall(takes, pause):
     with pytest.raises(asyncio.CancelledError):
         asyncio.run(MeshSender(fleet.mesh, fleet.state, fleet.sessions, clock).run())
     sleep.assert_awaited_with(pytest.approx(pause))
+
+
+def test_the_cached_descriptions_of_a_node_are_limited():
+    names = [f"app{number}" for number in range(2 * mesh_nodes.ENCODED_MAX)]
+    known = mesh_nodes.Known((), NodeStatus.READY, network_names=frozenset(names))
+    for name in names:
+        mesh_nodes.encoded("n1", known, frozenset({name}))
+    assert len(known.encoded) == mesh_nodes.ENCODED_MAX
