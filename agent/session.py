@@ -188,13 +188,13 @@ class Session:
         self._parts.reporter.restart()
         self._parts.contents.restart()
         self._parts.images.restart()
-        self._parts.network.begin()
-        self._parts.meshing.begin()
+        routes, mesh = self._parts.network.begin(), self._parts.meshing.begin()
         self._parts.metrics.restart()
         held = self._parts.reporter.take(TASKS_PER_NODE_MAX)
         reports = [to_message(report, types_pb2.Report) for report in held]
         told, cluster = to_message(facts, types_pb2.NodeFacts), self._parts.cluster
         hello = pb.Hello(facts=told, reports=reports, cluster=cluster.known(), index=cluster.index)
+        hello.takes_route_changes, hello.route_checksums, hello.mesh_checksums = True, routes, mesh
         hello.blocks.extend(self._parts.blocks.known)
         hello.recoveries.extend(cluster.recoveries())
         await call.send(pb.AgentMessage(hello=hello))

@@ -47,8 +47,9 @@ class ReportedNetwork(NoMeshing):
         self._version, self._is_on = 0, False
         self._told: tuple[int, list[TaskId]] | None = None
 
-    def begin(self) -> None:
+    def begin(self) -> bytes:
         self._told, self._version = None, 0
+        return b""
 
     def take(self, message: pb.Mesh) -> None:
         if not message.more:

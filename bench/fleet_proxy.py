@@ -16,8 +16,9 @@ class ReportedProxy(NoNetwork):
         self._wake = wake
         self._news: Seen | None = None
 
-    def begin(self) -> None:
+    def begin(self) -> bytes:
         self._news = None
+        return b""
 
     def take(self, message: pb.Routes) -> None:
         if not message.more:

@@ -221,8 +221,8 @@ class Network(Protocol):
         """Route requests to tasks until cancelled; the proxy then keeps its configuration."""
         ...
 
-    def begin(self) -> None:
-        """Start a session: the new server knows nothing of this node."""
+    def begin(self) -> bytes:
+        """Start a session with a server that knows nothing. Returns the checksums for it."""
         ...
 
     def take(self, message: pb.Routes) -> None:
@@ -265,8 +265,9 @@ class NoNetwork:
     async def run(self) -> None:
         """Return at once."""
 
-    def begin(self) -> None:
-        """Do nothing."""
+    def begin(self) -> bytes:
+        """No checksums."""
+        return b""
 
     def take(self, message: pb.Routes) -> None:
         """Ignore the routes: servers send none to such a node, and those of an earlier proxy are

@@ -17,8 +17,8 @@ class Meshing(Protocol):
         """Continue with the saved state until the servers send a new one."""
         ...
 
-    def begin(self) -> None:
-        """Start a session: the new server knows nothing of this node."""
+    def begin(self) -> bytes:
+        """Start a session with a server that knows nothing. Returns the checksums for it."""
         ...
 
     def end(self, *, is_denied: bool) -> None:
@@ -51,8 +51,9 @@ class NoMeshing:
     def recall(self) -> None:
         """Do nothing."""
 
-    def begin(self) -> None:
-        """Do nothing."""
+    def begin(self) -> bytes:
+        """No checksums."""
+        return b""
 
     def end(self, *, is_denied: bool) -> None:
         """Do nothing."""

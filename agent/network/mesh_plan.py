@@ -19,12 +19,17 @@ from agent.network.reserved_ranges import without_machines
 from agent.network.route_table import Table
 from agent.runtime.zones import OnZone, Zone
 from orb.address_blocks import blocks_with, effective_way
+from orb.checksums import group_of
 from orb.ids import ReplicaKey, ServiceKey, TaskId
 from orb.logs import Logger
+from orb.mesh_checksums import TableChecksums
 from orb.v1 import agent_pb2 as pb
 
 NODES_MAX: Final = 20_000
 """Nodes in the container network; a message with more is rejected."""
+
+FEW_NODES: Final = 100
+"""Up to so many nodes cost a new leader little more than their checksums."""
 
 TASKS_CHECKED_MAX: Final = 3
 """Tasks on each other machine that are used to check whether packets arrive there."""
@@ -73,10 +78,15 @@ class MeshTable:
         older and does not report it."""
         self._coming: dict[str, pb.MeshNode] = {}
         self._is_whole = False
+        self._checksums = TableChecksums()
 
-    def begin(self) -> None:
-        """Drop the part of a list whose rest will not come: the session has ended."""
+    def begin(self) -> bytes:
+        """Start a session: the rest of an unfinished list will not come. Returns the checksums of
+        the nodes; empty if there are only few."""
         self._coming, self._is_whole = {}, False
+        if not self.way or len(self.nodes) <= FEW_NODES:
+            return b""
+        return self._checksums.of(self.nodes).packed()
 
     def take(self, message: pb.Mesh) -> bool:
         """Merge a message; return whether the state is complete."""
@@ -89,6 +99,7 @@ class MeshTable:
             if not node.HasField("part") and known is not None and known.HasField("part"):
                 node.part.CopyFrom(known.part)  # the servers will hear of it again
             self._coming[node.name] = node
+        self._coming = self._kept_by(message) | self._coming
         for name in message.remove:
             self._coming.pop(name, None)
         if len(self._coming) > NODES_MAX:
@@ -102,6 +113,13 @@ class MeshTable:
         self.ranges = tuple(message.ranges)
         self.settled = message.settled if message.HasField("settled") else None
         return True
+
+    def _kept_by(self, message: pb.Mesh) -> dict[str, pb.MeshNode]:
+        """The nodes that stay, if the message ends a list that replaces only some groups."""
+        if not (message.full and message.HasField("only")):
+            return {}
+        sent = frozenset(message.only.numbers)
+        return {name: one for name, one in self.nodes.items() if group_of(name) not in sent}
 
     def on_machine(self, here: Iterable[Zone], machine: str) -> Sequence[Zone]:
         """The networks in *here*, which are those of this node, and of all other nodes on its
@@ -120,6 +138,7 @@ class MeshTable:
         there = [node for node in self.nodes.values() if machine and node.part.machine == machine]
         for network in (network for node in there for network in node.part.networks):
             network.ClearField("subnets")
+        self._checksums = TableChecksums()  # it does not notice changes within a node
         return tuple(block for node in there for block in node.blocks)
 
     def beside(self, peers: Collection[str]) -> Iterator[str]:

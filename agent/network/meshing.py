@@ -127,10 +127,10 @@ class NodeMeshing:
         self.change()
         self._parts.peers_changed()
 
-    def begin(self) -> None:
-        """Start a session: the new server knows nothing of this node."""
+    def begin(self) -> bytes:
+        """Start a session with a server that knows nothing. Returns the checksums for it."""
         self._told, self._version, self._is_told = None, 0, False
-        self._table.begin()
+        return self._table.begin()
 
     def end(self, *, is_denied: bool) -> None:
         """Note a broken session. *is_denied*: the servers do not take this machine for the node."""

@@ -183,13 +183,13 @@ class NodeNetwork:
             for name, part in parts.items():
                 group.create_task(restart_on_failure(name, part, self._parts.clock), name=name)
 
-    def begin(self) -> None:
-        """Start a session: the new server knows nothing of this node."""
-        self._intake = RoutesIntake()
+    def begin(self) -> bytes:
+        """Start a session with a server that knows nothing. Returns the checksums for it."""
         self._told = None
         self._waiting.restart()
         if self._seen is not None:
             self._parts.wake()
+        return self._intake.begin()
 
     def take(self, message: pb.Routes) -> None:
         """Accept routes from the servers. Raises InvalidInput."""

@@ -12,8 +12,10 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Final
 
+from agent.network.route_changes import Change, with_changes, with_groups
 from orb.errors import InvalidInput
 from orb.ids import ServiceKey
+from orb.route_checksums import RouteChecksums
 from orb.routes import (
     DNS_NAME,
     LISTENS_PER_SERVICE_MAX,
@@ -35,6 +37,8 @@ from orb.work import BoundPort
 
 SERVICES_MAX: Final = 20_000
 """Services in one set of routes; a larger set is rejected."""
+FEW_ENTRIES: Final = 500
+"""Up to so many routes and targets cost a new leader little more than their checksums."""
 PREFIX_MAX: Final = 24
 """The longest prefix of the services' network: 254 addresses."""
 PREFIX_MIN: Final = 8
@@ -67,13 +71,23 @@ class Table:
 
 
 class RoutesIntake:
-    """The routes received in one session."""
+    """The routes that the servers have sent."""
 
     def __init__(self) -> None:
         self._table = Table()
+        self._received: Mapping[ServiceKey, Route] = {}
+        """Also the invalid routes: a change may refer to them."""
+        self._checksums = RouteChecksums()
         self._is_whole = False
         self._parts: list[Route] = []
+        self._changes: list[Change] = []
         self._removed: list[ServiceKey] = []
+
+    def begin(self) -> bytes:
+        """Start a session. Returns the checksums of the routes; empty if there are only few."""
+        self._is_whole, self._parts, self._changes, self._removed = False, [], [], []
+        entries = sum(1 + len(route.targets) for route in self._received.values())
+        return self._checksums.of(self._received).packed() if entries > FEW_ENTRIES else b""
 
     def take(self, message: pb.Routes) -> Table | None:
         """The current routes; None if more parts must arrive first. Raises InvalidInput."""
@@ -82,18 +96,31 @@ class RoutesIntake:
         self._parts += [
             to_record(route, Route, f"set.{place}") for place, route in enumerate(message.set)
         ]
+        self._changes += [
+            Change(to_record(one.route, Route, f"changes.{place}"), frozenset(one.left))
+            for place, one in enumerate(message.changes)
+        ]
         self._removed += [to_record(key, ServiceKey) for key in message.remove]
-        if len(self._parts) + len(self._removed) > SERVICES_MAX:
+        if len(self._parts) + len(self._changes) + len(self._removed) > SERVICES_MAX:
             raise InvalidInput(f"the server sends routes of more than {SERVICES_MAX} services")
-        if message.more:
-            return None
-        parts, self._parts = self._parts, []
-        removed, self._removed = self._removed, []
-        before = Table() if message.full else self._table
-        network = checked_network(message.network or before.network)
-        if not message.full and message.version < before.version:
-            raise InvalidInput(f"routes {message.version} came after {before.version}")
-        self._table = _changed(before, message.version, network, parts, removed)
+        return None if message.more else self._complete(message)
+
+    def _complete(self, last: pb.Routes) -> Table:
+        routes, changes, removed = self._parts, self._changes, self._removed
+        self._parts, self._changes, self._removed = [], [], []
+        before = Table() if last.full else self._table
+        network = checked_network(last.network or before.network)
+        if not last.full and last.version < before.version:
+            raise InvalidInput(f"routes {last.version} came after {before.version}")
+        if last.full and last.HasField("only"):
+            routes += with_groups(self._received, frozenset(last.only.numbers), changes)
+        else:
+            routes += with_changes({} if last.full else self._received, changes)
+        self._table = _changed(before, last.version, network, routes, removed)
+        received = {} if last.full else dict(self._received)
+        for service in removed:
+            received.pop(service, None)
+        self._received = received | {route.service: route for route in routes}
         self._is_whole = True
         return self._table
 

@@ -5,10 +5,11 @@ nodes keep what they know.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from heapq import nsmallest
 from typing import Final
 
+from controlplane.dispatcher.mesh_differences import Differences
+from controlplane.dispatcher.mesh_messages import Told, in_messages
 from controlplane.dispatcher.mesh_nodes import Known, encoded
 from controlplane.dispatcher.mesh_reports import NETWORKS_MAX, checked_part
 from controlplane.state.kept_databases import may_be_kept
@@ -18,8 +19,6 @@ from orb.ids import NodeName
 from orb.lifecycle import NodeStatus
 from orb.v1 import agent_pb2 as pb
 
-NODES_PER_MESSAGE_MAX: Final = 500
-"""Nodes in one message; more are split."""
 CHANGES_MAX: Final = 100
 """Changes that a new session receives one by one; after more, the complete list is rebuilt."""
 NODES_TOLD_OF_SUSPECTS_MAX: Final = 100
@@ -27,17 +26,7 @@ NODES_TOLD_OF_SUSPECTS_MAX: Final = 100
 overloaded leader finds many nodes suspect."""
 FIRST_RELEASE: Final = "the agent runs Orb 0.1, so proxies forward connections: upgrade it"
 
-
-@dataclass(slots=True)
-class Told:
-    """What the agent of a session has been told."""
-
-    version: int = -1
-    way: str = ""
-    networks: frozenset[str] = frozenset()
-    settled: int = 0
-    has_turn: bool = False
-    """Whether it is to be told the rest now."""
+_Messages = Sequence[pb.ServerMessage]
 
 
 class Mesh:
@@ -56,13 +45,16 @@ class Mesh:
         self._seen: dict[NodeName, Node] = {}
         self._unsettled: dict[NodeName, None] = {}
         """Nodes with subnets that others may not have applied yet."""
-        self._news: dict[str, None] = {}
-        """The networks that have changed since the last `concerned`."""
+        self._news: dict[str, bool] = {}
+        """The news of networks since the last `concerned`; False: only from first reports."""
+        self._differences = Differences()
+        self.is_gathering = False
+        """Whether many reports are about to come, so that lists would soon be outdated."""
         self._early: dict[NodeName, pb.MeshPart] = {}
         """Reports of connected nodes that are not in the state yet; agents do not repeat them."""
         self._last, self._last_of = 0, ""
         """The last address of all blocks in a network, and that network."""
-        self._made: Sequence[pb.ServerMessage] = ()
+        self._made: _Messages = ()
         self._made_at, self._made_for = 0, ""
         """The version and the transport for which the messages were built."""
 
@@ -75,7 +67,12 @@ class Mesh:
         """Drop all data when another server leads."""
         self._known, self._changed, self._members, self._seen = {}, {}, {}, {}
         self._machines, self._unsettled, self._early, self._news = {}, {}, {}, {}
-        self._made, self._made_for = (), ""
+        self._made, self._made_for, self._differences = (), "", Differences()
+
+    def count_unreported(self) -> int:
+        """The nodes that are expected to report, and have not."""
+        known = self._known.values()
+        return sum(one.part is None and one.status is not NodeStatus.DOWN for one in known)
 
     def catch_up(self) -> bool:
         """Read the nodes and their blocks from the state. Returns whether anything changed."""
@@ -207,7 +204,7 @@ class Mesh:
             known.networks.update(dict.fromkeys(changed, self._touch(node)))
             for name in changed:
                 self._members.setdefault(name, {})[node] = None
-                self._news[name] = None
+                self._news[name] = self._news.get(name, False) or old is not None
         if len(known.networks) > 2 * NETWORKS_MAX:
             self._forget_gone(node, known, now)
 
@@ -219,13 +216,15 @@ class Mesh:
                 del self._members[name]
         known.at = self._touch(node)
 
-    def concerned(self, most: int) -> Iterator[NodeName]:
-        """The nodes of the networks that have changed since the last call, except for networks
-        with more than *most* nodes."""
+    def concerned(self, most: int) -> dict[NodeName, bool]:
+        """The nodes of the networks with news since the last call, except for networks with more
+        than *most* nodes. False: a node's news are all from first reports, so it may know them."""
         news, self._news = self._news, {}
-        for network in news:
+        found: dict[NodeName, bool] = {}
+        for network, is_new in news.items():
             if len(nodes := self._applying(network)) <= most:
-                yield from nodes
+                found.update((node, is_new or found.get(node, False)) for node in nodes)
+        return found
 
     def _applying(self, network: str) -> Collection[NodeName]:
         """The nodes on the machines that have a network now."""
@@ -276,36 +275,63 @@ class Mesh:
         """Whether there may be something to send."""
         return told.version != self.version or told.way != way
 
+    def backlog(self, node: NodeName, told: Told) -> int:
+        """About how many nodes the next messages for *node* will have."""
+        if told.checksums:
+            return sum(1 for _ in self._differences.nodes_in(self._differing(node, told)))
+        return min(self.version - told.version, len(self._state.nodes))
+
     def messages(self, node: NodeName, told: Told, way: str) -> Iterator[pb.ServerMessage]:
-        """The messages for the agent of *node*; they count as sent."""
-        if self.part_of(node) is None:
+        """The messages for the agent of *node*; they count as sent. All are built before the first
+        is sent, so that they describe one moment."""
+        may_wait = self.is_gathering and told.checksums and way and not told.way
+        if self.part_of(node) is None or may_wait:
             return self._greeting(told, way)
         if way != told.way:
             told.version = -1
-        is_settled = self.owes(node, told)
-        mine = frozenset(
-            name for one in self._on_machine_of(node) for name in self._networks_of(one)
-        )
+        mine = self._networks_on_machine(node)
+        made = (self._resumed if told.checksums else self._changes)(node, told, way, mine)
+        told.version, told.way, told.networks, told.checksums = self.version, way, mine, b""
+        if made:
+            known = self._known.get(node)
+            made[-1].mesh.settled = told.settled = known.settled if known else 0
+        return iter(made)
+
+    def _changes(self, node: NodeName, told: Told, way: str, mine: frozenset[str]) -> _Messages:
         since, had, is_full = told.version, told.networks, told.version < 0
-        whole: Sequence[pb.ServerMessage] = ()
+        whole: _Messages = ()
         if is_full:  # all nodes share one complete list; the differences to it follow
             whole, since, had = self._whole(way), self._made_at, frozenset()
-        told.version, told.way, told.networks = self.version, way, mine
         names = self._names(since, mine, had)
-        found = [
-            encoded(name, self._known[name], mine)
-            for name in names
-            if name != node and name in self._known
-        ]
+        others = (name for name in names if name != node and name in self._known)
+        found = [encoded(name, self._known[name], mine) for name in others]
         gone = [name for name in names if name not in self._known]
-        if not (found or gone or is_full or is_settled):
-            return iter(())
-        # Build all messages before the first is sent, so that they describe one moment.
-        differing = list(self._parts(found, gone, way, is_full=is_full))
-        known = self._known.get(node)
-        told.settled = known.settled if known else 0
-        differing[-1].mesh.settled = told.settled
-        return iter([*whole, *differing])
+        if not (found or gone or is_full or self.owes(node, told)):
+            return ()
+        return [*whole, *in_messages(self._head(way, is_full=is_full), found, gone)]
+
+    def _resumed(self, node: NodeName, told: Told, way: str, mine: frozenset[str]) -> _Messages:
+        """The first list for an agent that knows most nodes already."""
+        groups = self._differing(node, told)
+        found = [
+            encoded(name, self._known[name], frozenset() if name == node else mine)
+            for name in self._differences.nodes_in(groups)
+        ]
+        made = in_messages(self._head(way, is_full=True), found, ())
+        made[-1].mesh.only.CopyFrom(pb.Groups(numbers=groups))
+        return made
+
+    def _differing(self, node: NodeName, told: Told) -> list[int]:
+        differences = self._differences
+        if not differences.version:
+            self.catch_up()  # receivers drop nodes that the list lacks
+        for name in self._changed_since(differences.version):
+            differences.count(name, self._known.get(name))
+        differences.version = self.version
+        return differences.expected(node, self._networks_on_machine(node)).differing(told.checksums)
+
+    def _networks_on_machine(self, node: NodeName) -> frozenset[str]:
+        return frozenset().union(*map(self._networks_of, self._on_machine_of(node)))
 
     def _greeting(self, told: Told, way: str) -> Iterator[pb.ServerMessage]:
         """Ask a node for its report. Before, it is unknown which networks it shares with others: a
@@ -316,13 +342,13 @@ class Mesh:
         ranges = self._whole(way)[0].mesh.ranges
         yield pb.ServerMessage(mesh=pb.Mesh(way=way, ranges=ranges, settled=0))
 
-    def _whole(self, way: str) -> Sequence[pb.ServerMessage]:
+    def _whole(self, way: str) -> _Messages:
         """All nodes without their networks, at most CHANGES_MAX versions old."""
         if not self._made or way != self._made_for or self.version - self._made_at > CHANGES_MAX:
             self.catch_up()  # receivers drop nodes that the list lacks
             nobody = frozenset[str]()
             found = [encoded(name, known, nobody) for name, known in self._known.items()]
-            messages = list(self._parts(found, [], way, is_full=True))
+            messages = in_messages(self._head(way, is_full=True), found, ())
             messages[-1].mesh.more = True
             self._made, self._made_at, self._made_for = messages, self.version, way
         return self._made
@@ -331,32 +357,20 @@ class Mesh:
         """The nodes that another one must be told of: their visible part changed, or they share
         another network with it."""
         names = {name: None for network in mine - had for name in self._members.get(network, ())}
-        newest = reversed(self._changed.items())
-        for name, version in newest:
-            if version <= since:
-                break
+        for name in self._changed_since(since):
             known = self._known.get(name)
-            if known is None or known.at > since or _has_changed(known, since, mine):
+            if known is None or known.has_changed(since, mine):
                 names[name] = None
         return names
 
-    def _parts(
-        self, found: list[bytes], gone: list[NodeName], way: str, *, is_full: bool
-    ) -> Iterator[pb.ServerMessage]:
-        for start in range(0, max(1, len(found)), NODES_PER_MESSAGE_MAX):
-            is_last = start + NODES_PER_MESSAGE_MAX >= len(found)
-            message = pb.ServerMessage(
-                mesh=pb.Mesh(
-                    version=self.version,
-                    full=is_full,
-                    more=not is_last,
-                    way=way,
-                    ranges=self.ranges(),
-                    remove=gone if is_last else (),
-                )
-            )
-            message.mesh.MergeFromString(b"".join(found[start : start + NODES_PER_MESSAGE_MAX]))
-            yield message
+    def _changed_since(self, since: int) -> Iterator[NodeName]:
+        for name, version in reversed(self._changed.items()):
+            if version <= since:
+                return
+            yield name
+
+    def _head(self, way: str, *, is_full: bool) -> pb.Mesh:
+        return pb.Mesh(version=self.version, full=is_full, way=way, ranges=self.ranges())
 
 
 def _last_address(blocks: Iterable[str], network: str) -> int:
@@ -367,8 +381,3 @@ def _last_address(blocks: Iterable[str], network: str) -> int:
 
 def _outside(part: pb.MeshPart) -> tuple[object, ...]:
     return part.endpoint, part.port, part.key, part.machine
-
-
-def _has_changed(known: Known, since: int, networks: frozenset[str]) -> bool:
-    shared = networks.intersection(known.networks)
-    return bool(shared) and max(map(known.networks.__getitem__, shared)) > since

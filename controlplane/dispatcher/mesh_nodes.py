@@ -32,6 +32,13 @@ class Known:
     network_names: frozenset[str] = frozenset()
     """Those in `part`."""
 
+    def has_changed(self, since: int, networks: frozenset[str]) -> bool:
+        """Whether a receiver on *networks* that has this version must be told of it again."""
+        if self.at > since:
+            return True
+        shared = networks.intersection(self.networks)
+        return bool(shared) and max(map(self.networks.__getitem__, shared)) > since
+
 
 def encoded(name: NodeName, known: Known, networks: frozenset[str]) -> bytes:
     """A serialized `Mesh` with only this node, for a receiver on *networks*. Thousands of them get
@@ -43,6 +50,11 @@ def encoded(name: NodeName, known: Known, networks: frozenset[str]) -> bytes:
         if len(known.encoded) < ENCODED_MAX:
             known.encoded[shared] = found
     return found
+
+
+def described(name: NodeName, known: Known) -> pb.MeshNode:
+    """The node with all its networks."""
+    return _node_of(name, known, known.network_names)
 
 
 def _node_of(name: NodeName, known: Known, networks: frozenset[str]) -> pb.MeshNode:

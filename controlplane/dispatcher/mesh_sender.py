@@ -2,6 +2,9 @@
 
 Some changes concern all nodes, and after a change of the leader every node has one. So sessions
 take turns, and each gets all changes since its last turn.
+
+A new leader first gathers the reports. Agents that know the other nodes from its predecessor wait
+meanwhile, and then get only what differs.
 """
 
 from typing import Final
@@ -22,6 +25,12 @@ NODES_PER_MESSAGE: Final = 200
 """So many changed nodes cost about as much as one more message with its acknowledgement."""
 SMALL_NETWORK_NODES: Final = 100
 """The nodes of networks up to this size need not wait for the turn of all others."""
+UNREPORTED_MAX: Final = 100
+"""The reports of so many nodes are not waited for."""
+GATHER_S_MAX: Final = 60.0
+"""The longest wait for reports, in seconds."""
+QUIET_S: Final = 3.0
+"""The wait also ends if no report has come for this long, in seconds."""
 
 
 class MeshSender:
@@ -29,12 +38,14 @@ class MeshSender:
 
     def __init__(self, mesh: Mesh, state: State, sessions: Sessions, clock: Clock) -> None:
         self._mesh, self._state, self._sessions, self._clock = mesh, state, sessions, clock
-        self._urgent: dict[NodeName, None] = {}
-        """Nodes for which a new container may wait."""
-        self._round: dict[NodeName, None] = {}
+        self._urgent: dict[NodeName, bool] = {}
+        """Nodes for which a new container may wait; True: also while reports are gathered."""
+        self._round: dict[NodeName, bool] = {}
         """The rest of a round over all sessions."""
-        self._round_for = (0, "")
-        """The version and the transport at the start of that round."""
+        self._round_for = (0, "", False)
+        """The version, the transport and `is_gathering` at the start of that round."""
+        self._unreported = 0
+        self._gathers_until = self._expects_until = 0.0
 
     async def run(self) -> None:
         """Send batches until cancelled."""
@@ -50,20 +61,36 @@ class MeshSender:
         mesh, way = self._mesh, self._state.container_way
         if len(self._sessions) and way:
             mesh.catch_up()
-        self._urgent.update(dict.fromkeys((*mesh.concerned(SMALL_NETWORK_NODES), *mesh.settle())))
-        if not self._round and self._round_for != (mesh.version, way):
-            self._round, self._round_for = dict.fromkeys(self._sessions.nodes), (mesh.version, way)
+        mesh.is_gathering = self._is_gathering(mesh.count_unreported())
+        concerned, settled = mesh.concerned(SMALL_NETWORK_NODES), mesh.settle()
+        for node, is_new in (*concerned.items(), *((node, False) for node in settled)):
+            self._urgent[node] = is_new or self._urgent.get(node, False)
+        now = mesh.version, way, mesh.is_gathering
+        if not self._round and self._round_for != now:
+            self._round, self._round_for = dict.fromkeys(self._sessions.nodes, False), now
         self._wake(self._urgent)
         self._wake(self._round)
 
-    def _wake(self, queue: dict[NodeName, None]) -> None:
-        spent = 0
+    def _is_gathering(self, unreported: int) -> bool:
+        before, self._unreported = self._unreported, unreported
+        if unreported <= UNREPORTED_MAX:
+            return False
+        now = self._clock.monotonic()
+        if before <= UNREPORTED_MAX:
+            self._gathers_until = now + GATHER_S_MAX
+        if unreported != before:
+            self._expects_until = now + QUIET_S
+        return now < min(self._gathers_until, self._expects_until)
+
+    def _wake(self, queue: dict[NodeName, bool]) -> None:
+        mesh, spent = self._mesh, 0
         for node in list(queue):
             if spent >= MESSAGES_MAX:
                 return
-            del queue[node]
-            session = self._sessions.get(node)
-            if session is not None and session.lacks_mesh(self._mesh, self._state.container_way):
-                changed = min(self._mesh.version - session.mesh_version, len(self._state.nodes))
-                spent += 1 + changed // NODES_PER_MESSAGE
+            is_new, session = queue.pop(node), self._sessions.get(node)
+            if session is None or not session.lacks_mesh(mesh, self._state.container_way):
+                continue
+            told = session.mesh_told
+            if is_new or not (mesh.is_gathering and told.checksums):
+                spent += 1 + mesh.backlog(node, told) // NODES_PER_MESSAGE
                 session.give_mesh_turn()

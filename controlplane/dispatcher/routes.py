@@ -5,30 +5,20 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Final
 
+from controlplane.dispatcher.route_messages import OLDER, Receiver, RouteMessages
 from controlplane.dispatcher.stop_order import StopOrder
 from controlplane.routing.derive import route_of, route_of_removed, target_of
 from controlplane.routing.moved_entry_points import MovedEntryPoints, is_reached
 from controlplane.state.tables import State, Task
 from orb.ids import ServiceKey, TaskId
 from orb.logs import Logger
-from orb.routes import Detour, Route
+from orb.routes import Route
 from orb.v1 import agent_pb2 as pb
-from orb.v1 import types_pb2
 
-ROUTES_PER_MESSAGE_MAX: Final = 1_000
-"""Routes in one message; more are split."""
-MESSAGE_BYTES_AIM: Final = 512 * 1024
-"""A message with more bytes of routes than this is split."""
 SLICE: Final = 200
 """Routes that are derived before other work gets a turn, where time allows."""
-GONE_MAX: Final = 10_000
-"""Removed services that are remembered; beyond that, every node gets the complete list."""
-MADE_MAX: Final = 16
-"""Encoded messages that are kept for other sessions; the oldest are dropped first."""
 
 log = Logger("dispatcher")
-
-_Messages = tuple[pb.ServerMessage, ...]
 
 
 class Routes:
@@ -53,11 +43,7 @@ class Routes:
         self._inherited: dict[ServiceKey, Route] = {}
         """Routes of services that were removed before this leader's term, until first use."""
         self._state = state
-        self._network = ""
-        self._changed: dict[ServiceKey, int] = {}
-        self._forgotten_at = -1
-        self._encoded: dict[ServiceKey, types_pb2.Route] = {}
-        self._made: dict[int, _Messages] = {}
+        self._messages = RouteMessages(self.of)
         self._failed: dict[ServiceKey, None] = {}
         """Services whose routes could not be derived; the next change tries again."""
         self._same_hosts: dict[ServiceKey, None] = {}
@@ -76,10 +62,10 @@ class Routes:
 
     def catching_up(self) -> Iterator[None]:
         """The same in slices; the state may change between two of them."""
-        state, before, index = self._state, self.version, self._state.index
+        state, index = self._state, self._state.index
         if index == self.index:
             return
-        if self.index < state.routes_forgotten_at or self._network != state.network:
+        if self.index < state.routes_forgotten_at or self._messages.network != state.network:
             self._start_afresh()
             keys: Iterable[ServiceKey] = [*self.of, *self._inherited, *state.services]
         else:
@@ -100,20 +86,11 @@ class Routes:
         for key in same_hosts:
             self._renew_safely(key)
         self.index = index
-        if self.version != before:
-            self._made.clear()
-            self._forget_gone()
 
-    def messages(self, told: int | None) -> _Messages:
-        """The messages for a node that has the routes of version *told*; None if it has none."""
-        since = -1 if told is None or told < self._forgotten_at else told
-        if since == self.version:
-            return ()
-        if since not in self._made:
-            if len(self._made) >= MADE_MAX:
-                del self._made[next(iter(self._made))]
-            self._made[since] = tuple(self._messages_since(since))
-        return self._made[since]
+    def messages(self, told: int | None, receiver: Receiver = OLDER) -> Sequence[pb.ServerMessage]:
+        """The messages for a node that has the routes of version *told*; None if this leader has
+        sent it none."""
+        return self._messages.since(told, receiver)
 
     @property
     def certificates(self) -> frozenset[str]:
@@ -135,8 +112,8 @@ class Routes:
 
     def _start_afresh(self) -> None:
         """Send every node the complete list: a change was missed, or all addresses changed."""
-        self._network = self._state.network
-        self._forgotten_at = self.version = self._state.index
+        self.version = self._state.index
+        self._messages.start_afresh(self.version, self._state.network)
         if self.index < 0:
             self._inherit()
 
@@ -170,8 +147,7 @@ class Routes:
         if old == new:
             return
         self.version = self._state.index
-        self._changed.pop(key, None)
-        self._changed[key] = self.version
+        self._messages.note(key, old, new, self.version)
         before = {target.task for target in old.targets} if old is not None else set()
         after = {target.task for target in new.targets} if new is not None else set()
         self.left.update(dict.fromkeys(before - after, self.version))
@@ -180,9 +156,9 @@ class Routes:
             self.left.pop(task, None)
         self._certificates.pop(key, None)
         if new is None:
-            del self.of[key], self._encoded[key]
+            del self.of[key]
             return
-        self.of[key], self._encoded[key] = new, encoded(new)
+        self.of[key] = new
         named = {rule.certificate for rule in new.rules} - {""}
         if named:
             self._certificates[key] = frozenset(named)
@@ -210,48 +186,6 @@ class Routes:
             for rule in (*rules[0], *rules[1]):
                 self._same_hosts.update(self._state.hosted.get(rule.host, {}))
 
-    def _forget_gone(self) -> None:
-        if len(self._changed) > len(self.of) + GONE_MAX:
-            self._changed = {key: at for key, at in self._changed.items() if key in self.of}
-            self._forgotten_at = self.version
-
-    # --- telling -------------------------------------------------------------------------------
-    def _messages_since(self, since: int) -> Iterator[pb.ServerMessage]:
-        keys: Sequence[ServiceKey]
-        if since < 0:
-            keys, gone = list(self.of), []
-        else:
-            newest = reversed(self._changed.items())
-            changed = [key for key, _ in takewhile(lambda item: item[1] > since, newest)]
-            keys = [key for key in changed if key in self.of]
-            gone = [key for key in changed if key not in self.of]
-        parts = list(self._parts(keys)) or [[]]
-        for number, part in enumerate(parts, start=1):
-            is_last = number == len(parts)
-            yield pb.ServerMessage(
-                routes=pb.Routes(
-                    version=self.version,
-                    full=since < 0,
-                    more=not is_last,
-                    set=part,
-                    remove=[_service(key) for key in gone] if is_last else [],
-                    network=self._network,
-                )
-            )
-
-    def _parts(self, keys: Iterable[ServiceKey]) -> Iterator[list[types_pb2.Route]]:
-        part: list[types_pb2.Route] = []
-        size = 0
-        for key in keys:
-            route = self._encoded[key]
-            size += route.ByteSize()
-            if part and (size > MESSAGE_BYTES_AIM or len(part) >= ROUTES_PER_MESSAGE_MAX):
-                yield part
-                part, size = [], route.ByteSize()
-            part.append(route)
-        if part:
-            yield part
-
 
 def _left_of(state: State, route: Route) -> Route:
     """The rest of a removed service's route: others may have taken its ports, hosts and address."""
@@ -268,72 +202,3 @@ def _left_of(state: State, route: Route) -> Route:
         listens=tuple(dict.fromkeys(listens)),
         rules=tuple(rule for rule in route.rules if not state.hosted.get(rule.host)),
     )
-
-
-def encoded(route: Route) -> types_pb2.Route:
-    """The route as a message: the same as `orb.wire.to_message`, in a tenth of the time."""
-    return types_pb2.Route(
-        service=_service(route.service),
-        place=route.place,
-        names=route.names,
-        networks=route.networks,
-        aliases=[types_pb2.Alias(name=one.name, networks=one.networks) for one in route.aliases],
-        on_node=route.on_node,
-        on_demand=route.on_demand,
-        counts_requests=route.counts_requests,
-        listens=[
-            types_pb2.Listen(
-                target=one.target,
-                protocol=one.protocol,
-                published=one.published,
-                host_ip=one.host_ip,
-                application=one.application,
-                detours=_detours(one.detours),
-            )
-            for one in route.listens
-        ],
-        rules=[
-            types_pb2.Rule(
-                host=one.host,
-                path=one.path,
-                target=one.target,
-                certificate=one.certificate,
-                challenge=one.challenge,
-                sticky=one.sticky,
-                strip=one.strip,
-                awaits_certificate=one.awaits_certificate,
-                detours=_detours(one.detours),
-            )
-            for one in route.rules
-        ],
-        targets=[
-            types_pb2.Target(
-                task=one.task,
-                number=one.number,
-                revision=one.revision,
-                node=one.node,
-                weight=one.weight,
-                proxy_protocol=one.proxy_protocol,
-                http2=one.http2,
-                ports=[
-                    types_pb2.BoundPort(
-                        container=port.container,
-                        host=port.host,
-                        address=port.address,
-                        protocol=port.protocol,
-                        direct=port.direct,
-                    )
-                    for port in one.ports
-                ],
-            )
-            for one in route.targets
-        ],
-    )
-
-
-def _detours(detours: Iterable[Detour]) -> list[types_pb2.Detour]:
-    return [types_pb2.Detour(revision=one.revision, port=one.port) for one in detours]
-
-
-def _service(key: ServiceKey) -> types_pb2.ServiceKey:
-    return types_pb2.ServiceKey(environment=key.environment, app=key.app, service=key.service)

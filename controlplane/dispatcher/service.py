@@ -20,6 +20,7 @@ from controlplane.dispatcher.dispatcher import Dispatcher
 from controlplane.dispatcher.foreign_agents import Forgotten
 from controlplane.dispatcher.lost_changes import Obeyed
 from controlplane.dispatcher.relays import AnyRelay, lost
+from controlplane.dispatcher.route_messages import Receiver
 from controlplane.dispatcher.sessions import Certified, Session
 from controlplane.edge import (
     CertificateExpiries,
@@ -30,6 +31,7 @@ from controlplane.edge import (
     certified_until,
     host_of,
 )
+from orb.checksums import usable
 from orb.concurrency import run_until_first_ends
 from orb.errors import Conflict, Denied, InvalidInput, OrbError, Unavailable
 from orb.ids import NodeName, ServiceKey
@@ -114,6 +116,9 @@ class Agents(AgentsServicer):
             if reports or refusal.is_new:
                 await self._dismiss(requests, context, has_cluster=cluster is not None)
             raise
+        receiver = Receiver(hello.takes_route_changes, usable(hello.route_checksums))
+        session.routes_told.receiver = receiver
+        session.mesh_told.checksums = usable(hello.mesh_checksums)
         self._ends.note_caller(context)
         log.info("an agent has connected", node=node, tasks=len(reports))
         talk = _SessionStream(self._dispatcher, session)

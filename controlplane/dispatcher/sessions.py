@@ -16,8 +16,10 @@ from controlplane.dispatcher.assignments import (
     has_ended_for_good,
     wanted,
 )
-from controlplane.dispatcher.mesh import Mesh, Told
+from controlplane.dispatcher.mesh import Mesh
+from controlplane.dispatcher.mesh_messages import Told
 from controlplane.dispatcher.messages import NEEDS_MAX, Encoder, answers
+from controlplane.dispatcher.route_messages import RoutesTold
 from controlplane.dispatcher.traffic import Traffic
 from controlplane.raft.log import FIRST_RELEASE
 from controlplane.state.forgotten import is_forgotten
@@ -107,7 +109,7 @@ class Session:
         self._needs: dict[str, None] = {}
         self.takes_routes = False
         """Whether the node has a proxy."""
-        self._routes_told: int | None = None
+        self.routes_told = RoutesTold()
         self.takes_welcome = False
         """Whether the agent remembers to which cluster it belongs."""
         self.servers: tuple[str, ...] = ()
@@ -118,7 +120,7 @@ class Session:
         self._welcomed: tuple[str, tuple[str, ...], tuple[str, ...]] | None = None
         """The cluster, its recoveries and the servers of which the agent was told."""
         self._blocks_told: tuple[tuple[str, ...], str] | None = None
-        self._mesh_told = Told()
+        self.mesh_told = Told()
 
     def end(self, error: OrbError) -> None:
         """End the session; the agent receives *error*."""
@@ -163,25 +165,20 @@ class Session:
 
     def lacks_routes(self, version: int) -> bool:
         """Whether its proxy must be sent the routes of that version."""
-        return self.takes_routes and self._routes_told != version
+        return self.takes_routes and self.routes_told.version != version
 
     def lacks_mesh(self, mesh: Mesh, way: str) -> bool:
         """Whether there may be changes of the container network to send."""
-        told = self._mesh_told
+        told = self.mesh_told
         has_blocks = self.facts is not None and self.facts.blocks > 0
         must_end = told.version < 0 and mesh.part_of(self.node) is not None
         is_behind = mesh.lacks(told, way) or mesh.owes(self.node, told)
         return has_blocks and bool(way or told.way or must_end) and is_behind
 
-    @property
-    def mesh_version(self) -> int:
-        """The version of the container network that was sent last."""
-        return self._mesh_told.version
-
     def give_mesh_turn(self) -> None:
         """Send the changes of the container network. Out of turn, they only go with blocks and
         tasks: routes and questions wake all sessions at once."""
-        self._mesh_told.has_turn = True
+        self.mesh_told.has_turn = True
         self.wake.set()
 
     def must_clear(self, state: State) -> bool:
@@ -220,8 +217,8 @@ class Session:
             yield from answers(state, self.node, needs, shown)
         if self.takes_routes and routes is not None:
             # Routes precede tasks, which receive the addresses of services when they start.
-            told, self._routes_told = self._routes_told, routes.version
-            yield from routes.messages(told)
+            told, self.routes_told.version = self.routes_told.version, routes.version
+            yield from routes.messages(told, self.routes_told.receiver)
         yield from self._blocks(state)
         if mesh is not None:
             yield from self._mesh(state, mesh)
@@ -230,7 +227,7 @@ class Session:
             yield from self._assignments(state, encoder, holds)
 
     def _mesh(self, state: State, mesh: Mesh) -> Iterator[pb.ServerMessage]:
-        told, way = self._mesh_told, state.container_way
+        told, way = self.mesh_told, state.container_way
         is_due = told.has_turn or told.way != way or self.is_behind(state)
         told.has_turn = False
         if is_due and self.lacks_mesh(mesh, way):

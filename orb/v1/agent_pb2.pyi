@@ -56,20 +56,32 @@ class AgentMessage(_message.Message):
     def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., reports: _Optional[_Union[Reports, _Mapping]] = ..., facts: _Optional[_Union[_types_pb2.NodeFacts, _Mapping]] = ..., needs: _Optional[_Union[Needs, _Mapping]] = ..., seen: _Optional[_Union[_types_pb2.Seen, _Mapping]] = ..., traffic: _Optional[_Union[TrafficReport, _Mapping]] = ..., need_image: _Optional[_Union[NeedImage, _Mapping]] = ..., need_login: _Optional[_Union[NeedLogin, _Mapping]] = ..., image_found: _Optional[_Union[ImageFound, _Mapping]] = ..., registry_answer: _Optional[_Union[RegistryAnswer, _Mapping]] = ..., held_images: _Optional[_Union[HeldImages, _Mapping]] = ..., metrics: _Optional[_Union[_types_pb2.MetricsReport, _Mapping]] = ..., mesh: _Optional[_Union[MeshPart, _Mapping]] = ..., reached: _Optional[_Union[ReachedTasks, _Mapping]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("facts", "reports", "cluster", "blocks", "recoveries", "index")
+    __slots__ = ("facts", "reports", "cluster", "blocks", "recoveries", "index", "takes_route_changes", "route_checksums", "mesh_checksums")
     FACTS_FIELD_NUMBER: _ClassVar[int]
     REPORTS_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     BLOCKS_FIELD_NUMBER: _ClassVar[int]
     RECOVERIES_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
+    TAKES_ROUTE_CHANGES_FIELD_NUMBER: _ClassVar[int]
+    ROUTE_CHECKSUMS_FIELD_NUMBER: _ClassVar[int]
+    MESH_CHECKSUMS_FIELD_NUMBER: _ClassVar[int]
     facts: _types_pb2.NodeFacts
     reports: _containers.RepeatedCompositeFieldContainer[_types_pb2.Report]
     cluster: str
     blocks: _containers.RepeatedScalarFieldContainer[str]
     recoveries: _containers.RepeatedScalarFieldContainer[str]
     index: int
-    def __init__(self, facts: _Optional[_Union[_types_pb2.NodeFacts, _Mapping]] = ..., reports: _Optional[_Iterable[_Union[_types_pb2.Report, _Mapping]]] = ..., cluster: _Optional[str] = ..., blocks: _Optional[_Iterable[str]] = ..., recoveries: _Optional[_Iterable[str]] = ..., index: _Optional[int] = ...) -> None: ...
+    takes_route_changes: bool
+    route_checksums: bytes
+    mesh_checksums: bytes
+    def __init__(self, facts: _Optional[_Union[_types_pb2.NodeFacts, _Mapping]] = ..., reports: _Optional[_Iterable[_Union[_types_pb2.Report, _Mapping]]] = ..., cluster: _Optional[str] = ..., blocks: _Optional[_Iterable[str]] = ..., recoveries: _Optional[_Iterable[str]] = ..., index: _Optional[int] = ..., takes_route_changes: _Optional[bool] = ..., route_checksums: _Optional[bytes] = ..., mesh_checksums: _Optional[bytes] = ...) -> None: ...
+
+class Groups(_message.Message):
+    __slots__ = ("numbers",)
+    NUMBERS_FIELD_NUMBER: _ClassVar[int]
+    numbers: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, numbers: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Needs(_message.Message):
     __slots__ = ("digests",)
@@ -224,7 +236,7 @@ class MeshPeer(_message.Message):
     def __init__(self, name: _Optional[str] = ..., handshake_seconds: _Optional[int] = ..., answers: _Optional[bool] = ...) -> None: ...
 
 class Mesh(_message.Message):
-    __slots__ = ("version", "full", "more", "way", "ranges", "set", "remove", "settled")
+    __slots__ = ("version", "full", "more", "way", "ranges", "set", "remove", "settled", "only")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     FULL_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
@@ -233,6 +245,7 @@ class Mesh(_message.Message):
     SET_FIELD_NUMBER: _ClassVar[int]
     REMOVE_FIELD_NUMBER: _ClassVar[int]
     SETTLED_FIELD_NUMBER: _ClassVar[int]
+    ONLY_FIELD_NUMBER: _ClassVar[int]
     version: int
     full: bool
     more: bool
@@ -241,7 +254,8 @@ class Mesh(_message.Message):
     set: _containers.RepeatedCompositeFieldContainer[MeshNode]
     remove: _containers.RepeatedScalarFieldContainer[str]
     settled: int
-    def __init__(self, version: _Optional[int] = ..., full: _Optional[bool] = ..., more: _Optional[bool] = ..., way: _Optional[str] = ..., ranges: _Optional[_Iterable[str]] = ..., set: _Optional[_Iterable[_Union[MeshNode, _Mapping]]] = ..., remove: _Optional[_Iterable[str]] = ..., settled: _Optional[int] = ...) -> None: ...
+    only: Groups
+    def __init__(self, version: _Optional[int] = ..., full: _Optional[bool] = ..., more: _Optional[bool] = ..., way: _Optional[str] = ..., ranges: _Optional[_Iterable[str]] = ..., set: _Optional[_Iterable[_Union[MeshNode, _Mapping]]] = ..., remove: _Optional[_Iterable[str]] = ..., settled: _Optional[int] = ..., only: _Optional[_Union[Groups, _Mapping]] = ...) -> None: ...
 
 class MeshNode(_message.Message):
     __slots__ = ("name", "blocks", "part", "lost", "kept", "silent")
@@ -280,20 +294,32 @@ class Welcome(_message.Message):
     def __init__(self, cluster: _Optional[str] = ..., servers: _Optional[_Iterable[str]] = ..., lost_volumes: _Optional[_Iterable[str]] = ..., recoveries: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Routes(_message.Message):
-    __slots__ = ("version", "full", "more", "set", "remove", "network")
+    __slots__ = ("version", "full", "more", "set", "remove", "network", "changes", "only")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     FULL_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     SET_FIELD_NUMBER: _ClassVar[int]
     REMOVE_FIELD_NUMBER: _ClassVar[int]
     NETWORK_FIELD_NUMBER: _ClassVar[int]
+    CHANGES_FIELD_NUMBER: _ClassVar[int]
+    ONLY_FIELD_NUMBER: _ClassVar[int]
     version: int
     full: bool
     more: bool
     set: _containers.RepeatedCompositeFieldContainer[_types_pb2.Route]
     remove: _containers.RepeatedCompositeFieldContainer[_types_pb2.ServiceKey]
     network: str
-    def __init__(self, version: _Optional[int] = ..., full: _Optional[bool] = ..., more: _Optional[bool] = ..., set: _Optional[_Iterable[_Union[_types_pb2.Route, _Mapping]]] = ..., remove: _Optional[_Iterable[_Union[_types_pb2.ServiceKey, _Mapping]]] = ..., network: _Optional[str] = ...) -> None: ...
+    changes: _containers.RepeatedCompositeFieldContainer[RouteChange]
+    only: Groups
+    def __init__(self, version: _Optional[int] = ..., full: _Optional[bool] = ..., more: _Optional[bool] = ..., set: _Optional[_Iterable[_Union[_types_pb2.Route, _Mapping]]] = ..., remove: _Optional[_Iterable[_Union[_types_pb2.ServiceKey, _Mapping]]] = ..., network: _Optional[str] = ..., changes: _Optional[_Iterable[_Union[RouteChange, _Mapping]]] = ..., only: _Optional[_Union[Groups, _Mapping]] = ...) -> None: ...
+
+class RouteChange(_message.Message):
+    __slots__ = ("route", "left")
+    ROUTE_FIELD_NUMBER: _ClassVar[int]
+    LEFT_FIELD_NUMBER: _ClassVar[int]
+    route: _types_pb2.Route
+    left: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, route: _Optional[_Union[_types_pb2.Route, _Mapping]] = ..., left: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Contents(_message.Message):
     __slots__ = ("contents",)

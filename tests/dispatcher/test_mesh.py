@@ -5,7 +5,8 @@ from dataclasses import replace
 import pytest
 
 from agent.network.mesh_plan import MeshTable
-from controlplane.dispatcher.mesh import Mesh, Told
+from controlplane.dispatcher.mesh import Mesh
+from controlplane.dispatcher.mesh_messages import Told
 from controlplane.dispatcher.mesh_reports import NETWORKS_MAX
 from controlplane.state import indexes
 from controlplane.state.tables import State

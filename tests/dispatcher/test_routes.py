@@ -4,13 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.dispatcher import routes as module
-from controlplane.dispatcher.routes import Routes, encoded
+from controlplane.dispatcher import route_messages as module
+from controlplane.dispatcher.routes import Routes
 from controlplane.routing.derive import route_of
 from controlplane.state import indexes
 from controlplane.state.tables import State
 from orb.ids import ServiceKey, TaskId
 from orb.lifecycle import Desired
+from orb.route_encoding import encoded
 from orb.routes import Detour, Listen, Route, Rule
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2

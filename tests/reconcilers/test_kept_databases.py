@@ -14,7 +14,8 @@ from controlplane.api.nodes import node_view
 from controlplane.api.rollouts import rollouts
 from controlplane.api.status import status
 from controlplane.api.successors import check_successors
-from controlplane.dispatcher.mesh import Mesh, Told
+from controlplane.dispatcher.mesh import Mesh
+from controlplane.dispatcher.mesh_messages import Told
 from controlplane.scheduler.place import Scheduler
 from controlplane.state.commands import DeleteApp, LoseTasks, RegisterNode, RemoveNode
 from controlplane.state.kept_databases import endpoints
