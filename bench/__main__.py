@@ -16,6 +16,7 @@ MEASUREMENTS: Final = (
     ("proxy", ()),
     ("mesh", ()),
     ("large_network", ()),
+    ("leader_change", ()),
     ("images", ()),
     ("raft", ()),
     ("state", ()),
