@@ -22,8 +22,8 @@ from orb.v1 import agent_pb2 as pb
 CHANGES_MAX: Final = 100
 """Changes that a new session receives one by one; after more, the complete list is rebuilt."""
 NODES_TOLD_OF_SUSPECTS_MAX: Final = 100
-"""Larger clusters hear only of lost nodes. The cost grows with the square of the size, and an
-overloaded leader finds many nodes suspect."""
+"""Larger clusters hear of a suspect node only if it stays so. The cost grows with the square of the
+size, and an overloaded leader finds many nodes suspect."""
 FIRST_RELEASE: Final = "the agent runs Orb 0.1, so proxies forward connections: upgrade it"
 
 _Messages = Sequence[pb.ServerMessage]
@@ -103,8 +103,14 @@ class Mesh:
                 known.kept, known.at = kept, self._touch(name)
 
     def _told_status(self, node: Node) -> NodeStatus:
-        is_large = len(self._state.nodes) > NODES_TOLD_OF_SUSPECTS_MAX
-        return NodeStatus.READY if is_large and node.status is NodeStatus.SUSPECT else node.status
+        is_large, known = len(self._state.nodes) > NODES_TOLD_OF_SUSPECTS_MAX, self._known
+        was_ready = node.name in known and known[node.name].status is NodeStatus.READY
+        is_early = is_large and was_ready and node.status is NodeStatus.SUSPECT
+        return NodeStatus.READY if is_early else node.status
+
+    def tell_status(self, node: Node) -> None:
+        """Tell the others of a node that stays suspect."""
+        self._note(node.name, node.blocks, node.status)
 
     def _note(self, name: NodeName, blocks: tuple[str, ...], status: NodeStatus) -> None:
         known = self._known.get(name)

@@ -14,6 +14,7 @@ from controlplane.dispatcher.sessions import Sessions
 from controlplane.state.tables import State
 from orb.clock import Clock
 from orb.ids import NodeName
+from orb.lifecycle import NodeStatus
 
 EVERY_S: Final = 0.1
 """The shortest pause between two batches, in seconds."""
@@ -31,6 +32,9 @@ GATHER_S_MAX: Final = 60.0
 """The longest wait for reports, in seconds."""
 QUIET_S: Final = 3.0
 """The wait also ends if no report has come for this long, in seconds."""
+SUSPECT_S: Final = 12.0
+"""Large clusters are told of a node that has been suspect and without a session for this long, in
+seconds. It would be down by then, unless the brake holds."""
 
 
 class MeshSender:
@@ -44,6 +48,7 @@ class MeshSender:
         """The rest of a round over all sessions."""
         self._round_for = (0, "", False)
         """The version, the transport and `is_gathering` at the start of that round."""
+        self._suspect_since: dict[NodeName, float] = {}
         self._unreported = 0
         self._gathers_until = self._expects_until = 0.0
 
@@ -61,6 +66,7 @@ class MeshSender:
         mesh, way = self._mesh, self._state.container_way
         if len(self._sessions) and way:
             mesh.catch_up()
+        self._tell_of_suspects()
         mesh.is_gathering = self._is_gathering(mesh.count_unreported())
         concerned, settled = mesh.concerned(SMALL_NETWORK_NODES), mesh.settle()
         for node, is_new in (*concerned.items(), *((node, False) for node in settled)):
@@ -70,6 +76,17 @@ class MeshSender:
             self._round, self._round_for = dict.fromkeys(self._sessions.nodes, False), now
         self._wake(self._urgent)
         self._wake(self._round)
+
+    def _tell_of_suspects(self) -> None:
+        """Other nodes must not reuse the subnets to which the containers there still send."""
+        nodes = self._state.nodes if len(self._sessions) and self._state.container_way else {}
+        suspects = [name for name, node in nodes.items() if node.status is NodeStatus.SUSPECT]
+        before, self._suspect_since = self._suspect_since, {}
+        for name in (name for name in suspects if name not in self._sessions):
+            now = self._clock.monotonic()
+            since = self._suspect_since[name] = before.get(name, now)
+            if now - since >= SUSPECT_S:
+                self._mesh.tell_status(nodes[name])
 
     def _is_gathering(self, unreported: int) -> bool:
         before, self._unreported = self._unreported, unreported

@@ -136,6 +136,31 @@ def test_when_routes_wake_all_sessions_only_one_with_new_tasks_skips_the_queue()
     assert told == [*list(fleet.tables)[:MESSAGES_MAX], "n199"]
 
 
+@pytest.mark.parametrize(("is_connected", "after"), [(False, True), (True, False)])
+def test_a_large_cluster_hears_of_an_agent_that_stays_silent_under_the_brake(is_connected, after):
+    fleet, clock, seen = Fleet(101), Mock(), []
+    fleet.sender = MeshSender(fleet.mesh, fleet.state, fleet.sessions, clock)
+    if not is_connected:
+        fleet.sessions.leave(fleet.sessions.get("n0"))
+    suspect, ready = NodeStatus.SUSPECT, NodeStatus.READY
+    for seconds, status in enumerate((suspect, ready, suspect, suspect, suspect, suspect, ready)):
+        clock.monotonic.return_value = seconds * mesh_sender.SUSPECT_S * 0.6
+        fleet.lose("n0", status)
+        fleet.until_quiet()
+        seen.append(fleet.tables["n1"].nodes["n0"].silent)
+    assert seen == [False, False, False, False, after, after, False]
+
+
+def test_a_new_leader_of_a_large_cluster_does_not_call_a_suspect_node_ready():
+    fleet = Fleet(101)
+    fleet.lose("n0", NodeStatus.SUSPECT)
+    fleet.mesh.clear()
+    fleet.connect("n1")
+    fleet.report("n1")
+    fleet.until_quiet()
+    assert fleet.tables["n1"].nodes["n0"].silent
+
+
 def test_steady_changes_starve_no_node():
     fleet = Fleet(4 * MESSAGES_MAX)
     fleet.lose("n0")
