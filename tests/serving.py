@@ -134,12 +134,13 @@ class Agent:
         self._aside: list[agent_pb2.ServerMessage] = []
         """What was heard while another kind was waited for."""
 
-    async def connect(self, *reports: Report) -> agent_pb2.Assignments:
+    async def connect(self, *reports: Report, **more: Any) -> agent_pb2.Assignments:
         """Say hello; the first set."""
         self.call = self.stub.Session()
         hello = agent_pb2.Hello(
             facts=to_message(self._facts, types_pb2.NodeFacts),
             reports=[to_message(report, types_pb2.Report) for report in reports],
+            **more,
         )
         await self.call.write(agent_pb2.AgentMessage(hello=hello))
         return await self.assignments()

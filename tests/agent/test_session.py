@@ -133,6 +133,19 @@ def reports(messages: Sequence[pb.AgentMessage]) -> list[Report]:
     return [to_record(report, Report) for message in messages for report in message.reports.reports]
 
 
+def test_a_hello_has_the_checksums_of_routes_and_container_network(monkeypatch):
+    monkeypatch.setattr(NoNetwork, "begin", lambda _: b"routes")
+    monkeypatch.setattr(NoMeshing, "begin", lambda _: b"nodes")
+
+    async def story(bench):
+        await asyncio.sleep(0.001)
+        hello = bench.link.call.sent[0].hello
+        said = hello.takes_route_changes, hello.route_checksums, hello.mesh_checksums
+        assert said == (True, b"routes", b"nodes")
+
+    with_bench(story)
+
+
 def test_a_session_begins_with_everything_the_node_is_and_has() -> None:
     async def main() -> None:
         bench = Bench()

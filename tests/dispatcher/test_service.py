@@ -1,14 +1,17 @@
 """Agents talk to a real server over mutual TLS on loopback."""
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import grpc
 import pytest
 
+from agent.network.route_table import RoutesIntake, Table
 from controlplane.dispatcher.foreign_agents import Belonging, Forgotten
 from controlplane.edge import CertificateExpiries
+from orb.checksums import Checksums
 from orb.clock import SystemClock
 from orb.contents import digest_of
 from orb.ids import Millis, NodeName, TaskId
@@ -17,6 +20,7 @@ from orb.metrics import MetricsReport, NodeMetrics, TaskMetrics
 from orb.tls import Authority
 from orb.v1 import agent_pb2, control_pb2, types_pb2
 from orb.wire import to_message
+from orb.work import BoundPort
 from tests.factories import (
     a_grant,
     a_report,
@@ -172,6 +176,45 @@ def test_status_names_a_node_whose_clock_is_far_off(tmp_path: Path) -> None:
 
 def releases(served: Serving) -> list[Any]:
     return [release for kept in served.state.releases.values() for release in kept.values()]
+
+
+@pytest.mark.parametrize(
+    ("checksums", "is_partial"),
+    [(Checksums().packed(), True), (b"", False), (b"short", False)],
+    ids=["usable", "none", "other"],
+)
+def test_the_checksums_of_a_hello_make_the_first_lists_partial(tmp_path, checksums, is_partial):
+    async def story(served):
+        agent = Agent(served, proxy="haproxy 2.6.12", blocks=1)
+        await agent.connect(route_checksums=checksums, mesh_checksums=checksums)
+        routes, mesh = (await agent.hear("routes")).routes, (await agent.hear("mesh")).mesh
+        await agent.call.write(agent_pb2.AgentMessage(mesh=agent_pb2.MeshPart(port=1)))
+        while not mesh.full or mesh.more:
+            mesh = (await agent.hear("mesh")).mesh
+        return routes.HasField("only"), mesh.HasField("only")
+
+    assert serve(tmp_path, story) == (is_partial, is_partial)
+
+
+@pytest.mark.parametrize(("takes_changes", "sent"), [(True, ([], [0])), (False, ([11], []))])
+def test_only_an_agent_that_says_so_gets_changes_of_routes(tmp_path, takes_changes, sent):
+    async def story(served):
+        agent = Agent(served, proxy="haproxy 2.6.12")
+        await agent.connect(takes_route_changes=takes_changes)
+        await until(lambda: "n1" in served.state.nodes)
+        await apply(served, replicas=12)
+        while len(agent.desired) < 12:
+            await agent.assignments()
+        ports = (BoundPort(container=80, host=32_000, address="10.0.0.1"),)
+        await agent.report(*(replace(a_report(task), ports=ports) for task in agent.desired))
+        intake, table = RoutesIntake(), Table()
+        while sum(len(one.targets) for one in table.routes.values()) < 12:
+            table = intake.take((await agent.hear("routes")).routes)
+        await agent.report(a_report(min(agent.desired), state=TaskState.FAILED, ready=False))
+        said = (await agent.hear("routes")).routes
+        return [len(one.targets) for one in said.set], [len(c.route.targets) for c in said.changes]
+
+    assert serve(tmp_path, story) == sent
 
 
 def test_changed_facts_reach_the_state(tmp_path: Path) -> None:
