@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from cli.replaced_files import warning_of_losses
 from orb.certificate_files import owner_of
 from orb.errors import NotFound
 from orb.ids import Millis
@@ -41,7 +42,8 @@ def authority_in(directory: Path, cluster: str, *, renew: bool = False) -> tuple
     if not renew or not (authority.ends_too_soon or begins_later):
         return authority, "kept"
     renewed = authority.renewed()
-    renewed.save(folder)
+    with warning_of_losses(folder / "ca.pem"):
+        renewed.save_renewed(folder)
     return renewed, "renewed"
 
 
@@ -95,7 +97,9 @@ def ensure(
     for identity, addresses in wanted.items():
         folder = folder_of(directory, identity)
         if renew or not _is_there(folder):
-            authority.issue(identity, folder, addresses)
+            files = Credentials.in_directory(folder)
+            with warning_of_losses(files.ca, files.certificate, files.key):
+                authority.issue(identity, folder, addresses)
             made.append(identity)
     return made
 

@@ -4,12 +4,13 @@ Like `orb.tls`, it wraps the cryptography library.
 """
 
 import os
+import stat
 from codecs import BOM_UTF8
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from orb.errors import InvalidInput
-from orb.file_owners import keep_owner
+from orb.file_owners import keep_owner, keep_readers
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -92,7 +93,9 @@ def key_pem(key: "ec.EllipticCurvePrivateKey") -> bytes:
 
 def write_together(*files: tuple[Path, bytes, int]) -> None:
     """Replace files (path, content, permissions) that belong together. If the disk is full, all of
-    them stay unchanged. Raises OSError with the path."""
+    them stay unchanged. A link stays if it leads to that content; else it is replaced, because its
+    target may belong to others. Raises OSError with the path."""
+    files = tuple(file for file in files if not _leads_to(file[0], file[1]))
     partials = [path.with_name(path.name + ".partial") for path, _, _ in files]
     try:
         for partial, (path, content, mode) in zip(partials, files, strict=True):
@@ -106,11 +109,19 @@ def write_together(*files: tuple[Path, bytes, int]) -> None:
         raise
 
 
+def _leads_to(link: Path, content: bytes) -> bool:
+    try:
+        return link.is_symlink() and link.is_file() and link.read_bytes() == content
+    except OSError:
+        return False
+
+
 def _write(path: Path, content: bytes, mode: int, replaced: Path) -> None:
     path.unlink(missing_ok=True)
     try:
         with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
             keep_owner(file.fileno(), replaced)
+            keep_readers(file.fileno(), replaced, is_secret=not mode & stat.S_IROTH)
             file.write(content)
             file.flush()
             os.fsync(file.fileno())

@@ -252,6 +252,10 @@ class Authority:
             (directory / "ca-key.pem", key_pem(self._key), 0o600),
         )
 
+    def save_renewed(self, directory: Path) -> None:
+        """Replace only the certificate: the key may be a link to a safer place."""
+        write_together((directory / "ca.pem", certificate_pem(self._certificate), 0o644))
+
     def issue(
         self, identity: Identity, directory: Path, addresses: Sequence[str] = ()
     ) -> Credentials:
