@@ -218,7 +218,9 @@ def _refuse_local_cluster(
         return
     if devplan.is_of_another_user(directory):
         raise NotFound(
-            f"the local cluster in {directory} belongs to another user",
+            f"{directory.parent} cannot be entered, and may contain a local cluster"
+            if devplan.is_hidden(directory)
+            else f"the local cluster in {directory} belongs to another user",
             remedy=(
                 "run this as the user who has started it (with or without `sudo`), or choose "
                 "another cluster with --context NAME"

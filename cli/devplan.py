@@ -125,9 +125,24 @@ def directory_of(given: Path | None, standing_in: Path) -> Path:
     if given is not None:
         return given.absolute()
     for folder in (standing_in, *standing_in.parents):
-        if holds_local_cluster(folder / DEFAULT_DIRECTORY):
+        if holds_local_cluster(folder / DEFAULT_DIRECTORY) and not _is_foreign(folder, standing_in):
             return folder / DEFAULT_DIRECTORY
     return (standing_in / DEFAULT_DIRECTORY).absolute()
+
+
+def _is_foreign(folder: Path, standing_in: Path) -> bool:
+    """Whether nothing is known about the `.orb` in *folder*, and that is no project of this user
+    or of the owner of the current folder, as `/tmp` or `/srv`."""
+    try:
+        owners = {os.geteuid(), standing_in.stat().st_uid}
+        return is_hidden(folder / DEFAULT_DIRECTORY) and folder.stat().st_uid not in owners
+    except OSError:
+        return False
+
+
+def is_hidden(directory: Path) -> bool:
+    """Whether this user cannot even see if the folder of a local cluster exists."""
+    return not os.access(directory.parent, os.X_OK)
 
 
 def holds_local_cluster(directory: Path) -> bool:

@@ -11,6 +11,7 @@ from click.testing import CliRunner
 
 from cli.contexts import Context, resolve, save, use
 from cli.devcluster import Wish, plan_for, prepare
+from cli.devplan import directory_of
 from cli.image_exclusions import exclude_clusters
 from cli.main import main
 from cli.read_notes import write_json
@@ -59,12 +60,30 @@ def test_sudo_does_not_lead_from_a_local_cluster_to_production(project: Path) ->
     assert resolve("prod", os.environ, project).name == "prod"
 
 
-@pytest.mark.parametrize("mode", [0o755, 0o700])
-def test_nor_does_a_forgotten_sudo(project: Path, mode: int) -> None:
+@pytest.mark.parametrize("owner", [0, USER])
+@pytest.mark.parametrize(
+    ("mode", "said"), [(0o755, "belongs to another user"), (0o700, "may contain a local cluster")]
+)
+def test_nor_does_a_forgotten_sudo(project: Path, mode: int, said: str, owner: int) -> None:
     a_cluster(project).parent.chmod(mode)
     (project / "config/orb/contexts/dev.toml").unlink()
-    with without_sudo(), pytest.raises(NotFound, match="belongs to another user"):
+    (project / "src").mkdir()
+    os.chown(project, owner, owner)
+    project.chmod(0o755)
+    with without_sudo(), pytest.raises(NotFound, match=said):
         resolve(None, os.environ, project / "src")
+
+
+def test_a_closed_folder_above_the_project_is_no_local_cluster(project: Path) -> None:
+    os.chown(project, 0, 0)
+    project.chmod(0o755)
+    (project / ".orb").mkdir(0o700)
+    shop = project / "shop"
+    shop.mkdir()
+    os.chown(shop, USER, USER)
+    with without_sudo():
+        assert resolve(None, os.environ, shop, changes=True).name == "prod"
+        assert directory_of(None, shop) == shop / ".orb/dev"
 
 
 def test_a_closed_working_folder_has_no_local_cluster(project: Path) -> None:
