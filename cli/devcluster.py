@@ -18,7 +18,7 @@ from cli.certificate_folder import authority_in, ensure, folder_of
 from cli.contexts import Context, all_contexts, current_name, remove, save, use
 from cli.dev_supervisor import END_WITHIN_S
 from cli.devplan import LOOPBACK, DevNode, DevServer, Plan, Runtime
-from cli.docker_contexts import tls_folder
+from cli.docker_contexts import uses_tls
 from cli.formatting import count
 from cli.image_exclusions import exclude_clusters
 from cli.processes import SUPERVISOR, Process, Running, end, running_in
@@ -107,7 +107,7 @@ def choose_runtime(wanted: Runtime | None) -> tuple[Runtime, str]:
     if wanted in {"process", "fake"}:
         return wanted, ON_REQUEST
     at = engine.host()
-    is_elsewhere = at.startswith("ssh:") or (at.startswith("tcp:") and tls_folder() is not None)
+    is_elsewhere = at.startswith("ssh:") or (at.startswith("tcp:") and uses_tls())
     found = f"the Docker Engine at {at} is elsewhere" if is_elsewhere else engine.find(at)
     if isinstance(found, engine.Engine):
         return "docker", f"the Docker Engine {found.version} answers at {found.host}"

@@ -7,7 +7,7 @@ import json
 import os
 from hashlib import sha256
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from orb.errors import InvalidInput
 
@@ -22,13 +22,32 @@ def selected_host() -> str:
 
     Raises InvalidInput if the context cannot be read.
     """
+    return str(_endpoint().get("Host", ""))
+
+
+def skips_verification() -> bool:
+    """Whether the selected context has `skip-tls-verify`, which also turns TLS on."""
+    try:
+        return not os.environ.get("DOCKER_HOST") and _endpoint().get("SkipTLSVerify") is True
+    except InvalidInput:
+        return False
+
+
+def uses_tls() -> bool:
+    """Whether the selected engine speaks TLS, if it is reached by TCP."""
+    return tls_folder() is not None or skips_verification()
+
+
+def _endpoint() -> dict[str, Any]:
+    """What the selected context says about its engine. Raises InvalidInput."""
     folder = _settings()
     name = _selected(folder)
     if folder is None or not name:
-        return ""
+        return {}
     path = folder / "contexts" / "meta" / _identifier(name) / "meta.json"
     try:
-        return str(json.loads(path.read_bytes())["Endpoints"]["docker"]["Host"])
+        found = json.loads(path.read_bytes())["Endpoints"]["docker"]
+        return {"Host": found["Host"], "SkipTLSVerify": found.get("SkipTLSVerify")}
     except (OSError, ValueError, LookupError, TypeError):
         raise InvalidInput(
             f"the Docker context {name!r} cannot be read from {path}",
@@ -55,9 +74,13 @@ def program_options(host: str) -> tuple[str, ...]:
     """The options that make Docker's program use the engine at *host*. The program reads the
     variables for TLS itself, but a given host makes it ignore the context's certificates."""
     folder = None if os.environ.get("DOCKER_HOST") else tls_folder()
+    files = {"--tlscacert": "ca.pem", "--tlscert": "cert.pem", "--tlskey": "key.pem"}
+    if host.startswith("tcp:") and skips_verification():
+        own = {name: folder / file for name, file in files.items() if folder}
+        given = (f"{name}={own[name] if own and own[name].exists() else ''}" for name in files)
+        return "--tlsverify=false", *given, "--host", host
     if folder is None:
         return "--host", host
-    files = {"--tlscacert": "ca.pem", "--tlscert": "cert.pem", "--tlskey": "key.pem"}
     # A context may lack some. Without the option, the program would take the file of no context.
     paths = {name: folder / file for name, file in files.items()}
     # With all three empty it would use no TLS, so then it must fail on the missing files.

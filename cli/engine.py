@@ -76,7 +76,7 @@ def host() -> str:
     if said in {"", "unix://"}:
         return DEFAULT_HOST
     if short := _TCP.fullmatch(said):
-        port = short["port"] or (TLS_PORT if docker_contexts.tls_folder() else PORT)
+        port = short["port"] or (TLS_PORT if docker_contexts.uses_tls() else PORT)
         return f"tcp://{short['name'] or 'localhost'}:{port}"
     return said
 
@@ -215,18 +215,23 @@ def _connection(place: SplitResult, timeout: float) -> http.client.HTTPConnectio
     if place.scheme == "unix":
         return _Connection(place.path, timeout)
     name = place.hostname or ""
-    if folder := docker_contexts.tls_folder():
-        port = place.port or TLS_PORT
-        return http.client.HTTPSConnection(name, port, timeout=timeout, context=_tls(folder))
+    folder = docker_contexts.tls_folder()
+    # A local cluster keeps its engine when another context is selected.
+    skips = docker_contexts.skips_verification() and place == urlsplit(host())
+    if folder or skips:
+        port, tls = place.port or TLS_PORT, _tls(folder, verifies=not skips)
+        return http.client.HTTPSConnection(name, port, timeout=timeout, context=tls)
     return http.client.HTTPConnection(name, place.port or PORT, timeout=timeout)
 
 
-def _tls(folder: Path) -> ssl.SSLContext:
-    authority, certificate = folder / "ca.pem", folder / "cert.pem"
-    context = ssl.create_default_context(cafile=str(authority) if authority.exists() else None)
+def _tls(folder: Path | None, *, verifies: bool) -> ssl.SSLContext:
+    authority = folder / "ca.pem" if folder and (folder / "ca.pem").exists() else None
+    context = ssl.create_default_context(cafile=authority)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Docker accepts plainer certificates
-    if certificate.exists():
-        context.load_cert_chain(certificate, folder / "key.pem")
+    if not verifies:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    if folder and (folder / "cert.pem").exists():
+        context.load_cert_chain(folder / "cert.pem", folder / "key.pem")
     return context
 
 

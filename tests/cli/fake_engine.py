@@ -75,9 +75,11 @@ def listening(engine: FakeEngine, tls: ssl.SSLContext | None = None) -> Iterator
         engine.host = f"tcp://127.0.0.1:{server.server_port}"
         thread = threading.Thread(target=server.serve_forever)
         thread.start()
-        yield engine
-        server.shutdown()
-        thread.join()
+        try:
+            yield engine
+        finally:  # or a failed test would keep pytest from ending
+            server.shutdown()
+            thread.join()
 
 
 def docker_program(

@@ -99,6 +99,53 @@ def test_a_context_brings_its_certificates(
     )
 
 
+def _select(at: str, settings: Path, monkeypatch: pytest.MonkeyPatch, *, skips: bool) -> Path:
+    """Select a new context; returns the folder for its certificates."""
+    monkeypatch.delenv("DOCKER_HOST", raising=False)
+    monkeypatch.setenv("DOCKER_CONFIG", str(settings))
+    monkeypatch.setenv("DOCKER_CONTEXT", "far")
+    meta, tls = (settings / "contexts" / k / sha256(b"far").hexdigest() for k in ("meta", "tls"))
+    for folder in (meta, tls):
+        folder.mkdir(parents=True, exist_ok=True)
+    endpoints = {"docker": {"Host": at, "SkipTLSVerify": skips}}
+    (meta / "meta.json").write_text(json.dumps({"Endpoints": endpoints}))
+    return tls / "docker"
+
+
+def test_a_context_may_skip_the_verification_of_its_own_engine(
+    secured: tuple[str, Path], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    at, files = secured
+    (files / "ca.pem").unlink()
+    folder = files.rename(_select(at, tmp_path, monkeypatch, skips=True))
+    assert engine.find(at) == engine.Engine(at, "1.0")
+    own = (f"--tlscert={folder}/cert.pem", f"--tlskey={folder}/key.pem")
+    assert program_options(at) == ("--tlsverify=false", "--tlscacert=", *own, "--host", at)
+
+    _select("tcp://other.invalid:2376", tmp_path, monkeypatch, skips=True)
+    assert "certificate verify failed" in str(engine.find(at))
+    _select(at, tmp_path, monkeypatch, skips=False)
+    assert "certificate verify failed" in str(engine.find(at))
+    _select(at, tmp_path, monkeypatch, skips=True)
+    for name, value in {"HOST": at, "TLS_VERIFY": "1", "CERT_PATH": str(folder)}.items():
+        monkeypatch.setenv(f"DOCKER_{name}", value)
+    assert "certificate verify failed" in str(engine.find(at))
+
+
+def test_a_context_that_skips_the_verification_needs_no_files_for_tls(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tls = _demanding(Authority.create("engine").issue(Identity("server", "s1"), tmp_path / "s1"))
+    tls.verify_mode = ssl.CERT_NONE
+    with listening(FakeEngine(), tls) as far:
+        _select(far.host, tmp_path, monkeypatch, skips=True)
+        assert engine.find(far.host) == engine.Engine(far.host, "1.0")
+    none = ("--tlscacert=", "--tlscert=", "--tlskey=")
+    assert program_options(far.host) == ("--tlsverify=false", *none, "--host", far.host)
+    _select("ssh://far", tmp_path, monkeypatch, skips=True)
+    assert program_options("ssh://far") == ("--host", "ssh://far")
+
+
 def _demanding(own: Credentials) -> ssl.SSLContext:
     """TLS that demands a certificate of the same authority from clients."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(own.ca))
