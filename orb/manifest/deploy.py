@@ -10,7 +10,7 @@ from orb.errors import InvalidInput
 from orb.ids import Millis
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import did_you_mean, excerpt
-from orb.manifest.nodes import Entry, Node
+from orb.manifest.nodes import Entry, Node, Scalar
 from orb.manifest.other_keys import PLACEMENT, PREFERENCE, RESTART_POLICY, UPDATE_CONFIG
 from orb.spec import (
     REPLICAS_MAX,
@@ -86,6 +86,14 @@ def read_replicas(service: Entries, deploy: Entries, mode: Mode, context: Contex
     return 1 if found is None else found
 
 
+def names_restart(service: Entries) -> bool:
+    """Whether the service has a `restart` that no variable has left empty."""
+    if "restart" not in service:
+        return False
+    node = service["restart"].node
+    return not (isinstance(node, Scalar) and node.value == "")
+
+
 def read_restart(
     name: str, service: Entries, deploy: Entries, mode: Mode, context: Context
 ) -> RestartPolicy:
@@ -100,7 +108,7 @@ def read_restart(
     if "restart_policy" in deploy:
         written = deploy["restart_policy"]
         policy = _restart_policy(written.node, usual, context)
-    elif "restart" in service:
+    elif names_restart(service):
         written = service["restart"]
         policy = _restart(written.node, usual, context)
     else:

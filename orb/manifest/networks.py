@@ -157,7 +157,7 @@ def read_networks(
         ),
         dns=_servers(entries, context, mode),
         dns_search=_texts(entries, "dns_search", context),
-        dns_opt=_texts(entries, "dns_opt", context),
+        dns_opt=_words(entries, "dns_opt", context),
         extra_hosts=_extra_hosts(entries, context),
         domainname=values.optional(entries, "domainname", values.text) or "",
         mac_address=values.optional(entries, "mac_address", values.text) or "",
@@ -169,10 +169,15 @@ def _texts(entries: Entries, key: str, context: Context) -> tuple[str, ...]:
     return tuple(text for text, _ in found)
 
 
+def _words(entries: Entries, key: str, context: Context) -> tuple[str, ...]:
+    """The texts, without those that a variable has left empty."""
+    return tuple(filter(None, _texts(entries, key, context)))
+
+
 def _servers(entries: Entries, context: Context, mode: str) -> tuple[str, ...]:
     """The `dns` servers. The node asks none after one that may be in the container, and the
     engine's DNS asks the node and two IPv4 servers."""
-    servers = _texts(entries, "dns", context)
+    servers = _words(entries, "dns", context)
     named = [one for one in servers if one != "127.0.0.11"]  # the engine's DNS itself
     local = next((at for at, one in enumerate(named, 1) if one.startswith("127.")), len(named))
     ipv4 = [one for one in named if ":" not in one]
@@ -243,7 +248,7 @@ def _endpoint(name: str, node: Node, context: Context) -> Endpoint:
 
     return Endpoint(
         network=name,
-        aliases=tuple(dict.fromkeys(_texts(entries, "aliases", context))),
+        aliases=tuple(dict.fromkeys(_words(entries, "aliases", context))),
         ipv4_address=text("ipv4_address"),
         ipv6_address=text("ipv6_address"),
         link_local_ips=_texts(entries, "link_local_ips", context),

@@ -47,9 +47,9 @@ def parse_short(text: str) -> list[Port]:
 
 def _parts(text: str) -> tuple[str, str, str, str]:
     """The address, published ports, container ports and protocol, as written."""
-    whole, slash, protocol = text.strip().partition("/")
+    whole, _, protocol = text.strip().partition("/")
     address, outside, target = ["", "", *whole.rsplit(":", 2)][-3:]
-    return address, outside, target, protocol if slash else "tcp"
+    return address, outside, target, protocol or "tcp"
 
 
 def parse_range(text: str, whole: str, most: int = RANGE_MAX) -> range:

@@ -49,6 +49,8 @@ def read_external_links(entries: Entries, networking: Networking, context: Conte
         return
     shared = [each.outside_name or each.name for each in networking.networks if _is_shared(each)]
     for text, place in context.values.texts(entries["external_links"].node, "`external_links`"):
+        if not text:
+            continue
         name, _, alias = text.partition(":")
         if alias not in {"", name}:
             message = f"{excerpt(name)} of another app cannot be given the name {excerpt(alias)}"

@@ -15,6 +15,7 @@ from orb.manifest.build import image_name, read_build
 from orb.manifest.commands import HealthSettings, read_health, read_hooks, read_user
 from orb.manifest.context import Context
 from orb.manifest.deploy import (
+    names_restart,
     read_mode,
     read_placement,
     read_replicas,
@@ -129,7 +130,7 @@ def _may_finish(service: ServiceSpec, entries: Entries, deploy: Entries) -> bool
         return False
     if service.autoscale:
         return False  # the number of its replicas follows their load
-    names_policy = "restart_policy" in deploy or "restart" in entries
+    names_policy = "restart_policy" in deploy or names_restart(entries)
     task = service.task
     return not (names_policy or task.ports or task.healthcheck or task.healthcheck_times)
 

@@ -65,9 +65,11 @@ def read_labels(labels: Entry | None, files: Entry | None, context: Context) -> 
     if labels is not None:
         check_pairs(labels.node, "`labels`", context)
         for name, place, value in pairs(labels.node):
+            empty = is_null(value)
+            if not name and empty:  # `- ${DEBUG:+debug=1}`
+                continue
             if not name:
                 context.problems.error(place, "a label needs a name")
-            empty = is_null(value)
             text = "" if empty else context.values.text(value, f"the label {excerpt(name)}")
             found[name] = text or ""
     return dict(sorted(found.items()))
