@@ -206,6 +206,11 @@ def _server(word: str) -> tuple[str, str]:
     except ValueError as error:
         remedy = "write it as s1=host:7400, and an IPv6 address as s1=[2001:db8::1]:7400"
         raise InvalidInput(f"{word!r} is not a server: {error}", remedy=remedy) from None
+    if not place.host.isascii():
+        raise InvalidInput(
+            f"{place.host!r} cannot be in a certificate",
+            remedy="write it in ASCII, with `xn--` for other letters, or use its IP address",
+        )
     return _machine_name(name), checked_address(str(place))
 
 

@@ -205,8 +205,8 @@ class Authority:
     @property
     def cluster(self) -> str:
         """The name of the cluster that it was made for."""
-        common_name = self._certificate.subject.rfc4514_string().removeprefix("CN=")
-        return common_name.removeprefix(_CA_PREFIX)
+        names = (str(part.value) for part in self._certificate.subject)
+        return ", ".join(names).removeprefix(_CA_PREFIX)
 
     @property
     def ends_too_soon(self) -> bool:
