@@ -123,6 +123,8 @@ def _may_write(path: Path, *, yes: bool) -> None:
     from cli.scope import confirm
 
     if path.exists():
+        if not path.is_file():
+            raise InvalidInput(f"{path} is not a regular file", remedy="name a file with -f")
         confirm(f"{path} exists and would be replaced.", yes=yes)
 
 

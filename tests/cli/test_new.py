@@ -1,6 +1,7 @@
 """`orbctl new`: manifests to start with."""
 
 import io
+import os
 from errno import ENOSPC
 from pathlib import Path
 
@@ -295,3 +296,12 @@ def test_the_import_of_a_private_file_is_private(folder: Path) -> None:
     (folder / "old.yaml").chmod(0o400)
     assert orbctl("--from", "old.yaml").exit_code == 0
     assert (folder / "orb.yaml").stat().st_mode & 0o777 == 0o600
+
+
+def test_only_a_regular_file_is_replaced(folder: Path) -> None:
+    os.mkfifo(folder / "out")  # as /dev/stdout, it would be read first, for ever
+    result = orbctl("--name", "a", "--image", "i", "--port", "none", "-f", "out", "-y")
+    assert (result.exit_code, result.stderr) == (
+        2,
+        "error: out is not a regular file\n  → name a file with -f\n",
+    )
