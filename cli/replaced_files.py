@@ -14,14 +14,15 @@ from cli.screen import note
 def warning_of_losses(*paths: Path) -> Iterator[None]:
     """Compare the files before and after the block."""
     before = {path: path.stat() for path in paths if os.path.isfile(path)}  # noqa: PTH113 - it never raises
-    targets = {path: path.resolve() for path in before if path.is_symlink()}
+    targets = {path: os.path.realpath(path) for path in paths if path.is_symlink()}
     yield
-    for path, former in before.items():
-        if path in targets and not path.is_symlink():
+    for path, target in targets.items():
+        if not path.is_symlink():
             note(
-                f"warning: {path} is no longer a link, and {targets[path]} is not renewed\n"
+                f"warning: {path} is no longer a link, and {target} is not renewed\n"
                 f"  → if that file is in use, copy {path} to it"
             )
+    for path, former in before.items():
         if _has_lost_readers(former, path.stat()):
             owner, mode = f"{former.st_uid}:{former.st_gid}", stat.S_IMODE(former.st_mode)
             file = shlex.quote(str(path))

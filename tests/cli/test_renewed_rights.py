@@ -150,3 +150,13 @@ def test_links_to_the_ca_and_to_its_key_stay(own: Path) -> None:
     assert renew(own) == ""
     assert not Authority.load(ca).ends_too_soon
     assert [path.is_symlink() for path in (ca / "ca-key.pem", own / "ca.pem")] == [True, True]
+
+
+def test_a_link_to_a_missing_disk_is_named(own: Path) -> None:
+    key, target = own / "key.pem", own.parents[1] / "disk/n1.key"
+    key.unlink()
+    key.symlink_to(target)
+    assert renew(own) == (
+        f"warning: {key} is no longer a link, and {target} is not renewed\n"
+        f"  → if that file is in use, copy {key} to it\n"
+    )
