@@ -14,7 +14,10 @@ from click.testing import CliRunner
 from cli.main import main
 from orb.tls import Authority
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="another user needs root")
+pytestmark = [
+    pytest.mark.skipif(os.geteuid() != 0, reason="another user needs root"),
+    pytest.mark.usefixtures("home"),
+]
 
 SERVER, OPERATOR, KEYS = 54_321, 54_322, 54_323
 ANYBODY = 0xFFFFFFFF
@@ -26,7 +29,7 @@ FOR_SERVER = struct.pack(
 
 
 @pytest.fixture
-def own(home: Path) -> Iterator[Path]:
+def own() -> Iterator[Path]:
     """The folder of a node's certificate, which other users can reach."""
     before = os.umask(0o022)
     with tempfile.TemporaryDirectory(dir="/tmp") as name:
