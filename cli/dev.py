@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 import click
 
+from cli.apply import ManifestPath
 from cli.formatting import coloured, count
 from cli.output import JSON_VERSION, document_option, print_document
 from cli.scope import Scope, confirm, yes_option
@@ -26,7 +27,7 @@ RUNTIMES: Final = ("docker", "process", "fake")
 directory_option = click.option(
     "--dir",
     "directory",
-    type=click.Path(path_type=Path, file_okay=False),
+    type=ManifestPath(path_type=Path, file_okay=False),
     help="The folder of the cluster; default: .orb/dev here or in a folder above.",
 )
 

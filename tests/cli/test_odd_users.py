@@ -6,7 +6,9 @@ import sys
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from cli.main import main
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import FakeCluster, a_service_view
 from tests.required import required
@@ -62,4 +64,14 @@ def test_an_empty_word_that_may_be_several_things_is_called_an_argument(orbctl: 
     assert orbctl("undo", "").stderr == (
         "error: an argument is empty: nothing was changed\n"
         "  → remove it, or check whether a shell variable is unset\n"
+    )
+
+
+@pytest.mark.parametrize("words", [("status",), ("stop", "--wipe", "-y")])
+@pytest.mark.usefixtures("home")
+def test_an_empty_folder_name_selects_no_local_cluster(words: tuple[str, ...]) -> None:
+    result = CliRunner().invoke(main, ["dev", *words, "--dir", ""])
+    assert (result.exit_code, result.stderr.splitlines()[-1]) == (
+        2,
+        "Error: Invalid value for '--dir': it is empty: check whether a shell variable is unset",
     )
