@@ -27,10 +27,16 @@ def entries_of(node: pb.MeshNode) -> Entries:
         for one in network.containers:
             hashed = hash_of(network.name.encode(), one.SerializeToString())
             addresses[_replica(one)] = addresses.get(_replica(one), 0) ^ hashed
+    left_over = dict(addresses)  # only an agent has such, after it has forgotten subnets
     for network in networks:
         if network.subnets:
-            all_of_each = (addresses[_replica(one)].to_bytes(8) for one in network.containers)
+            replicas = [_replica(one) for one in network.containers]
+            all_of_each = (addresses[replica].to_bytes(8) for replica in replicas)
             found[network.name] = hash_of(name, network.SerializeToString(), *all_of_each)
+            for replica in replicas:
+                left_over.pop(replica, None)
+    for hashed in left_over.values():
+        found[None] ^= hashed
     return found
 
 

@@ -79,11 +79,13 @@ class MeshTable:
         self._coming: dict[str, pb.MeshNode] = {}
         self._is_whole = False
         self._checksums = TableChecksums()
+        self._at_hello = self.nodes
+        """What a partial list completes, even if a saved state has replaced it meanwhile."""
 
     def begin(self) -> bytes:
         """Start a session: the rest of an unfinished list will not come. Returns the checksums of
         the nodes; empty if there are only few."""
-        self._coming, self._is_whole = {}, False
+        self._coming, self._is_whole, self._at_hello = {}, False, self.nodes
         if not self.way or len(self.nodes) <= FEW_NODES:
             return b""
         return self._checksums.of(self.nodes).packed()
@@ -119,7 +121,7 @@ class MeshTable:
         if not (message.full and message.HasField("only")):
             return {}
         sent = frozenset(message.only.numbers)
-        return {name: one for name, one in self.nodes.items() if group_of(name) not in sent}
+        return {name: one for name, one in self._at_hello.items() if group_of(name) not in sent}
 
     def on_machine(self, here: Iterable[Zone], machine: str) -> Sequence[Zone]:
         """The networks in *here*, which are those of this node, and of all other nodes on its

@@ -45,8 +45,10 @@ class Mesh:
         self._seen: dict[NodeName, Node] = {}
         self._unsettled: dict[NodeName, None] = {}
         """Nodes with subnets that others may not have applied yet."""
-        self._news: dict[str, bool] = {}
-        """The news of networks since the last `concerned`; False: only from first reports."""
+        self._news: dict[str, None] = {}
+        """The networks that have changed since the last `concerned`."""
+        self._renewed: set[str] = set()
+        """Those that changed after a first report. Kept while gathering, for nodes that follow."""
         self._differences = Differences()
         self.is_gathering = False
         """Whether many reports are about to come, so that lists would soon be outdated."""
@@ -210,7 +212,8 @@ class Mesh:
             known.networks.update(dict.fromkeys(changed, self._touch(node)))
             for name in changed:
                 self._members.setdefault(name, {})[node] = None
-                self._news[name] = self._news.get(name, False) or old is not None
+                self._news[name] = None
+            self._renewed.update(() if old is None else changed)
         if len(known.networks) > 2 * NETWORKS_MAX:
             self._forget_gone(node, known, now)
 
@@ -227,9 +230,12 @@ class Mesh:
         than *most* nodes. False: a node's news are all from first reports, so it may know them."""
         news, self._news = self._news, {}
         found: dict[NodeName, bool] = {}
-        for network, is_new in news.items():
+        for network in news:
             if len(nodes := self._applying(network)) <= most:
+                is_new = network in self._renewed
                 found.update((node, is_new or found.get(node, False)) for node in nodes)
+        if not self.is_gathering:
+            self._renewed.clear()
         return found
 
     def _applying(self, network: str) -> Collection[NodeName]:

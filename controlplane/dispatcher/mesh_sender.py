@@ -33,8 +33,8 @@ GATHER_S_MAX: Final = 60.0
 QUIET_S: Final = 3.0
 """The wait also ends if no report has come for this long, in seconds."""
 SUSPECT_S: Final = 12.0
-"""Large clusters are told of a node that has been suspect and without a session for this long, in
-seconds. It would be down by then, unless the brake holds."""
+"""Large clusters are told of a node that has been suspect for this long, in seconds, once it has no
+session. It would be down by then, unless the brake holds."""
 
 
 class MeshSender:
@@ -82,10 +82,10 @@ class MeshSender:
         nodes = self._state.nodes if len(self._sessions) and self._state.container_way else {}
         suspects = [name for name, node in nodes.items() if node.status is NodeStatus.SUSPECT]
         before, self._suspect_since = self._suspect_since, {}
-        for name in (name for name in suspects if name not in self._sessions):
+        for name in suspects:
             now = self._clock.monotonic()
             since = self._suspect_since[name] = before.get(name, now)
-            if now - since >= SUSPECT_S:
+            if now - since >= SUSPECT_S and name not in self._sessions:
                 self._mesh.tell_status(nodes[name])
 
     def _is_gathering(self, unreported: int) -> bool:

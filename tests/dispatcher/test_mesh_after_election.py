@@ -16,6 +16,7 @@ from controlplane.dispatcher.sessions import Sessions
 from controlplane.state import indexes
 from orb.checksums import group_of
 from orb.lifecycle import NodeStatus
+from orb.v1 import agent_pb2 as pb
 from tests.dispatcher.test_mesh import network, part
 from tests.dispatcher.test_mesh_sender import Fleet
 from tests.factories import a_task
@@ -147,6 +148,16 @@ def test_a_change_of_a_small_network_does_not_wait(monkeypatch):
     assert has_list(cluster, "n0", "n1", "n2") == [False, True, True]
 
 
+def test_nor_for_a_node_that_comes_back_after_that_change(monkeypatch):
+    monkeypatch.setattr(mesh_sender, "SMALL_NETWORK_NODES", 2)
+    cluster = a_cluster()
+    cluster.come_back("n0", "n3", "n1")
+    cluster.report("n1", "all", "shop", host=9)
+    cluster.batch()
+    cluster.come_back("n2")
+    assert has_list(cluster, "n0", "n2") == [False, True]
+
+
 def test_a_node_that_gets_a_task_does_not_wait():
     cluster = a_cluster()
     cluster.come_back("n0", "n1")
@@ -172,6 +183,31 @@ def test_no_checksums_are_sent_for_few_nodes_or_while_the_network_is_off():
     sizes = [len(table.begin()), len(Cluster(3).tables["n0"].begin())]
     table.way = ""
     assert [*sizes, len(table.begin())] == [8_192, 0, 0]
+
+
+def resume(cluster, name, told):
+    for each, said in cluster.said.items():
+        cluster.mesh.heard(each, said)
+    tell(cluster.mesh, name, cluster.tables[name], told)
+
+
+def test_a_partial_list_completes_the_nodes_of_the_hello_and_not_a_saved_state():
+    cluster = a_cluster()
+    table = cluster.tables["n0"]
+    before, told = dict(table.nodes), Told(checksums=table.begin())
+    table.take(pb.Mesh(full=True, way="wireguard", set=[pb.MeshNode(name="removed")]))
+    resume(cluster, "n0", told)
+    assert table.nodes == before
+
+
+def test_containers_that_were_handed_over_and_have_ended_are_dropped():
+    cluster = a_cluster()
+    table = cluster.tables["n1"]
+    table.nodes["n2"].part.machine = cluster.said["n2"].machine = "here"
+    table.hand_over("here")  # the network was off for a while
+    del cluster.said["n2"].networks[:]
+    resume(cluster, "n1", Told(checksums=table.begin()))
+    assert list(table.nodes["n2"].part.networks) == []
 
 
 def a_report(cluster, name, chance):

@@ -151,6 +151,18 @@ def test_a_large_cluster_hears_of_an_agent_that_stays_silent_under_the_brake(is_
     assert seen == [False, False, False, False, after, after, False]
 
 
+def test_the_time_in_which_a_dead_connection_stays_open_counts_as_silent():
+    fleet, clock = Fleet(101), Mock()
+    fleet.sender = MeshSender(fleet.mesh, fleet.state, fleet.sessions, clock)
+    fleet.lose("n0", NodeStatus.SUSPECT)
+    clock.monotonic.return_value = 0.0
+    fleet.until_quiet()
+    fleet.sessions.leave(fleet.sessions.get("n0"))
+    clock.monotonic.return_value = mesh_sender.SUSPECT_S
+    fleet.until_quiet()
+    assert fleet.tables["n1"].nodes["n0"].silent
+
+
 def test_a_new_leader_of_a_large_cluster_does_not_call_a_suspect_node_ready():
     fleet = Fleet(101)
     fleet.lose("n0", NodeStatus.SUSPECT)
