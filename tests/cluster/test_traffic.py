@@ -30,7 +30,9 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield cluster
 
 
-@pytest.mark.parametrize("replicas", [3, pytest.param(1, marks=pytest.mark.soak)])
+@pytest.mark.parametrize(
+    "replicas", [3, *(pytest.param(count, marks=pytest.mark.soak) for count in (1, 10))]
+)
 async def test_rollouts_lose_nothing(cluster: Cluster, replicas: int) -> None:
     async with visited(cluster) as site:
         await site.apply("v1", replicas=replicas)

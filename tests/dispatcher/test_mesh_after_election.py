@@ -203,11 +203,77 @@ def test_a_partial_list_completes_the_nodes_of_the_hello_and_not_a_saved_state()
 def test_containers_that_were_handed_over_and_have_ended_are_dropped():
     cluster = a_cluster()
     table = cluster.tables["n1"]
-    table.nodes["n2"].part.machine = cluster.said["n2"].machine = "here"
+    cluster.said["n2"].machine = "here"
+    resume(cluster, "n1", Told())
     table.hand_over("here")  # the network was off for a while
     del cluster.said["n2"].networks[:]
     resume(cluster, "n1", Told(checksums=table.begin()))
     assert list(table.nodes["n2"].part.networks) == []
+
+
+def test_subnets_that_were_handed_over_return():
+    cluster = a_cluster()
+    table = cluster.tables["n1"]
+    cluster.said["n2"].machine = "here"
+    resume(cluster, "n1", Told())
+    table.begin()
+    table.hand_over("here")
+    resume(cluster, "n1", Told(checksums=table.begin()))
+    assert table.nodes["n2"].part.networks == cluster.said["n2"].networks
+
+
+def test_a_new_address_on_a_network_that_the_receiver_lacks_arrives():
+    cluster = a_cluster()
+    table, [moved] = cluster.tables["n0"], cluster.said["n1"].networks[1].containers
+    moved.address = str(IPv4Network(cluster.state.nodes["n1"].blocks[0])[9])
+    resume(cluster, "n0", Told(checksums=table.begin()))
+    assert list(table.nodes["n1"].part.networks[1].containers) == [moved]
+
+
+def test_a_server_that_leads_again_drops_a_node_that_was_removed_meanwhile():
+    cluster = a_cluster()
+    table = cluster.tables["n0"]
+    resume(cluster, "n0", Told(checksums=table.begin()))
+    cluster.mesh.clear()
+    indexes.drop_node(cluster.state, "n9")
+    resume(cluster, "n0", Told(checksums=table.begin()))
+    assert sorted(table.nodes) == sorted(cluster.state.nodes)
+
+
+def test_the_very_first_list_of_a_leader_drops_no_node():
+    cluster = a_cluster()
+    table = cluster.tables["n0"]
+    before = dict(table.nodes)
+    cluster.mesh.heard("n0", cluster.said["n0"])
+    tell(cluster.mesh, "n0", table, Told(checksums=table.begin()))
+    assert table.nodes == before
+
+
+def test_the_end_of_the_network_does_not_wait_for_reports():
+    cluster = a_cluster()
+    cluster.come_back("n0")
+    said = cluster.mesh.messages("n0", Told(checksums=cluster.tables["n0"].begin()), "")
+    assert (cluster.mesh.is_gathering, {one.mesh.way for one in said}) == (True, {""})
+
+
+def test_only_the_nodes_that_differ_count_for_a_batch():
+    cluster = a_cluster()
+    cluster.lose("n9")
+    resume(cluster, "n1", Told())
+    assert cluster.mesh.backlog("n0", Told(checksums=cluster.tables["n0"].begin())) == 1
+
+
+def test_news_of_one_network_count_once_and_also_beside_a_first_report():
+    cluster = a_cluster()
+    cluster.report("n1", "all")
+    cluster.report("n3", "all")
+    cluster.mesh.concerned(9)
+    cluster.report("n1", "shop", "all")
+    cluster.report("n4", "all")
+    first = cluster.mesh.concerned(9)
+    cluster.report("n2", "shop")
+    assert first == {"n1": True, "n3": False, "n4": False}
+    assert cluster.mesh.concerned(9) == {"n1": False, "n2": False}
 
 
 def a_report(cluster, name, chance):

@@ -180,6 +180,27 @@ def test_a_node_that_has_missed_more_changes_than_targets_gets_the_whole_route()
     assert (len(message.routes.set), list(message.routes.changes)) == (1, [])
 
 
+def test_a_new_network_of_services_reaches_a_node_although_no_route_changes():
+    leader, node = Leader({}, 1), Node()
+    leader.tell(node)
+    leader.version = 2
+    leader.messages.start_afresh(2, "10.9.0.0/16")
+    leader.tell(node)
+    assert (node.table.version, node.table.network) == (2, "10.9.0.0/16")
+
+
+@pytest.mark.parametrize("is_connected", [True, False])
+def test_a_removed_route_leaves_the_checksums(is_connected):
+    key, node = a_service_key("web"), Node()
+    leader = Leader({key: Route(service=key, place=2, targets=(*map(a_target, range(600)),))}, 1)
+    leader.tell(node)
+    leader.put(key, None)
+    if not is_connected:
+        node.connect()
+    leader.tell(node)
+    assert node.intake.begin() == b""
+
+
 def changed(route, key, first, chance):
     if chance.random() < 0.1:
         return None

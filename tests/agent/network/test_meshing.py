@@ -15,6 +15,7 @@ from agent.mesh.state import MeshState, PeerState
 from agent.network.base import ProxyFailure
 from agent.network.kernel_ways import KernelWays
 from agent.network.mesh_part import machine
+from agent.network.mesh_plan import FEW_NODES
 from agent.network.meshing import (
     GUARD_SECONDS,
     KEEP_SECONDS,
@@ -28,6 +29,7 @@ from agent.network.store import MeshStore
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.blocks import Blocks
 from agent.runtime.zones import IN_NFTABLES, LABEL_ZONE
+from orb.checksums import GROUPS
 from orb.concurrency import run_until_first_ends
 from orb.ids import ReplicaKey, TaskId
 from orb.v1 import agent_pb2 as pb
@@ -443,6 +445,16 @@ def test_a_firewall_from_before_is_maintained_though_the_servers_say_no_more(
 
     play(first, MeshStore(tmp_path, "0123456789ab"))
     play(second, MeshStore(tmp_path, "0123456789ab"), left="vxlan")
+
+
+def test_a_new_session_gets_the_checksums_of_many_nodes() -> None:
+    async def story(meshing: NodeMeshing, _: Blocks, __: OnPaper) -> None:
+        message = said("wireguard")
+        message.set.extend(pb.MeshNode(name=f"m{number}") for number in range(FEW_NODES + 1))
+        meshing.take(message)
+        assert len(meshing.begin()) == 8 * GROUPS
+
+    play(story)
 
 
 def test_a_new_state_is_saved_though_its_version_is_the_same(tmp_path: Path) -> None:

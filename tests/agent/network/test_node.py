@@ -10,9 +10,11 @@ from agent.network.fake import FakeCertificates, FakeProxy, FakeServices
 from agent.network.layout import Layout, Place
 from agent.network.node import COUNT_SECONDS, NetworkParts, NodeNetwork
 from agent.network.problems import NO_LUA
+from agent.network.route_table import FEW_ENTRIES
 from agent.network.server_ports import WHY, ServerPorts
 from agent.network.skipped_rules import READ_SECONDS, SkippedRules, warning
 from agent.network.store import MemoryRoutes
+from orb.checksums import GROUPS
 from orb.config_kinds import Address
 from orb.ids import ServiceKey, TaskId
 from orb.routes import Listen, Rule, Seen, Trouble
@@ -186,6 +188,14 @@ def test_a_new_session_is_told_everything_again() -> None:
         bench.network.news()
         bench.network.begin()
         assert bench.network.news() == Seen(version=7, settled=7)
+
+    with_bench(story)
+
+
+def test_a_new_session_gets_the_checksums_of_many_routes() -> None:
+    async def story(bench: Bench) -> None:
+        await bench.take(7, *range(1, FEW_ENTRIES + 1))
+        assert len(bench.network.begin()) == 8 * GROUPS
 
     with_bench(story)
 
