@@ -79,7 +79,7 @@ class MeshTable:
         self._coming: dict[str, pb.MeshNode] = {}
         self._is_whole = False
         self._checksums = TableChecksums()
-        self._at_hello = self.nodes
+        self._at_hello: Mapping[str, pb.MeshNode] = {}
         """What a partial list completes, even if a saved state has replaced it meanwhile."""
 
     def begin(self) -> bytes:
