@@ -280,18 +280,29 @@ class Haproxy:
                 await self._process.check(text)
             self._process.use(text)
         except ProxyFailure:
-            if good := self._process.good:
-                with contextlib.suppress(ProxyFailure):  # else start with the existing file
-                    self._process.use(good)
-                await self._process.start()
-                self._bound = texts.binds_of(good)
+            await self._start_as_before(layout)
             raise
-        processes = await self._start_with_retries()
+        try:
+            processes = await self._start_with_retries()
+        except ProxyFailure:
+            if text != self._process.good:  # the check does not know its limit of open files
+                with contextlib.suppress(ProxyFailure):  # the first failure is the cause
+                    await self._start_as_before(layout)
+            raise
         self._process.is_good(text)
         self._running_shape, self._bound = texts.shape_of(text), texts.binds_of(text)
         await self._process.held.take()
         self._workers.started(processes.workers[0], layout)
         log.info("HAProxy runs", pid=processes.master)
+
+    async def _start_as_before(self, layout: Layout) -> None:
+        """Start it with the last working file, if there is one, and the servers of *layout*."""
+        if good := self._process.good:
+            with contextlib.suppress(ProxyFailure):  # else start with the existing file
+                self._process.use(good)
+            await self._process.start()
+            self._bound = texts.binds_of(good)
+            await self._apply_to_all(layout)
 
     async def _start_with_retries(self) -> Processes:
         """Retry while ports of a killed process are still in use."""

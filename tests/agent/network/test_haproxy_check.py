@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.network.base import ProxyFailure
-from agent.network.layout import Machine, layout_of
+from agent.network.layout import Layout, Machine, layout_of, task_of
 from agent.network.proxy.process import HaproxyProcess, state_of
 from orb.routes import Listen
 from tests.agent.network.builders import a_route, a_table, a_target
@@ -60,6 +60,14 @@ def test_a_proxy_runs_with_more_servers_than_its_limit_of_files_could_check_at_o
     with_bench(tmp_path / "proxy", story)
 
 
+def at_too_many_addresses(bench: Bench) -> Layout:
+    """A layout that passes HAProxy's check, but with which it does not start."""
+    listens = [Listen(target=80, published=bench.port)]
+    route = a_route("web", a_target(1, bench.target, address=HERE), listens=listens)
+    addresses = tuple(str(IPv4Address(HERE) + number) for number in range(550))
+    return layout_of(a_table(route), Machine(addresses=addresses))
+
+
 @pytest.mark.slow
 @needs_haproxy
 @pytest.mark.usefixtures("few_files")
@@ -67,11 +75,29 @@ def test_a_proxy_refuses_ports_that_would_leave_no_files_for_connections(tmp_pat
     async def story(bench: Bench) -> None:
         await bench.proxy.put(bench.layout(1))
         before = bench.proxy.listens()
-        listens = [Listen(target=80, published=bench.port)]
-        route = a_route("web", a_target(1, bench.target, address=HERE), listens=listens)
-        addresses = tuple(str(IPv4Address(HERE) + number) for number in range(550))
         with pytest.raises(ProxyFailure, match="FD limit"):
-            await bench.proxy.put(layout_of(a_table(route), Machine(addresses=addresses)))
+            await bench.proxy.put(at_too_many_addresses(bench))
         assert (bench.proxy.listens(), await patiently(bench.answers)) == (before, True)
+
+    with_bench(tmp_path / "proxy", story)
+
+
+@pytest.mark.slow
+@needs_haproxy
+@pytest.mark.usefixtures("few_files")
+def test_a_proxy_that_does_not_start_with_new_ports_has_its_former_ones(tmp_path: Path) -> None:
+    """Else all ports of the node stayed closed after a reboot or a crash of the proxy."""
+
+    async def story(bench: Bench) -> None:
+        await bench.proxy.put(bench.layout(2))
+        before = bench.proxy.listens()
+        await bench.proxy.end()
+        with pytest.raises(ProxyFailure, match="FD limit"):
+            await bench.proxy.put(at_too_many_addresses(bench))
+        assert bench.proxy.listens() == before
+        (worker,) = await bench.workers()
+        known = await bench.process.socket.worker(worker)
+        assert {task_of(name) for _, name in known.leaving} == {2}
+        assert await patiently(bench.answers)
 
     with_bench(tmp_path / "proxy", story)
