@@ -142,6 +142,27 @@ def test_data_that_would_be_deleted_with_the_last_container_of_its_replica_is_ke
         assert run(volumes.here()) == ["default.shop.data", f"default.shop.{volume}"]
 
 
+class Ending(Damaged):
+    """An engine that ends before it creates a volume."""
+
+    async def change(self, call: Callable[..., Any], *_: Any, **__: Any) -> Any:
+        raise RuntimeFailure(f"no answer to {call.__name__}", temporary=True)
+
+
+def test_kept_data_is_reported_although_its_first_rescue_was_broken_off(tmp_path: Path) -> None:
+    old = a_container("a", 1, tmp_path / "old")
+    ending, engine = Ending(tmp_path), Damaged(tmp_path)
+    ending.containers = engine.containers = [old]
+    with pytest.raises(RuntimeFailure, match="create_volume"):
+        run(Volumes(ending, OWNER, tmp_path / "volumes.json").rescue(old))
+
+    volumes = Volumes(engine, OWNER, tmp_path / "volumes.json")
+    run(volumes.rescue(old))
+
+    volume = nameless(ReplicaKey("default", "shop", "db", 1), "/var/lib/db")
+    assert run(volumes.here()) == ["default.shop.data", f"default.shop.{volume}"]
+
+
 def test_a_removal_and_a_start_do_not_copy_the_same_data_at_once(tmp_path: Path) -> None:
     with TemporaryDirectory(dir="/dev/shm") as disk:
         engine, old = Damaged(tmp_path), a_container("a", 1, Path(disk, "old"))

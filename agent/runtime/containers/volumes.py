@@ -364,14 +364,14 @@ class Volumes:
 
     async def _take_over(self, replica: ReplicaKey, folder: str, data: str) -> bool:
         """Fill a new volume with data that an older agent stored in the engine; return whether
-        there were any. Raises RuntimeFailure."""
+        its folder has any, perhaps from an attempt that was broken off. Raises RuntimeFailure."""
         root, source = await self._folders(), nameless(replica, folder)
         name = await self._choose_name(replica, source)
         if not data or root is None or name in self._book or await self._is_there(name):
             return False
         log.info("takes over data without a name", replica=replica.name, folder=folder)
         async with self._moving.setdefault(name, asyncio.Lock()):
-            return await moved(Path(data), root / name)
+            return await moved(Path(data), root / name) or is_dir(root / name)
 
 
 def _is_seen(mountpoint: str) -> bool:
