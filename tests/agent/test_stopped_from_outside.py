@@ -66,6 +66,8 @@ class EngineWithEvents:
     async def open(
         self, _method: str, _path: str, query: Mapping[str, str], _body: object
     ) -> tuple[asyncio.StreamReader, "EngineWithEvents"]:
+        if int(query["since"]) > int(query["until"]):
+            raise RuntimeFailure("`since` time cannot be after `until` time", status=400)
         reader = asyncio.StreamReader()
         reader.feed_data((self.own if "filters" in query else self.everything).encode())
         reader.feed_eof()
@@ -149,6 +151,23 @@ def test_a_restart_of_the_engine_is_no_failure_of_a_program_that_ends_with_143(
         finished_at=Millis(5_000),
     )
     assert asyncio.run(with_cause(cast("Engine", engine), ended)).stopped is is_stopped
+
+
+@pytest.mark.parametrize("code", [0, 143])
+@pytest.mark.parametrize("own", [("kill 15", "die"), ()])
+def test_a_stop_is_found_after_the_clock_was_set_back(own: tuple[str, ...], code: int) -> None:
+    """Else services that are only started again after failures counted as completed."""
+    engine = EngineWithEvents(events(*own), events("exec_die"))
+    ended = Running(
+        task=TaskId(1),
+        container_id="c",
+        started=True,
+        running=False,
+        exit_code=code,
+        started_at=Millis(3_600_000),
+        finished_at=Millis(5_000),
+    )
+    assert asyncio.run(with_cause(cast("Engine", engine), ended)).stopped is True
 
 
 class EndingEngine(EngineWithEvents):

@@ -276,6 +276,8 @@ async def _is_out_of_memory(
 async def _is_stopped(engine: Engine, running: Running, end: int, stop_signal: str) -> bool | None:
     """Whether something stopped a container; None: probably not, but its exit code is not 0."""
     began = end if running.started_at is None else running.started_at // 1_000
+    if began > end:  # the clock was set back, and the engine would refuse the question
+        began = 0
     if running.exit_code == 0:
         return await _was_stopped(engine, running, began, stop_signal)
     # Many programs end with another code when they are stopped. An earlier signal, such as one that
