@@ -15,7 +15,13 @@ import pytest
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.anonymous_volumes import nameless_data
-from agent.runtime.containers.body import LABEL_OWNER, LABEL_REPLICA, Owner, volume_labels
+from agent.runtime.containers.body import (
+    LABEL_OWNER,
+    LABEL_REPLICA,
+    LABEL_TASK,
+    Owner,
+    volume_labels,
+)
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.volumes import Volumes
 from orb.ids import ReplicaKey
@@ -140,6 +146,20 @@ def test_data_that_would_be_deleted_with_the_last_container_of_its_replica_is_ke
         assert kept.read_text() == "b"
         volume = nameless(ReplicaKey("default", "shop", "db", 1), "/var/lib/db")
         assert run(volumes.here()) == ["default.shop.data", f"default.shop.{volume}"]
+
+
+def test_the_data_of_the_last_task_is_kept_although_the_clock_was_set_back(tmp_path: Path) -> None:
+    """Else a database continued with the data of an earlier task, and its own were deleted."""
+    old, new = a_container("a", 3_600, tmp_path / "old"), a_container("b", 2, tmp_path / "new")
+    old["Labels"][LABEL_TASK], new["Labels"][LABEL_TASK] = "9", "10"
+    engine = Damaged(tmp_path)
+    engine.containers = [old, new]
+    volumes = Volumes(engine, OWNER, tmp_path / "volumes.json")
+
+    for container in (old, new):
+        run(volumes.rescue(container))
+
+    assert [each.read_text() for each in tmp_path.glob(f"{VOLUMES_FOLDER}/*/rows")] == ["b"]
 
 
 class Ending(Damaged):

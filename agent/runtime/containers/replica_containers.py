@@ -7,7 +7,7 @@ import docker.errors
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.anonymous_volumes import Container, is_named_by_engine, kept_by_engine
-from agent.runtime.containers.body import LABEL_OWNER, LABEL_REPLICA, Owner
+from agent.runtime.containers.body import LABEL_OWNER, LABEL_REPLICA, LABEL_TASK, Owner
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.tasks import has_labels_of_image
@@ -28,7 +28,13 @@ async def containers_of(engine: Engine, owner: Owner, replica: ReplicaKey) -> Se
         for each in found
         if not await has_labels_of_image(each, engine, images)
     ]
-    return sorted(ours, key=lambda each: -int(each["Created"]))
+    return sorted(ours, key=_turn, reverse=True)
+
+
+def _turn(listed: Container) -> tuple[int, int]:
+    """Higher for a later container. The number of its task comes first: clocks are set back."""
+    task = listed["Labels"].get(LABEL_TASK, "")
+    return int(task) if task.isdecimal() else 0, int(listed["Created"])
 
 
 async def _with_own_data(engine: Engine, listed: Container) -> Container:
