@@ -47,6 +47,8 @@ class Proxy(Protocol):
 
     found: str
     """The last result of `find`; an upgrade changes it."""
+    why_down: str
+    """Why it has ended and could not be started again; empty while it runs."""
 
     @property
     def can_hold(self) -> bool:

@@ -22,6 +22,7 @@ class FakeProxy:
         self.answering = frozenset[TaskId]()
         self.failure = ""
         """If set, calls fail with this message."""
+        self.why_down = ""
         self.ended = False
         self.showed: dict[str, str] = {}
         """The digest of the certificate that each host used in the last run."""

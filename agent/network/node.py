@@ -130,6 +130,7 @@ class NodeNetwork:
         self._learned_at = 0.0
         """When the detected HTTP ports were last read."""
         self._counted: Sequence[Traffic] = ()
+        self._found: tuple[Trouble, ...] = ()
         self._seen: Seen | None = None
         """None: no routes were applied yet. The routes of a new cluster have version 0."""
         self._told: Seen | None = None
@@ -349,7 +350,7 @@ class NodeNetwork:
             else:
                 await self._look_once()
                 if self._seen is not None:
-                    self._say(self._seen.version, self._seen.troubles)
+                    self._say(self._seen.version)
 
     async def _look_once(self) -> None:
         try:
@@ -365,16 +366,17 @@ class NodeNetwork:
         for trouble in troubles:
             if self._seen is None or trouble not in self._seen.troubles:
                 log.warning(trouble.message, service=".".join(trouble.service))
-        self._say(table.version, troubles)
+        self._found = troubles
+        self._say(table.version)
         if self._departures.tasks:
             self._left.set()
 
-    def _say(self, version: int, troubles: tuple[Trouble, ...]) -> None:
+    def _say(self, version: int) -> None:
         settled = self._departures.settled if self._has_looked else version - 1
         seen = Seen(
             version=version,
             settled=min(version, settled),
-            troubles=troubles,
+            troubles=(*problems.of_proxy(self._parts.proxy.why_down), *self._found)[:TROUBLES_MAX],
             busy=self._departures.tasks,
             requests=tuple(
                 filter(self._parts.proxy.answering.__contains__, self._departures.tasks)

@@ -48,6 +48,13 @@ SAMPLES_MAX: Final = 8
 """The addresses of each IP version whose routes are checked first."""
 
 
+def of_proxy(why_down: str) -> Iterator[Trouble]:
+    """A proxy that does not run."""
+    if why_down:
+        why = f"its proxy is down, so published ports and host names do not answer: {why_down}"
+        yield Trouble(service=NO_SERVICE, message=why)
+
+
 def without_address(table: Table, why: str) -> Iterator[Trouble]:
     """Services that cannot be reached: all of them for the reason *why*, unless it is empty."""
     if why:

@@ -69,6 +69,8 @@ class Haproxy:
     ) -> None:
         self.found = ""
         """The last result of `find`."""
+        self.why_down = ""
+        """Why it has ended and could not be started again; empty while it runs."""
         self._process = HaproxyProcess(folder)
         self._clock = clock
         self._lock = asyncio.Lock()
@@ -293,6 +295,7 @@ class Haproxy:
         self._running_shape, self._bound = texts.shape_of(text), texts.binds_of(text)
         await self._process.held.take()
         self._workers.started(processes.workers[0], layout)
+        self.why_down = ""
         log.info("HAProxy runs", pid=processes.master)
 
     async def _start_as_before(self, layout: Layout) -> None:
@@ -301,7 +304,7 @@ class Haproxy:
             with contextlib.suppress(ProxyFailure):  # else start with the existing file
                 self._process.use(good)
             await self._process.start()
-            self._bound = texts.binds_of(good)
+            self._bound, self.why_down = texts.binds_of(good), ""
             await self._apply_to_all(layout)
 
     async def _start_with_retries(self) -> Processes:
@@ -377,6 +380,8 @@ class Haproxy:
                 await self._start(layout)
             except ProxyFailure as failure:
                 log.warning("HAProxy cannot be started", why=str(failure))
+                if not self._process.running():  # the first cause stays: each change is an event
+                    self.why_down = self.why_down or str(failure)
                 self._release_ports()
                 await self._clock.sleep(RESTART_SECONDS)
 

@@ -101,3 +101,29 @@ def test_a_proxy_that_does_not_start_with_new_ports_has_its_former_ones(tmp_path
         assert await patiently(bench.answers)
 
     with_bench(tmp_path / "proxy", story)
+
+
+@pytest.mark.slow
+@needs_haproxy
+def test_a_proxy_says_why_it_stays_down_until_it_runs_again(tmp_path, monkeypatch):
+    program, broken = tmp_path / "haproxy", tmp_path / "broken"
+    fails = f"[ -e {broken} ] && echo '[ALERT] (1) : no memory' && exit 1"
+    program.write_text(f'#!/bin/sh\n{fails}\nexec {HaproxyProcess(tmp_path).program} "$@"\n')
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+
+    async def story(bench: Bench) -> None:
+        await bench.proxy.put(bench.layout(1))
+        broken.touch()
+        bench.process.kill()
+
+        async def why_down() -> str:
+            return bench.proxy.why_down
+
+        assert await patiently(why_down) == "HAProxy does not start: no memory"
+        broken.unlink()
+        await patiently(bench.answers)
+        await bench.proxy.busy()  # waits for the end of the start
+        assert bench.proxy.why_down == ""
+
+    with_bench(tmp_path / "proxy", story)

@@ -245,6 +245,21 @@ def test_what_the_proxy_does_not_do_is_not_acknowledged() -> None:
     with_bench(story)
 
 
+def test_a_proxy_that_stays_down_is_reported_although_no_route_changes() -> None:
+    async def story(bench: Bench) -> None:
+        await bench.take(7, 1)
+        bench.proxy.why_down = "no memory"
+        await asyncio.sleep(4)
+        why = "its proxy is down, so published ports and host names do not answer: no memory"
+        down = Trouble(service=ServiceKey("", "", ""), message=why)
+        assert bench.network.news() == Seen(version=7, settled=7, troubles=(down,))
+        bench.proxy.why_down = ""
+        await asyncio.sleep(4)
+        assert bench.network.news() == Seen(version=7, settled=7)
+
+    with_bench(story)
+
+
 def test_nothing_is_done_while_nothing_changes() -> None:
     async def story(bench: Bench) -> None:
         await bench.take(7, 1)
