@@ -66,6 +66,8 @@ class Runner:
         self._changed, self._listed = asyncio.Event(), asyncio.Event()
         self.is_watching = False
         """Whether a listing that begins now may show that the container has ended or vanished."""
+        self.stops = 0
+        """Counts the stops of its container: a listing that began before one is outdated."""
 
     def set_desired(self, assignment: Assignment | None) -> None:
         """Set the desired state of the task; None: remove it."""
@@ -316,6 +318,7 @@ class Runner:
             replace(self._report, state=TaskState.STOPPING, ready=False, message=message)
         )
         await self._end_container()
+        self.stops += 1
         self._is_half_started = False
         self._listed.clear()
         self.is_watching = True

@@ -290,13 +290,14 @@ class Worker:
         Only runners that were watching before the listing began get the result: for others it may
         be outdated.
         """
-        watching = [(task, runner) for task, runner in self._runners.items() if runner.is_watching]
+        watching = [(one, one.stops) for one in self._runners.values() if one.is_watching]
         known = {*self._runners, *self._spared}
         here = {running.task: running for running in await self._list()}
         self._listed = here
         self._ended = {task: seen for task, seen in here.items() if not seen.running}
-        for task, runner in watching:
-            runner.observe(here.get(task))
+        for runner, stops in watching:
+            if runner.stops == stops:
+                runner.observe(here.get(runner.task))
         if self._knows_all.is_set():
             for task in here.keys() - known - self._runners.keys() - self._being_removed:
                 self._being_removed.add(task)

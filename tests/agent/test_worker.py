@@ -131,6 +131,28 @@ def test_a_task_told_to_stop_gets_its_signal_and_is_kept_until_nobody_wants_it()
     with_bench(story)
 
 
+def test_a_listing_from_before_a_stop_does_not_say_that_the_task_has_survived() -> None:
+    class Slow(FakeRuntime):
+        async def list(self) -> Sequence[Running]:
+            found = await super().list()
+            await asyncio.sleep(3)
+            return found
+
+    async def story(tenths: int) -> set[str]:
+        bench = Bench(Slow(LoopClock(), FakeTimes(stop_ms=300)))
+        async with bench.working() as worker:
+            worker.take([an_assignment(1), an_assignment(2)])
+            await asyncio.sleep(20)
+            worker.change([stopped(an_assignment(2))], [])  # causes a listing
+            await asyncio.sleep(tenths / 10)
+            worker.change([stopped(an_assignment(1))], [])
+            await asyncio.sleep(20)
+        assert bench.reporter.last(1).state is S.STOPPED
+        return {one.message for one in bench.reporter.history[1] if one.state >= S.STOPPING}
+
+    assert [run(story(tenths)) for tenths in (0, 5, 15, 40)] == [{""}] * 4
+
+
 def test_the_last_container_of_a_replica_is_measured_after_its_end() -> None:
     first = an_assignment(1)
     second, third = (replace(first, task=TaskId(number)) for number in (2, 3))
