@@ -92,7 +92,7 @@ class Task:
     place: int = 0
     """That of its removed service: others still reach it at this address while they stop."""
     was_global: bool = False
-    """Its removed service was global."""
+    """Its removed service was global, and has not returned as a replicated one."""
 
     @property
     def ended(self) -> bool:

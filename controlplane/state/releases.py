@@ -290,6 +290,7 @@ def _take_effect(
     if state.apps[key].created_at != stamp.now:
         keys = (ServiceKey(*key, name) for name in specs)
         left_folders.forget_late(state, (one for one in keys if one not in state.services))
+    tasks.note_return(state, specs.values(), key)
     for name, one in specs.items():
         put(state, stamp, made, one, _RESTORED if name in going else origin)
     indexes.tie(state, key)

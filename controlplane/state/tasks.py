@@ -274,6 +274,16 @@ def note_removal(
             indexes.put_task(state, changed(now, needs=needs, place=place, was_global=was_global))
 
 
+def note_return(state: State, services: Iterable[ServiceSpec], app: AppKey) -> None:
+    """Prepare a release that may add removed *services* again. If these are replicated, their old
+    tasks count as those of any replicated service, which cannot become global while they run."""
+    keys = {ServiceKey(*app, one.name) for one in services if not one.is_global}
+    back = {key for key in keys if key not in state.services and key in state.revisions_of_service}
+    for task in list(state.tasks.values()) if back else ():
+        if task.was_global and task.replica.owner in back and not task.ended:
+            indexes.put_task(state, changed(task, was_global=False))
+
+
 def _ended_if_unplaced(task: Task, stamp: Stamp) -> Task:
     if not may_move(Actor.RECONCILER, task.state, TaskState.STOPPED):
         return task

@@ -368,3 +368,17 @@ def test_one_that_was_global_may_be_applied_after_its_removal():
     cluster.do(DeleteApp(app=SHOP))
     cluster.run(30, 2_000)
     check_successors(cluster.state, SHOP, an_app_spec(db))
+
+
+@pytest.mark.parametrize("seconds", [0, 6], ids=["silent later", "suspect"])
+@pytest.mark.parametrize("is_deleted_again", [False, True])
+def test_one_that_has_been_replicated_since_may_not_become_global(seconds, is_deleted_again):
+    db = replace(a_database(BIND), mode=Mode.GLOBAL)
+    cluster = without_agent(db, seconds=seconds)
+    cluster.do(DeleteApp(app=SHOP))
+    cluster.apply_app(a_database(BIND))
+    if is_deleted_again:
+        cluster.do(DeleteApp(app=SHOP))
+    cluster.run(30, 2_000)
+    with pytest.raises(Conflict, match="db cannot become global now: db/1 may still run on n1"):
+        check_successors(cluster.state, SHOP, an_app_spec(db))
