@@ -5,6 +5,7 @@ undo the request to start it again.
 """
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import starts_no_tasks
@@ -37,10 +38,12 @@ def waited_until(survey: Survey, service: Service) -> Iterator[Millis]:
 def unless_it_loses_one(
     survey: Survey, release: Release, rollback: RollBack
 ) -> RollBack | SetReleaseStatus:
-    """The *rollback*, or a pause if it would take away an awaited database."""
-    lost = ", ".join(_lost_by(survey, release, rollback))
-    if not lost or not _returns_in_pause(survey.state, release, rollback):
-        return rollback
+    """The *rollback*, unless it would take away an awaited database. Then a pause, which can be
+    resumed; if that would leave a service down, a rollback that spares the database."""
+    names = tuple(_lost_by(survey, release, rollback))
+    if not names or not _returns_in_pause(survey.state, release, rollback):
+        return replace(rollback, spares=names)
+    lost = ", ".join(names)
     return SetReleaseStatus(
         app=release.app,
         number=release.number,

@@ -253,6 +253,8 @@ class RollBack:
     service: str = ""
     """The failed service: it returns with what was changed together with it, while changes of other
     releases stay. Empty for the whole app."""
+    spares: tuple[str, ...] = ()
+    """Databases that stay if they can, because they could not start yet (`spared_databases`)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

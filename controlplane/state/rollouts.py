@@ -41,6 +41,7 @@ from controlplane.state.restored import (
     with_secrets_in_use,
     without_failed,
 )
+from controlplane.state.spared_databases import with_spared
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, State
 from orb import trust
@@ -283,6 +284,7 @@ def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
         is_enough = not diffs.same(part, spec) and not any(second_writers(part, now.spec, spec))
         if is_enough and not _objection_to_return(state, good, part):
             spec, who = part, f"{command.service} "
+    spec, spared = _sparing(state, now, good, spec, command)
     spec = removed_work.left_out(state, good, spec)
     if state.rules >= externals.KEEPS_SECRETS_RULES:
         spec = externals.as_stored(state, now.app.environment, spec)
@@ -290,10 +292,20 @@ def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
             spec = externals.with_unchanged(spec, good.spec, now.spec)
         if spec == now.spec:
             return None
-    why = f"{who}rolled back to {good.number}{but}: release {now.number} had failed"
+    why = f"{who}rolled back to {good.number}{but}{spared}: release {now.number} had failed"
     if state.rules >= NAMES_TRUST_RULES:
         why += _no_longer_allowed(state, now.app.environment, spec)
     return _WayBack(good, spec, why)
+
+
+def _sparing(
+    state: State, now: Release, good: Release, spec: AppSpec, command: RollBack
+) -> tuple[AppSpec, str]:
+    """*spec* with the databases that the rollback can spare, and a note on them."""
+    spared = with_spared(now.spec, spec, command)
+    if spared is None or _objection_to_return(state, good, spared):
+        return spec, ""
+    return spared, f", except {', '.join(command.spares)}, which could not start yet"
 
 
 def _no_longer_allowed(state: State, environment: str, spec: AppSpec) -> str:

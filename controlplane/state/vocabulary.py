@@ -82,6 +82,7 @@ HINTS: Final[Words] = frozenset(
         "Port.ipv6",
         "Mount.content",
         "RollBack.service",
+        "RollBack.spares",
         "ServiceSpec.may_finish",
         "RestartPolicy.ends_if_lost",
         "ContainerSpec.sigterm_set",

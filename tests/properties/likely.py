@@ -254,6 +254,7 @@ def _rollout(rng: Random, state: State, app: AppKey, service: Service | None) ->
         RollBack(app=app, number=rng.choice(kept), cause="it failed"),
         RollBack(app=app, number=max(kept), cause="it failed"),
         RollBack(app=app, number=max(kept), cause="it failed", service="web"),
+        RollBack(app=app, number=max(kept), cause="it failed", spares=("web", "unknown")),
     ]
     if service is not None:
         step = service.rollout.step + rng.choice([0, 1])

@@ -4,15 +4,17 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import RemoveNode
+from controlplane.state.commands import RemoveNode, RollBack
+from controlplane.state.spared_databases import with_spared
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
 from orb.spec import Dependency, UpdateConfig, UpdateOrder
 from orb.work import Report
-from tests.factories import a_service_spec, a_volume
+from tests.factories import a_service_spec, a_volume, an_app_spec
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_kept_databases import (
     BIND,
     NFS,
+    SHOP,
     a_database,
     behind_a_vpn,
     each_mount,
@@ -22,6 +24,7 @@ from tests.reconcilers.test_kept_databases import (
 from tests.reconcilers.test_removed_data_user import on
 
 DONE = (3, ReleaseStatus.DONE, "")
+ROLLED_BACK = (4, ReleaseStatus.DONE, "")
 WEB = a_service_spec("web", replicas=1)
 
 
@@ -35,6 +38,18 @@ def start_again(cluster, *services):
 def recover(cluster):
     cluster.silent, cluster.behaviour = [], listens
     cluster.run(90, 2_000)
+
+
+def ready(cluster):
+    return [one for one in cluster.state.tasks.values() if one.wanted and one.ready]
+
+
+def serving(cluster):
+    return sorted(f"{one.replica.service} r{one.revision}" for one in ready(cluster))
+
+
+def images(cluster):
+    return sorted(cluster.state.spec_of(one).container.image for one in ready(cluster))
 
 
 def test_a_service_that_it_joins_waits_too():
@@ -122,7 +137,9 @@ def test_a_client_that_would_stay_down_in_a_pause_is_rolled_back(name, lives_ms)
     cluster.behaviour = behaviour
     cluster.apply_app(a_database(), a_service_spec(name, replicas=1, mounts=files, image="app:2"))
     cluster.run(400, 4_000)
-    assert cluster.release() == (4, ReleaseStatus.DONE, "")
+    assert serving(cluster) == ["web r4"]
+    recover(cluster)
+    assert (cluster.release(), serving(cluster)) == (ROLLED_BACK, ["db r3", "web r4"])
 
 
 @pytest.mark.parametrize("case", ["hangs", "second service", "bound folder"])
@@ -146,4 +163,73 @@ def test_a_pause_leaves_no_new_version_that_fails_after_it_has_served(case):
     cluster.behaviour = behaviour
     cluster.apply_app(a_database(), *clients("app:2"))
     cluster.run(1_500, 10_000)
-    assert cluster.release() == (4, ReleaseStatus.DONE, "")
+    assert images(cluster) == ["app:1"] * len(clients("app:1"))
+    recover(cluster)
+    assert cluster.release() == ROLLED_BACK
+    assert images(cluster) == [*["app:1"] * len(clients("app:1")), "postgres:16"]
+
+
+def two_clients(image, order=UpdateOrder.STOP_FIRST, **keys):
+    specs = (a_service_spec(name, replicas=1, image=image, **keys) for name in ("web", "worker"))
+    return [on("n2", replace(one, update=UpdateConfig(order=order))) for one in specs]
+
+
+def with_failed_client(good, bad):
+    """The release *bad* asks for the database again, and its web crashes."""
+    cluster = without_agent(a_database(), *two_clients("app:1"))
+    cluster.apply_app(*good)
+    cluster.run(30, 2_000)
+
+    def behaviour(task):
+        is_bad = task.replica.service == "web" and task.revision == 3
+        return failed(task) if is_bad else listens(task)
+
+    cluster.behaviour = behaviour
+    cluster.apply_app(*bad)
+    cluster.run(1_500, 20_000)
+    return cluster
+
+
+@pytest.mark.parametrize("order", [UpdateOrder.START_FIRST, UpdateOrder.STOP_FIRST])
+@pytest.mark.parametrize("off", [[], [a_database(replicas=0)]], ids=["removed", "scaled"])
+def test_it_stays_when_two_clients_are_rolled_back(order, off):
+    bad = a_database(image="postgres:17"), *two_clients("app:2", order)
+    cluster = with_failed_client([*off, *two_clients("app:1")], bad)
+    assert images(cluster) == ["app:1", "app:1"]
+    assert cluster.state.releases[SHOP][4].reason == (
+        "rolled back to 2, except db, which could not start yet: release 3 had failed"
+    )
+    recover(cluster)
+    assert (cluster.release(), images(cluster)) == (ROLLED_BACK, ["app:1", "app:1", "postgres:17"])
+
+
+@pytest.mark.parametrize("off", [[], [a_database(replicas=0)]], ids=["removed", "scaled"])
+def test_one_that_was_spared_is_rolled_back_when_it_fails_itself(off):
+    bad = a_database(image="postgres:17"), *two_clients("app:2")
+    cluster = with_failed_client([*off, *two_clients("app:1")], bad)
+    cluster.silent = []
+    cluster.behaviour = lambda task: (failed if task.replica.service == "db" else listens)(task)
+    cluster.run(200, 4_000)
+    assert (cluster.release(), images(cluster)) == ((5, ReleaseStatus.DONE, ""), ["app:1"] * 2)
+
+
+def test_the_container_that_it_joins_is_spared_too():
+    cluster = with_failed_client(two_clients("app:1"), [*behind_a_vpn(), *two_clients("app:2")])
+    recover(cluster)
+    assert cluster.release() == ROLLED_BACK
+    assert [one.split()[0] for one in serving(cluster)] == ["db", "vpn", "web", "worker"]
+
+
+@pytest.mark.parametrize("tie", ["needs the failed one", "is needed", "volume", "inner folder"])
+def test_it_is_not_spared_if_the_old_versions_could_not_run_beside_it(tie):
+    db, old = a_database(replace(BIND, source="/mnt") if tie == "inner folder" else NFS), {}
+    if tie == "needs the failed one":
+        db = replace(db, depends_on=(Dependency(service="web"),))
+    elif tie == "is needed":
+        old = {"depends_on": (Dependency(service="db"),)}
+    else:
+        old = {"mounts": (replace(NFS if tie == "volume" else BIND, target="/files"),)}
+    now = an_app_spec(db, *two_clients("app:2"))
+    back = an_app_spec(replace(db, replicas=0), *two_clients("app:1", **old))
+    command = RollBack(app=SHOP, number=3, cause="", service="web", spares=("db",))
+    assert with_spared(now, back, command) is None
