@@ -1,13 +1,15 @@
-"""Finds anonymous volumes of which only their nodes know, as after the servers were restored from
-an older copy."""
+"""Finds anonymous volumes that tie no replica to their nodes, but that a task may use: those of a
+former image, and those that only nodes know, as after a restore of the servers."""
 
 from dataclasses import replace
 from functools import cached_property
 
 from controlplane.scheduler.placement_request import Demand
+from controlplane.state import last_uses
+from controlplane.state.expected_folders import has_run
 from controlplane.state.tables import State, Task
 from orb.lifecycle import NodeStatus, TaskState
-from orb.volumes import is_nameless
+from orb.volumes import is_nameless, nameless
 
 
 class AnonymousData:
@@ -17,8 +19,19 @@ class AnonymousData:
         self._state = state
 
     def volume_of(self, task: Task) -> str:
-        """The full name of one of its replica, if the task is the first one or follows one that a
-        ready node no longer has; else empty."""
+        """The full name of one of its replica, if the task is the first one, has a new image, or
+        follows one that a ready node no longer has; else empty."""
+        return self._unrecorded(task) or self._of_former_image(task)
+
+    def _of_former_image(self, task: Task) -> str:
+        """A new image may declare a volume that the last good one lacked."""
+        key, spec = task.replica, self._state.spec_of(task)
+        folders = last_uses.of_last_image(self._state, key, spec) if self._state.used_on else []
+        if not folders or has_run(self._state, key, spec):
+            return ""
+        return f"{key.environment}.{key.app}.{nameless(key, folders[0])}"
+
+    def _unrecorded(self, task: Task) -> str:
         key = task.replica
         is_first = len(self._state.tasks_of_replica[key]) == 1
         if not (is_first or self._follows_missing_task(task)) or not self._volumes:

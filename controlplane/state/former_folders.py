@@ -5,7 +5,7 @@ nodes do not reach. A version that is not running yet has the folders of its las
 of the version before it.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -89,6 +89,12 @@ def covered(spec: TaskSpec, rules: int) -> set[str]:
     return mounted.union(container.tmpfs)
 
 
+def not_replaced(state: State, spec: TaskSpec, folders: Sequence[str]) -> list[str]:
+    """The folders where *spec* mounts no other kind of volume."""
+    replaced = covered(spec, state.rules).union(volumes_of_plugins(spec)) if folders else ()
+    return [folder for folder in folders if folder not in replaced]
+
+
 def contents_of(spec: TaskSpec, rules: int) -> str:
     """What determines the folders with unnamed volumes: the image and the other mounts."""
     container = spec.container
@@ -98,6 +104,12 @@ def contents_of(spec: TaskSpec, rules: int) -> str:
         mounted = sorted((*covered(spec, rules), *plugins))
     image = container.image_digest or container.image
     return " ".join((image, *mounted, *container.volumes_from))
+
+
+def image_of(spec: TaskSpec) -> str:
+    """The image, with the services whose volumes may appear as its own."""
+    container = spec.container
+    return " ".join((container.image_digest or container.image, *container.volumes_from))
 
 
 def volumes_of_plugins(spec: TaskSpec) -> Mapping[str, str]:

@@ -10,7 +10,8 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from controlplane.state import colocation, indexes
-from controlplane.state.former_folders import covered, unnamed, volumes_of_plugins
+from controlplane.state.expected_folders import expected
+from controlplane.state.former_folders import image_of, not_replaced, unnamed
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.record_limits import is_of_existing_app, newest
 from controlplane.state.records import Use
@@ -68,7 +69,7 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
     uses += [Use(key=one) for one in copies if one in state.used_on]  # they follow the replica
     nameless: list[Use] = []
     if folders is not None and not service.spec.is_job and shows_folders(state, task):
-        own = _not_replaced(state, spec, folders)
+        own = not_replaced(state, spec, folders)
         nameless += [Use(key=_unnamed_key(key, folder)) for folder in own]
         nameless += _use_of_image(state, key, spec, own)
     if (uses or nameless) and (home := _better_home(state, task)) is not None:
@@ -129,7 +130,7 @@ def _use_of_image(state: State, key: ReplicaKey, spec: TaskSpec, own: Sequence[s
     declared = tuple(folder for folder in own if folder not in _mounted(spec))
     if not declared and all(folder in own for folder in _declared(state, key, spec)):
         return []
-    return [Use(key=_image_key(key), image=_image(spec), folders=declared)]
+    return [Use(key=_image_key(key), image=image_of(spec), folders=declared)]
 
 
 def record(state: State, name: NodeName, uses: Iterable[Use]) -> None:
@@ -298,7 +299,8 @@ def _found(state: State, key: ReplicaKey, spec: TaskSpec) -> Iterator[tuple[Data
         name = node_with(state, data.key)
         if name is not None and may_still_have(state, key, data, name):
             yield data, name
-    for folder in () if service.is_job else (*_mounted(spec), *_declared(state, key, spec)):
+    folders = (*_mounted(spec), *_declared(state, key, spec), *expected(state, key, spec))
+    for folder in () if service.is_job else dict.fromkeys(folders):
         data = Data(_unnamed_key(key, folder), folder)
         if (name := node_with(state, data.key)) is not None:
             yield data, name
@@ -354,21 +356,14 @@ def _mounted(spec: TaskSpec) -> list[str]:
 def _declared(state: State, key: ReplicaKey, spec: TaskSpec) -> list[str]:
     """The folders with unnamed volumes of the image, if the replica has last had some with it."""
     _, use = state.used_on.get(_image_key(key), (None, None))
-    if use is None or use.image != _image(spec):
-        return []
-    return _not_replaced(state, spec, use.folders)
+    return of_last_image(state, key, spec) if use and use.image == image_of(spec) else []
 
 
-def _not_replaced(state: State, spec: TaskSpec, folders: Sequence[str]) -> list[str]:
-    """The folders where *spec* mounts no other kind of volume."""
-    replaced = covered(spec, state.rules).union(volumes_of_plugins(spec)) if folders else ()
-    return [folder for folder in folders if folder not in replaced]
-
-
-def _image(spec: TaskSpec) -> str:
-    """The image, with the services whose volumes may appear as its own."""
-    container = spec.container
-    return " ".join((container.image_digest or container.image, *container.volumes_from))
+def of_last_image(state: State, key: ReplicaKey, spec: TaskSpec) -> list[str]:
+    """The folders with unnamed volumes of the replica's last image that had any, if *spec* may
+    have them too."""
+    _, use = state.used_on.get(_image_key(key), (None, None))
+    return [] if use is None else not_replaced(state, spec, use.folders)
 
 
 def _unnamed_key(key: ReplicaKey, folder: str) -> str:

@@ -14,6 +14,7 @@ from controlplane.state import (
     service_addresses,
 )
 from controlplane.state.drafts import changed
+from controlplane.state.expected_folders import with_good_folders
 from controlplane.state.fallbacks import with_fallback
 from controlplane.state.former_folders import has_good_contents, with_former_folders
 from controlplane.state.former_revisions import (
@@ -86,6 +87,7 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
         if old is not None:
             was_good = has_good_contents(state, old)
             service = with_former_folders(old, spec, state.rules, was_good=was_good)
+            service = with_good_folders(state, old, changed(service, spec=spec))
         service = changed(
             service,
             spec=spec,

@@ -14,6 +14,7 @@ from controlplane.state.tables import Task
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Mode, Mount, MountKind, Placement, ServiceSpec
+from orb.volumes import nameless
 from orb.work import Report
 from tests.factories import a_service_spec, a_task_spec, a_volume
 from tests.reconcilers.test_joiners import Real
@@ -29,11 +30,13 @@ class Version(NamedTuple):
     avoids: str = ""
     """A node on which it must not run."""
     mode: Mode = Mode.REPLICATED
+    tag: str = ""
+    """That of its image, with the colon."""
 
     def spec(self, name: str) -> ServiceSpec:
         letters = [each for each in self.volumes if each != "#"]
         task = a_task_spec(
-            image="db-with-volume" if "#" in self.volumes else "db",
+            image=("db-with-volume" if "#" in self.volumes else "db") + self.tag,
             mounts=tuple(ANONYMOUS if c == "@" else a_volume(c, f"/{c}") for c in letters),
             placement=Placement(constraints=(f"node.name != {self.avoids}",) * bool(self.avoids)),
         )
@@ -82,7 +85,8 @@ class Disks:
             if nodes and not is_there:
                 self.empty_starts.append(f"{task.replica.name} r{task.revision} without {volume}")
             nodes.add(node.name)
-        volumes = sorted({*node.facts.volumes, *(f"default.shop.{name}" for name in named)})
+        names = (*named, *(nameless(task.replica, folder) for folder in folders))
+        volumes = sorted({*node.facts.volumes, *(f"default.shop.{name}" for name in names)})
         indexes.put_node(state, replace(node, facts=replace(node.facts, volumes=tuple(volumes))))
 
 
