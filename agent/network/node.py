@@ -132,7 +132,7 @@ class NodeNetwork:
         self._counted: Sequence[Traffic] = ()
         self._found: tuple[Trouble, ...] = ()
         self._seen: Seen | None = None
-        """None: no routes were applied yet. The routes of a new cluster have version 0."""
+        """None: there is nothing to tell yet. The routes of a new cluster have version 0."""
         self._told: Seen | None = None
 
     @property
@@ -349,8 +349,8 @@ class NodeNetwork:
                 wait = LOOK_SECONDS_MIN
             else:
                 await self._look_once()
-                if self._seen is not None:
-                    self._say(self._seen.version)
+                if self._seen is not None or self._parts.proxy.why_down:
+                    self._say(self._seen.version if self._seen else -1)  # -1: none is applied
 
     async def _look_once(self) -> None:
         try:

@@ -260,6 +260,25 @@ def test_a_proxy_that_stays_down_is_reported_although_no_route_changes() -> None
     with_bench(story)
 
 
+def test_a_proxy_that_has_never_started_is_reported_and_acknowledges_no_routes() -> None:
+    """As after a reboot."""
+
+    async def story(bench: Bench) -> None:
+        bench.proxy.failure = bench.proxy.why_down = "no memory"
+        await bench.take(7, 1)
+        await asyncio.sleep(4)
+        why = "its proxy is down, so published ports and host names do not answer: no memory"
+        down = Trouble(service=ServiceKey("", "", ""), message=why)
+        told = bench.network.news()
+        assert told is not None
+        assert (told.version, told.troubles) == (-1, (down,))
+        bench.proxy.failure = bench.proxy.why_down = ""
+        await asyncio.sleep(4)
+        assert bench.network.news() == Seen(version=7, settled=7)
+
+    with_bench(story)
+
+
 def test_nothing_is_done_while_nothing_changes() -> None:
     async def story(bench: Bench) -> None:
         await bench.take(7, 1)
