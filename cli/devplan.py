@@ -9,6 +9,7 @@ import json
 import os
 import shlex
 import socket
+import stat
 import time
 import zlib
 from collections.abc import Sequence
@@ -131,13 +132,14 @@ def directory_of(given: Path | None, standing_in: Path) -> Path:
 
 
 def _is_foreign(folder: Path, standing_in: Path) -> bool:
-    """Whether nothing is known about the `.orb` in *folder*, and that is no project of this user
-    or of the owner of the current folder, as `/tmp` or `/srv`."""
+    """Whether nothing is known about the `.orb` in *folder*, and that is no project of this user,
+    of their team or of the owner of the current folder, as `/tmp` or `/srv`."""
     try:
-        owners = {os.geteuid(), standing_in.stat().st_uid}
-        return is_hidden(folder / DEFAULT_DIRECTORY) and folder.stat().st_uid not in owners
+        found, owners = folder.stat(), {os.geteuid(), standing_in.stat().st_uid}
     except OSError:
         return False
+    is_of_team = os.access(folder, os.W_OK) and not found.st_mode & stat.S_ISVTX
+    return is_hidden(folder / DEFAULT_DIRECTORY) and found.st_uid not in owners and not is_of_team
 
 
 def is_hidden(directory: Path) -> bool:

@@ -74,9 +74,22 @@ def test_nor_does_a_forgotten_sudo(project: Path, mode: int, said: str, owner: i
         resolve(None, os.environ, project / "src")
 
 
-def test_a_closed_folder_above_the_project_is_no_local_cluster(project: Path) -> None:
+@pytest.mark.parametrize("mode", [0o775, 0o2775])
+def test_nor_does_a_forgotten_sudo_in_the_project_of_a_group(project: Path, mode: int) -> None:
+    a_cluster(project).parent.chmod(0o700)  # by the umask of root
+    (project / "config/orb/contexts/dev.toml").unlink()
+    (project / "src").mkdir()
+    os.chown(project / "src", USER, USER)
+    os.chown(project, 0, os.getegid())
+    project.chmod(mode)
+    with without_sudo(), pytest.raises(NotFound, match="may contain a local cluster"):
+        resolve(None, os.environ, project / "src", changes=True)
+
+
+@pytest.mark.parametrize("mode", [0o755, 0o1777])
+def test_a_closed_folder_above_the_project_is_no_local_cluster(project: Path, mode: int) -> None:
     os.chown(project, 0, 0)
-    project.chmod(0o755)
+    project.chmod(mode)
     (project / ".orb").mkdir(0o700)
     shop = project / "shop"
     shop.mkdir()
