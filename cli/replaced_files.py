@@ -27,13 +27,14 @@ def warning_of_losses(*paths: Path) -> Iterator[None]:
             owner, mode = f"{former.st_uid}:{former.st_gid}", stat.S_IMODE(former.st_mode)
             file = shlex.quote(str(path))
             note(
-                f"warning: the owner of {path} could not be kept\n  → if another user needs it, "
-                f"run `sudo chown {owner} {file} && sudo chmod {mode:o} {file}`"
+                f"warning: the readers of {path} could not be kept\n  → if another user needs "
+                f"it, run `sudo chown {owner} {file} && sudo chmod {mode:o} {file}`"
             )
 
 
 def _has_lost_readers(former: os.stat_result, new: os.stat_result) -> bool:
     if former.st_mode & stat.S_IROTH:
         return False
-    has_lost_group = bool(former.st_mode & stat.S_IRGRP) and former.st_gid != new.st_gid
+    is_same = former.st_gid == new.st_gid and new.st_mode & stat.S_IRGRP
+    has_lost_group = bool(former.st_mode & stat.S_IRGRP) and not is_same
     return has_lost_group or former.st_uid not in {0, new.st_uid}

@@ -29,10 +29,22 @@ def keep_readers(new: int, replaced: Path, *, is_secret: bool) -> None:
         if is_secret and former.st_mode & stat.S_IRWXO:
             return
         readers = former.st_mode & stat.S_IROTH
-        if former.st_mode & stat.S_IRGRP and former.st_gid == own.st_gid:
+        has_group = former.st_mode & stat.S_IRGRP and former.st_gid == own.st_gid
+        if has_group and _is_reached_by(former.st_gid, replaced):
             _copy_access_list(new, replaced)
             readers |= stat.S_IRGRP
         os.fchmod(new, stat.S_IMODE(own.st_mode) | readers)
+
+
+def _is_reached_by(group: int, file: Path) -> bool:
+    """False for a link whose target is in a folder that may be closed to the group. Raises
+    OSError."""
+    own = Path(os.path.realpath(file.parent))
+    further = (one for one in Path(os.path.realpath(file)).parents if not own.is_relative_to(one))
+    return all(
+        folder.st_mode & (stat.S_IXGRP if folder.st_gid == group else stat.S_IXOTH)
+        for folder in map(Path.stat, further)
+    )
 
 
 def _copy_access_list(new: int, replaced: Path) -> None:

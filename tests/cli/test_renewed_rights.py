@@ -125,7 +125,7 @@ def test_without_root_only_an_own_group_is_kept(
         said = renew(own)
     assert rights(own / "key.pem") == after
     assert said == (
-        f"warning: the owner of {own}/key.pem could not be kept\n  → if another user needs it, "
+        f"warning: the readers of {own}/key.pem could not be kept\n  → if another user needs it, "
         f"run `sudo chown {SERVER}:{KEYS} {own}/key.pem && sudo chmod 640 {own}/key.pem`\n"
     )
 
@@ -141,6 +141,24 @@ def test_a_link_passes_on_the_rights_of_its_target_which_stays(own: Path) -> Non
         f"  → if that file is in use, copy {key} to it\n"
     )
     assert (rights(key), target.read_bytes()) == ((SERVER, KEYS, 0o640), before)
+
+
+@pytest.mark.parametrize(
+    ("group", "mode", "reads"),
+    [(KEYS, 0o700, False), (OPERATOR, 0o750, False), (KEYS, 0o710, True), (0, 0o711, True)],
+)
+def test_a_link_into_a_closed_folder_opens_the_key_to_nobody_new(
+    own: Path, group: int, mode: int, *, reads: bool
+) -> None:
+    vault = own.parents[1] / "vault"
+    (vault / "keys").mkdir(parents=True)
+    give(vault, 0, group, mode)
+    (own / "key.pem").rename(vault / "keys/n1.key")
+    (own / "key.pem").symlink_to(vault / "keys/n1.key")
+    give(vault / "keys/n1.key", 0, KEYS, 0o640)
+    before = "key.pem" in readable(own, SERVER, KEYS)
+    is_silent = "could not be kept" not in renew(own)
+    assert (before, "key.pem" in readable(own, SERVER, KEYS), is_silent) == (reads, reads, reads)
 
 
 def test_links_to_the_ca_and_to_its_key_stay(own: Path) -> None:
