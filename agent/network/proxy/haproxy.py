@@ -291,11 +291,11 @@ class Haproxy:
                 with contextlib.suppress(ProxyFailure):  # the first failure is the cause
                     await self._start_as_before(layout)
             raise
+        self.why_down = ""
         self._process.is_good(text)
         self._running_shape, self._bound = texts.shape_of(text), texts.binds_of(text)
         await self._process.held.take()
         self._workers.started(processes.workers[0], layout)
-        self.why_down = ""
         log.info("HAProxy runs", pid=processes.master)
 
     async def _start_as_before(self, layout: Layout) -> None:

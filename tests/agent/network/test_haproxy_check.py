@@ -9,7 +9,7 @@ import pytest
 
 from agent.network.base import ProxyFailure
 from agent.network.layout import Layout, Machine, layout_of, task_of
-from agent.network.proxy.process import HaproxyProcess, state_of
+from agent.network.proxy.process import GOOD_FILE, HaproxyProcess, state_of
 from orb.routes import Listen
 from tests.agent.network.builders import a_route, a_table, a_target
 from tests.agent.network.proxy_bench import HERE, Bench, needs_haproxy, with_bench
@@ -105,7 +105,8 @@ def test_a_proxy_that_does_not_start_with_new_ports_has_its_former_ones(tmp_path
 
 @pytest.mark.slow
 @needs_haproxy
-def test_a_proxy_says_why_it_stays_down_until_it_runs_again(tmp_path, monkeypatch):
+@pytest.mark.parametrize("is_disk_full", [False, True])
+def test_a_proxy_says_why_it_stays_down_until_it_runs_again(tmp_path, monkeypatch, is_disk_full):
     program, broken = tmp_path / "haproxy", tmp_path / "broken"
     fails = f"[ -e {broken} ] && echo '[ALERT] (1) : no memory' && exit 1"
     program.write_text(f'#!/bin/sh\n{fails}\nexec {HaproxyProcess(tmp_path).program} "$@"\n')
@@ -121,6 +122,10 @@ def test_a_proxy_says_why_it_stays_down_until_it_runs_again(tmp_path, monkeypatc
             return bench.proxy.why_down
 
         assert await patiently(why_down) == "HAProxy does not start: no memory"
+        if is_disk_full:  # it starts with new servers, but their file cannot be kept as good
+            (bench.process.folder / f".{GOOD_FILE}.partial").mkdir()
+            with pytest.raises(ProxyFailure):
+                await bench.proxy.put(bench.layout(1, 2))
         broken.unlink()
         await patiently(bench.answers)
         await bench.proxy.busy()  # waits for the end of the start
