@@ -70,8 +70,9 @@ class Meter:
 class Meshing(NoMeshing):
     """Has networks to report, once a session."""
 
-    def begin(self) -> None:
+    def begin(self) -> bytes:
         self._news: pb.MeshPart | None = pb.MeshPart(endpoint="10.0.0.1")
+        return b""
 
     def news(self) -> pb.MeshPart | None:
         news, self._news = self._news, None
