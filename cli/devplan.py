@@ -132,14 +132,14 @@ def directory_of(given: Path | None, standing_in: Path) -> Path:
 
 
 def _is_foreign(folder: Path, standing_in: Path) -> bool:
-    """Whether nothing is known about the `.orb` in *folder*, and that is no project of this user,
-    of their team or of the owner of the current folder, as `/tmp` or `/srv`."""
+    """Whether nothing is known about the `.orb` in *folder*, which is public like `/tmp`. Any other
+    folder may be a project, where a forgotten `sudo` must not lead to another cluster."""
     try:
         found, owners = folder.stat(), {os.geteuid(), standing_in.stat().st_uid}
     except OSError:
         return False
-    is_of_team = os.access(folder, os.W_OK) and not found.st_mode & stat.S_ISVTX
-    return is_hidden(folder / DEFAULT_DIRECTORY) and found.st_uid not in owners and not is_of_team
+    is_public = bool(found.st_mode & stat.S_ISVTX and found.st_mode & stat.S_IWOTH)
+    return is_public and found.st_uid not in owners and is_hidden(folder / DEFAULT_DIRECTORY)
 
 
 def is_hidden(directory: Path) -> bool:

@@ -74,7 +74,7 @@ def test_nor_does_a_forgotten_sudo(project: Path, mode: int, said: str, owner: i
         resolve(None, os.environ, project / "src")
 
 
-@pytest.mark.parametrize("mode", [0o775, 0o2775])
+@pytest.mark.parametrize("mode", [0o755, 0o775, 0o2775, 0o1775])
 def test_nor_does_a_forgotten_sudo_in_the_project_of_a_group(project: Path, mode: int) -> None:
     a_cluster(project).parent.chmod(0o700)  # by the umask of root
     (project / "config/orb/contexts/dev.toml").unlink()
@@ -86,10 +86,9 @@ def test_nor_does_a_forgotten_sudo_in_the_project_of_a_group(project: Path, mode
         resolve(None, os.environ, project / "src", changes=True)
 
 
-@pytest.mark.parametrize("mode", [0o755, 0o1777])
-def test_a_closed_folder_above_the_project_is_no_local_cluster(project: Path, mode: int) -> None:
+def test_a_closed_folder_in_a_public_one_above_is_no_local_cluster(project: Path) -> None:
     os.chown(project, 0, 0)
-    project.chmod(mode)
+    project.chmod(0o1777)
     (project / ".orb").mkdir(0o700)
     shop = project / "shop"
     shop.mkdir()
