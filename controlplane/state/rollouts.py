@@ -41,7 +41,7 @@ from controlplane.state.restored import (
     with_secrets_in_use,
     without_failed,
 )
-from controlplane.state.spared_databases import with_spared
+from controlplane.state.spared_databases import note_on_spared, runs_on, with_spared
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, State
 from orb import trust
@@ -303,9 +303,9 @@ def _sparing(
 ) -> tuple[AppSpec, str]:
     """*spec* with the databases that the rollback can spare, and a note on them."""
     spared = with_spared(now.spec, spec, command)
-    if spared is None or _objection_to_return(state, good, spared):
+    if spared is None or _objection_to_return(state, good, spared) or runs_on(state, now, spared):
         return spec, ""
-    return spared, f", except {', '.join(command.spares)}, which could not start yet"
+    return spared, note_on_spared(spared, spec, command)
 
 
 def _no_longer_allowed(state: State, environment: str, spec: AppSpec) -> str:

@@ -8,7 +8,8 @@ from collections.abc import Collection, Mapping
 
 from controlplane.state import diffs
 from controlplane.state.commands import RollBack
-from controlplane.state.former_revisions import data_of, is_off
+from controlplane.state.former_revisions import data_of, is_off, outgoing
+from controlplane.state.tables import Release, State
 from orb.colocation import joined_by
 from orb.combined_specs import needed_by, with_services
 from orb.spec import AppSpec, ServiceSpec
@@ -28,6 +29,22 @@ def with_spared(now: AppSpec, back: AppSpec, command: RollBack) -> AppSpec | Non
         if not _ties(old, has, staying) <= before:
             return None
     return with_services(now, back, {*has, *had} - staying)
+
+
+def runs_on(state: State, now: Release, spared: AppSpec) -> bool:
+    """Whether a service of the failed release *now* would serve until the rollback to *spared* is
+    done, although that removes it. With a silent node, this has no limit."""
+    going = outgoing(state, now.app, now.number + 1, spared)
+    return any(one.name in going for one in now.spec.services)
+
+
+def note_on_spared(spared: AppSpec, back: AppSpec, command: RollBack) -> str:
+    """Names the databases, and the services that keep a new version because these need them."""
+    has, had = diffs.by_name(spared), diffs.by_name(back)
+    needed = (name for name in needed_by(command.spares, has) if name not in command.spares)
+    new = ", ".join(sorted(name for name in needed if has[name] != had.get(name)))
+    needs = new and f" and needs {new}"
+    return f", except {', '.join(command.spares)}, which could not start yet{needs}"
 
 
 def _ties(one: ServiceSpec, has: Mapping[str, ServiceSpec], staying: Collection[str]) -> set[str]:

@@ -213,6 +213,22 @@ def test_one_that_was_spared_is_rolled_back_when_it_fails_itself(off):
     assert (cluster.release(), images(cluster)) == ((5, ReleaseStatus.DONE, ""), ["app:1"] * 2)
 
 
+def test_it_is_not_spared_if_a_service_of_the_failed_release_would_run_on():
+    added = on("n2", a_service_spec("mailer", replicas=1, image="app:2"))
+    cluster = with_failed_client(two_clients("app:1"), [a_database(), *two_clients("app:2"), added])
+    assert (cluster.release(), images(cluster)) == (ROLLED_BACK, ["app:1", "app:1"])
+
+
+def test_the_rollback_names_the_changed_services_that_stay_with_it():
+    db = replace(a_database(), depends_on=(Dependency(service="worker"),))
+    cluster = with_failed_client(two_clients("app:1"), [db, *two_clients("app:2")])
+    assert images(cluster) == ["app:1", "app:2"]
+    assert cluster.state.releases[SHOP][4].reason == (
+        "rolled back to 2, except db, which could not start yet and needs worker: "
+        "release 3 had failed"
+    )
+
+
 def test_the_container_that_it_joins_is_spared_too():
     cluster = with_failed_client(two_clients("app:1"), [*behind_a_vpn(), *two_clients("app:2")])
     recover(cluster)
