@@ -11,7 +11,7 @@ from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import tasks_joining
 from controlplane.scheduler.data_nodes import data_nodes, kept_sidecars
-from controlplane.scheduler.split_volumes import another_key, remedy_for, why_it_waits
+from controlplane.scheduler.split_volumes import remedy_for, remedy_for_data, why_it_waits
 from controlplane.state import colocation, last_uses, own_copies, releases
 from controlplane.state.former_revisions import is_outgoing, own_name
 from controlplane.state.homes import data_home, has_local_data, home_of
@@ -46,7 +46,8 @@ def why_data_is_apart(survey: Survey, place: Place, revision: int, home: NodeNam
                 "a volume that all nodes reach, such as NFS, or a volume for each"
             )
     for data, node in last_uses.missing_at(state, place.replica.key, spec, home):
-        return _is_elsewhere(place, data.words, home, node, another_key(data.rekeyed))
+        remedy = remedy_for_data(state, place.replica.key, spec, data, node)
+        return _is_elsewhere(place, data.words, home, node, remedy)
     return _why_it_would_wait(survey, place, revision, home)
 
 

@@ -7,7 +7,7 @@ from itertools import chain
 from controlplane.state import colocation, last_uses, own_copies, taken_over
 from controlplane.state.other_apps import OtherApps
 from controlplane.state.tables import State, Task
-from orb.ids import NodeName
+from orb.ids import NodeName, ReplicaKey
 from orb.lifecycle import NodeStatus
 from orb.spec import Mount, TaskSpec
 
@@ -25,9 +25,10 @@ def why_it_waits(state: State, task: Task, home: NodeName | None, others: OtherA
         taken_over.of_others(state, task.replica, spec, home),
         _missing_for_sharers(state, task, home),
     ):
-        return _would_be_empty(data.words, home, node, another_key(data.rekeyed))
+        remedy = remedy_for_data(state, task.replica, spec, data, node)
+        return _would_be_empty(data.words, home, node, remedy)
     for data, node in own_copies.left_behind(state, task.replica, spec, home):
-        remedy = another_key(data.rekeyed)
+        remedy = another_key(data.name)
         return f"its own copy of {data.words} is on {node}, not on {home}. Use {remedy}"
     for mount, node in others.missing_at(task.replica, spec, home):
         return _would_be_empty(f"volume {mount.source}", home, node, remedy_for(mount))
@@ -53,6 +54,22 @@ def _why_left_data_is_missing(state: State, task: Task, home: NodeName) -> str:
 def another_key(volume: str) -> str:
     """What to use if the data of a volume is on another node."""
     return f"another key for {volume}, which is then empty, and copy the data into it"
+
+
+def remedy_for_data(
+    state: State, key: ReplicaKey, spec: TaskSpec, data: last_uses.Data, node: NodeName
+) -> str:
+    """The same for *data* of a replica on *node*. An anonymous volume has no key: the others must
+    give way to it, or a named one must replace it."""
+    if data.reported:
+        return another_key(data.name)
+    others = last_uses.unnamed_apart(state, key, spec, node)
+    if spec.local_volumes and not others:
+        return another_key("its named volume")
+    either = f" or at {others[0]}" if len(others) == 1 and not spec.local_volumes else ""
+    return (
+        f"a new named volume at {data.name}{either}, which is then empty, and copy the data into it"
+    )
 
 
 def remedy_for(mount: Mount) -> str:

@@ -22,7 +22,8 @@ def with_good_folders(state: State, old: Service, new: Service) -> Service:
     spec, rules = new.spec.task, state.rules
     if not old.kept or rules < UNNAMED_VOLUMES_STAY_RULES:
         return new
-    contents, good = contents_of(spec, rules), not_replaced(state, spec, _good_folders(state, old))
+    contents = contents_of(spec, rules)
+    good = not_replaced(state, spec, [*dict.fromkeys(_good_folders(state, old))])
     folders = [folder for folder in good if folder not in new.keeps]
     if not folders or contents == contents_of(old.spec.task, rules):
         return new
@@ -36,20 +37,25 @@ def with_good_folders(state: State, old: Service, new: Service) -> Service:
     return replace(new, keeps=(*new.keeps, *folders))
 
 
-def _good_folders(state: State, service: Service) -> list[str]:
-    """The folders of the last good version that had replicas, and of the good ones since."""
-    folders: list[str] = []
+def _good_folders(state: State, service: Service) -> Iterator[str]:
+    """The folders of the last good version that had replicas, and of the good ones since; some may
+    repeat."""
     for one in _done(state, service):
-        folders += _folders_of(state, service, one.task)
+        yield from _folders_of(state, service, one.task)
         if not is_off(one):
-            break
-    return [*dict.fromkeys(folders)]
+            return
 
 
 def expected(state: State, key: ReplicaKey, spec: TaskSpec) -> list[str]:
-    """The folders that a version inherits, unless the replica has already run it."""
-    folders = _folders_of(state, state.services[key.owner], spec)
-    return folders if folders and not has_run(state, key, spec) else []
+    """The folders that a version inherits, unless the replica has already run it. Not those that
+    the last good one lacked: another replica may have reported them, and its own data is old."""
+    service = state.services[key.owner]
+    folders = _folders_of(state, service, spec)
+    if not folders or has_run(state, key, spec):
+        return []
+    if not any(_done(state, service)):
+        return folders
+    return [folder for folder in folders if folder in _good_folders(state, service)]
 
 
 def has_run(state: State, key: ReplicaKey, spec: TaskSpec) -> bool:

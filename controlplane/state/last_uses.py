@@ -46,11 +46,6 @@ class Data(NamedTuple):
         """Its name for people."""
         return f"volume {self.name}" if self.reported else f"anonymous volume at {self.name}"
 
-    @property
-    def rekeyed(self) -> str:
-        """What needs another key if this data is apart from the rest. An unnamed one has no key."""
-        return self.name if self.reported else "its named volume"
-
 
 def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
     """Record the volumes of a task that runs or has run. *folders* have unnamed volumes; None if
@@ -171,6 +166,13 @@ def missing_at(
     for data, node in _found(state, key, spec):
         if node != home and not has_copy(state, key, data, home):
             yield data, node
+
+
+def unnamed_apart(state: State, key: ReplicaKey, spec: TaskSpec, node: NodeName) -> list[str]:
+    """The folders of *spec*, also inherited ones, with unnamed volumes elsewhere than on *node*."""
+    inherited = not_replaced(state, spec, unnamed(state.services[key.owner]))
+    folders = dict.fromkeys((*_mounted(spec), *_declared(state, key, spec), *inherited))
+    return [one for one in folders if node_with(state, _unnamed_key(key, one)) not in {None, node}]
 
 
 def nodes_of_volume(state: State, key: ReplicaKey, spec: TaskSpec, volume: str) -> list[NodeName]:
