@@ -98,6 +98,18 @@ def test_a_closed_folder_in_a_public_one_above_is_no_local_cluster(project: Path
         assert directory_of(None, shop) == shop / ".orb/dev"
 
 
+@pytest.mark.parametrize(("owner", "owner_below"), [(USER, 0), (0, 0)])
+def test_a_public_project_keeps_its_local_cluster(project, owner, owner_below):
+    a_cluster(project).parent.chmod(0o700)
+    (project / "config/orb/contexts/dev.toml").unlink()
+    (project / "src").mkdir()
+    os.chown(project / "src", owner_below, owner_below)
+    os.chown(project, owner, owner)
+    project.chmod(0o1777)
+    with without_sudo(), pytest.raises(NotFound, match="may contain a local cluster"):
+        resolve(None, os.environ, project / "src", changes=True)
+
+
 def test_a_closed_working_folder_has_no_local_cluster(project: Path) -> None:
     (project / "root").mkdir(0o700)
     with without_sudo():

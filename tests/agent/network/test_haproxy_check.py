@@ -92,9 +92,10 @@ def test_a_proxy_that_does_not_start_with_new_ports_has_its_former_ones(tmp_path
         await bench.proxy.put(bench.layout(2))
         before = bench.proxy.listens()
         await bench.proxy.end()
+        bench.proxy.why_down = "an earlier failure"
         with pytest.raises(ProxyFailure, match="FD limit"):
             await bench.proxy.put(at_too_many_addresses(bench))
-        assert bench.proxy.listens() == before
+        assert (bench.proxy.listens(), bench.proxy.why_down) == (before, "")
         (worker,) = await bench.workers()
         known = await bench.process.socket.worker(worker)
         assert {task_of(name) for _, name in known.leaving} == {2}
@@ -122,6 +123,17 @@ def test_a_proxy_says_why_it_stays_down_until_it_runs_again(tmp_path, monkeypatc
             return bench.proxy.why_down
 
         assert await patiently(why_down) == "HAProxy does not start: no memory"
+        other = tmp_path / "other"
+        other.write_text(program.read_text().replace("no memory", "no files"))
+        other.chmod(0o755)
+        other.replace(program)
+
+        async def has_failed_otherwise() -> bool:
+            return bench.process.last_alert() == "no files"
+
+        await patiently(has_failed_otherwise)
+        await bench.proxy.busy()  # waits for the end of that attempt
+        assert bench.proxy.why_down == "HAProxy does not start: no memory"
         if is_disk_full:  # it starts with new servers, but their file cannot be kept as good
             (bench.process.folder / f".{GOOD_FILE}.partial").mkdir()
             with pytest.raises(ProxyFailure):
