@@ -40,8 +40,20 @@ def with_good_folders(state: State, old: Service, new: Service) -> Service:
 def _good_folders(state: State, service: Service) -> Iterator[str]:
     """The folders of the last good version that had replicas, and of the good ones since; some may
     repeat."""
-    for one in _done(state, service):
+    for one in _good_versions(state, service):
         yield from _folders_of(state, service, one.task)
+
+
+def good_contents(state: State, service: Service) -> list[str]:
+    """The images and mounts of these versions, whose folders the service must not forget."""
+    if not service.kept or state.rules < UNNAMED_VOLUMES_STAY_RULES:
+        return []
+    return [contents_of(one.task, state.rules) for one in _good_versions(state, service)]
+
+
+def _good_versions(state: State, service: Service) -> Iterator[ServiceSpec]:
+    for one in _done(state, service):
+        yield one
         if not is_off(one):
             return
 

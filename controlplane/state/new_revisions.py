@@ -14,7 +14,7 @@ from controlplane.state import (
     service_addresses,
 )
 from controlplane.state.drafts import changed
-from controlplane.state.expected_folders import with_good_folders
+from controlplane.state.expected_folders import good_contents, with_good_folders
 from controlplane.state.fallbacks import with_fallback
 from controlplane.state.former_folders import has_good_contents, with_former_folders
 from controlplane.state.former_revisions import (
@@ -85,8 +85,8 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
         rollout = with_fallback(state, old, spec, rollout)
         service = Service(key=key, spec=spec, release=0, revision=0, created_at=stamp.now)
         if old is not None:
-            was_good = has_good_contents(state, old)
-            service = with_former_folders(old, spec, state.rules, was_good=was_good)
+            was_good, good = has_good_contents(state, old), good_contents(state, old)
+            service = with_former_folders(old, spec, state.rules, was_good=was_good, good=good)
             service = with_good_folders(state, old, changed(service, spec=spec))
         service = changed(
             service,

@@ -145,3 +145,11 @@ def test_another_key_is_no_remedy_then_for_a_service_with_a_named_volume() -> No
         "volume at /image, which is then empty, and copy the data into it"
     )
     assert list(schedule(cluster.state, cluster.now).pending.values()) == [why]
+
+
+@pytest.mark.parametrize("count", [9, 12])
+def test_many_unfinished_versions_do_not_hide_the_data_of_the_good_one(count):
+    unfinished = (Version("#", is_broken=True, tag=f":b{number}") for number in range(count))
+    disks = after(Version("#"), *unfinished, *BROKEN)
+    disks.release(40, db=NEW)
+    assert disks.empty_starts == []
