@@ -303,7 +303,9 @@ def _sparing(
 ) -> tuple[AppSpec, str]:
     """*spec* with the databases that the rollback can spare, and a note on them."""
     spared = with_spared(now.spec, spec, command)
-    if spared is None or _objection_to_return(state, good, spared) or runs_on(state, now, spared):
+    if spared is None or _objection_to_return(state, good, spared):
+        return spec, ""
+    if runs_on(state, now, good, spared):
         return spec, ""
     return spared, note_on_spared(spared, spec, command)
 

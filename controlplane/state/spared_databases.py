@@ -31,11 +31,12 @@ def with_spared(now: AppSpec, back: AppSpec, command: RollBack) -> AppSpec | Non
     return with_services(now, back, {*has, *had} - staying)
 
 
-def runs_on(state: State, now: Release, spared: AppSpec) -> bool:
-    """Whether a service of the failed release *now* would serve until the rollback to *spared* is
-    done, although that removes it. With a silent node, this has no limit."""
+def runs_on(state: State, now: Release, good: Release, spared: AppSpec) -> bool:
+    """Whether a service of the failed release *now*, or of another since the *good* one, would
+    serve until the rollback to *spared* is done. With a silent node, this has no limit."""
     going = outgoing(state, now.app, now.number + 1, spared)
-    return any(one.name in going for one in now.spec.services)
+    has, had = diffs.by_name(now.spec), diffs.by_name(good.spec)
+    return any(name in has or name not in had for name in going)
 
 
 def note_on_spared(spared: AppSpec, back: AppSpec, command: RollBack) -> str:

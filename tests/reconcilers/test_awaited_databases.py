@@ -219,6 +219,24 @@ def test_it_is_not_spared_if_a_service_of_the_failed_release_would_run_on():
     assert (cluster.release(), images(cluster)) == (ROLLED_BACK, ["app:1", "app:1"])
 
 
+def test_nor_if_a_service_of_an_earlier_unfinished_release_would():
+    added = on("n2", a_service_spec("mailer", replicas=1, image="mail:2"))
+    cluster = without_agent(a_database(), *two_clients("app:1"))
+    cluster.apply_app(*two_clients("app:1"))
+    cluster.run(30, 2_000)
+
+    def behaviour(task):
+        is_new = cluster.state.spec_of(task).container.image == "app:2"
+        return failed(task) if is_new and task.replica.service == "web" else listens(task)
+
+    cluster.behaviour = behaviour
+    cluster.apply_app(a_database(), *two_clients("app:1"), added)
+    cluster.run(30, 2_000)
+    cluster.apply_app(a_database(), *two_clients("app:2"))
+    cluster.run(1_500, 20_000)
+    assert (cluster.release(), images(cluster)) == ((5, ReleaseStatus.DONE, ""), ["app:1"] * 2)
+
+
 def test_the_rollback_names_the_changed_services_that_stay_with_it():
     db = replace(a_database(), depends_on=(Dependency(service="worker"),))
     cluster = with_failed_client(two_clients("app:1"), [db, *two_clients("app:2")])
