@@ -22,6 +22,7 @@ from controlplane.state.releases import current
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
+from orb.constraints import parse_stored
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import NodeStatus
@@ -88,7 +89,8 @@ def _check_global(state: State, app: AppKey, spec: AppSpec) -> None:
 def _is_wider(new: TaskSpec, old: TaskSpec) -> bool:
     """Whether *new* may suit a node that *old* does not, also one that joins later."""
     is_other_platform = old.placement.platform not in {"", new.placement.platform}
-    return is_other_platform or not {*old.placement.constraints} <= {*new.placement.constraints}
+    had, has = ({*map(parse_stored, one.placement.constraints)} for one in (old, new))
+    return is_other_platform or not had <= has
 
 
 def _check_switched_on(

@@ -397,7 +397,7 @@ def test_one_that_was_global_may_not_return_on_other_nodes(constraints):
     cluster.run(30, 2_000)
     with pytest.raises(Conflict, match="db cannot get other nodes now: db/1 may still run on n1"):
         check_successors(cluster.state, SHOP, an_app_spec(a_global_database(*constraints)))
-    narrower = a_global_database("node.name != n3", "node.name == n1")
+    narrower = a_global_database("node.name != n3", "node.name==n1")
     check_successors(cluster.state, SHOP, an_app_spec(narrower))
     cluster.reached = ()
     cluster.run(4, 2_000)
