@@ -37,10 +37,15 @@ def keep_readers(new: int, replaced: Path, *, is_secret: bool) -> None:
 
 
 def _is_reached_by(group: int, file: Path) -> bool:
-    """False for a link whose target is in a folder that may be closed to the group. Raises
-    OSError."""
+    """False for a link that leads through a folder that may be closed to the group. It must have
+    a target. Raises OSError."""
     own = Path(os.path.realpath(file.parent))
-    further = (one for one in Path(os.path.realpath(file)).parents if not own.is_relative_to(one))
+    passed: set[Path] = set()
+    while file.is_symlink():
+        file = file.parent / file.readlink()
+        for named in map(Path.resolve, file.parents):
+            passed.update((named, *named.parents))
+    further = (one for one in passed if not own.is_relative_to(one))
     return all(
         folder.st_mode & (stat.S_IXGRP if folder.st_gid == group else stat.S_IXOTH)
         for folder in map(Path.stat, further)

@@ -161,6 +161,18 @@ def test_a_link_into_a_closed_folder_opens_the_key_to_nobody_new(
     assert (before, "key.pem" in readable(own, SERVER, KEYS), is_silent) == (reads, reads, reads)
 
 
+def test_nor_does_a_link_that_leads_through_a_closed_folder(own: Path) -> None:
+    vault, key = own.parents[1] / "vault", own.parents[1] / "n1.key"
+    vault.mkdir()
+    give(vault, 0, 0, 0o700)
+    (own / "key.pem").rename(key)
+    give(key, 0, KEYS, 0o640)
+    (vault / "n1.key").symlink_to(key)
+    (own / "key.pem").symlink_to("../../vault/n1.key")
+    renew(own)
+    assert rights(own / "key.pem") == (0, KEYS, 0o600)
+
+
 def test_links_to_the_ca_and_to_its_key_stay(own: Path) -> None:
     ca, offline = own.parents[1] / "ca", own.parents[1] / "offline.key"
     Authority.create("orb", days=30).save(ca)
