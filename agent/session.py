@@ -8,9 +8,11 @@ import asyncio
 from typing import Final
 
 from agent.cluster import accept
+from agent.heartbeats import Heartbeats
 from agent.intake import TASKS_PER_NODE_MAX, Gap, Intake, WholeSet
 from agent.link import Exchange, Link, LinkBroken, LinkDenied
 from agent.named_servers import NamedServers
+from agent.patience import Patience
 from agent.session_parts import SessionParts
 from agent.streams import STREAMS, Streams
 from agent.witness import Witness
@@ -38,12 +40,9 @@ HINTS_FOLLOWED_MAX: Final = 3
 QUICK_TRIES_MAX: Final = 50
 """How often the wait is short because the leader cannot be reached at its own address. Through a
 load balancer, each attempt may reach it. After so many, there is probably none."""
-FIRST_ANSWER_SECONDS: Final = 5.0
-"""A server that has not sent all assignments after this time is replaced by the next one. If no
-server has answered since the last success, all may be overloaded: then the limit doubles."""
-PATIENCE_DOUBLINGS_MAX: Final = 3
 RETRY_BUSY_MS: Final = 2_000
-"""The longest wait after a first timeout; it doubles with the time limit."""
+"""The longest wait after a first timeout; it doubles while no server answers."""
+BUSY_DOUBLINGS_MAX: Final = 3
 SEND_SECONDS: Final = 10.0
 """A server that accepts no message for this long is replaced by the next one."""
 REPORTS_GATHER_MS: Final = 10
@@ -76,8 +75,7 @@ class Session:
         self._failures = 0
         self._refused = False
         self._wait_max_ms = RETRY_MAX_MS
-        self._silences = 0
-        """Consecutive servers that did not answer at all."""
+        self._patience = Patience()
         self._failed = ""
         """The server that failed last."""
         self._unanswered = 0
@@ -86,6 +84,7 @@ class Session:
         self._has_warned_of_cluster = False
         """Whether it was logged that the servers belong to another cluster than this machine."""
         self._witness = Witness()
+        self._heartbeats = Heartbeats(parts.chance)
         self.server = ""
         """The server of the current session; empty: there is none."""
 
@@ -120,8 +119,8 @@ class Session:
     def _wait(self) -> float:
         if self._refused:
             longest = RETRY_REFUSED_MS
-        elif self._silences:
-            longest = RETRY_BUSY_MS << min(self._silences - 1, PATIENCE_DOUBLINGS_MAX)
+        elif silences := self._patience.silences:
+            longest = RETRY_BUSY_MS << min(silences - 1, BUSY_DOUBLINGS_MAX)
         else:
             longest = min(self._wait_max_ms, RETRY_FIRST_MS << min(self._failures, 10))
             self._failures += 1
@@ -134,23 +133,24 @@ class Session:
         try:
             link = self._parts.dial(address)
             await self._exchange(link, address)
+            self._patience.failed()
             self._note_failure(address, "it closed the session")
         except _Outdated as reason:
             log.info(f"{reason}: reconnecting")
             return address
         except LinkBroken as broken:
             self._parts.meshing.end(is_denied=isinstance(broken, LinkDenied))
+            self._patience.failed(broken.leader)
             is_hint = broken.leader not in {"", address, self._failed}
             if is_hint or (link is not None and link.fall_back()):
-                self._silences = 0
                 return broken.leader if is_hint else address
             self._refused = broken.refused
             self._note_failure(address, str(broken))
         except TimeoutError:
-            silences = self._silences
+            self._patience.timed_out(address)
             self._note_failure(address, "it does not answer")
-            self._silences = silences + 1
         except (Gap, OrbError) as error:
+            self._patience.failed()
             self._note_failure(address, str(error))
         finally:
             if self.server and self._parts.clock.monotonic() - begun >= SETTLED_SECONDS:
@@ -165,14 +165,15 @@ class Session:
         call = link.session()
         streams = Streams(link, self._parts.runtime, self._parts.images, self._parts.clock)
         intake, self._witness = Intake(), Witness()
+        self._heartbeats = Heartbeats(self._parts.chance)
         try:
-            patience = FIRST_ANSWER_SECONDS * 2 ** min(self._silences, PATIENCE_DOUBLINGS_MAX)
-            async with asyncio.timeout(patience):
+            async with asyncio.timeout(self._patience.seconds_for(address)):
                 await self._send_hello(call, facts)
                 first = await call.receive()
             if first is not None:
                 self._check_cluster(first.welcome)
             self.server, self._unanswered, self._detours = address, 0, 0
+            self._patience.succeeded()
             await run_until_first_ends(
                 streams.run(),  # first, so that it is ready when the server requests a stream
                 self._send_changes(link, call, facts, intake),
@@ -218,7 +219,7 @@ class Session:
     async def _send_changes(
         self, link: Link, call: SessionCall, facts: NodeFacts, intake: Intake
     ) -> None:
-        """Send reports as they arrive, a heartbeat every second, and the facts when they change."""
+        """Send reports as they arrive, heartbeats, and the facts when they change."""
         clock, reporter = self._parts.clock, self._parts.reporter
         beat_at = clock.monotonic()
         while True:
@@ -226,10 +227,7 @@ class Session:
                 raise _Outdated("the runtime has ended tasks without a record")
             now = clock.monotonic()
             if now >= beat_at:
-                usage = self._parts.machine.usage(self._parts.duties.count)
-                used = to_message(usage, types_pb2.Usage)
-                beat = pb.Heartbeat(usage=used, version=intake.version, sent_at=clock.now())
-                await _send(call, pb.AgentMessage(heartbeat=beat))
+                await self._send_heartbeat(call, intake.version)
                 beat_at = max(beat_at, now - HEARTBEAT_EVERY_MS / 1000) + HEARTBEAT_EVERY_MS / 1000
                 if await link.is_outdated():
                     raise _Outdated("the certificate was renewed")
@@ -245,6 +243,13 @@ class Session:
             for question in self._parts.images.questions():
                 await _send(call, question)
             await self._send_measurements(call)
+
+    async def _send_heartbeat(self, call: SessionCall, version: int) -> None:
+        if not self._heartbeats.is_due():
+            return
+        used = to_message(self._parts.machine.usage(self._parts.duties.count), types_pb2.Usage)
+        beat = pb.Heartbeat(usage=used, version=version, sent_at=self._parts.clock.now())
+        await _send(call, pb.AgentMessage(heartbeat=beat))
 
     async def _send_reports(self, call: SessionCall) -> None:
         """Send the reports of tasks."""
@@ -293,6 +298,7 @@ class Session:
             match message.WhichOneof("message"):
                 case "welcome":
                     self._check_cluster(message.welcome)
+                    self._heartbeats.ask(message.welcome.heartbeat_ms)
                     servers = message.welcome.servers  # another address may be a load balancer
                     link.separate_streams(wanted=self.server in servers or len(servers) == 1)
                 case "assignments":
@@ -341,7 +347,7 @@ class Session:
         self._note_failure(address, f"it names the leader {leader}, which accepts no connection")
 
     def _note_failure(self, address: str, why: str) -> None:
-        self._silences, self._failed = 0, address
+        self._failed = address
         self._unanswered += 1
         self._named.doubt(address)
         log.debug("a session failed", server=address, why=why)

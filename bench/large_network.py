@@ -10,7 +10,7 @@ import json
 import sys
 import tempfile
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from pathlib import Path
 from time import perf_counter
 from typing import Final
@@ -24,8 +24,10 @@ from tests.cluster.harness import Cluster, a_cluster
 
 SERVER: Final = "s1"
 STEP_SECONDS: Final = 30.0
-"""Each step is watched for this long, or until the cluster is well again."""
-STEP_SECONDS_MAX: Final = 180.0
+"""Each step is watched for this long, and until the cluster has been well for WELL_SECONDS."""
+WELL_SECONDS: Final = 15.0
+STEP_SECONDS_MAX: Final = 300.0
+LOOK_EVERY_SECONDS: Final = 2.0
 APPS: Final = 50
 OPTIONS: Final = {"off": (), "on": ("--network",), "proxies": ("--network", "--proxy")}
 
@@ -35,32 +37,39 @@ def an_app(name: str, mode: Mode) -> AppSpec:
     return AppSpec(name=name, services=(ServiceSpec(name="s", task=task, mode=mode, replicas=10),))
 
 
-async def is_well(client: Client, agents: int, tasks: int) -> bool:
-    with suppress(OrbError):  # the server is too busy
+async def look(client: Client, agents: int, tasks: int) -> tuple[bool, int]:
+    """Whether all nodes and tasks are ready, and how many nodes are suspect or down. A new leader
+    shows nodes as ready before it has heard them."""
+    try:
         status = await client.status()
-        return (status.nodes["ready"], status.services["ready"]) == (agents, tasks)
-    return False
+        is_well = (status.nodes["ready"], status.services["ready"]) == (agents, tasks)
+        is_well = is_well and all(node.heard_at for node in await client.nodes())
+    except OrbError:  # the server is too busy
+        return False, 0
+    return is_well, status.nodes["suspect"] + status.nodes["down"]
 
 
 @asynccontextmanager
 async def step(cluster: Cluster, name: str, agents: int, tasks: int) -> AsyncIterator[Client]:
-    """Print the leader's CPU time, and when a node or a task was last not ready."""
+    """Print the leader's CPU time, when the cluster was last not well, and how many nodes were
+    taken for lost although all run."""
     pid = cluster.processes[SERVER].pid
     before, began = cpu_seconds(pid), perf_counter()
-    passed, unwell, slowest, well = 0.0, 0.0, 0.0, False
+    passed, unwell, slowest, well, most_blamed = 0.0, 0.0, 0.0, False, 0
     async with cluster.client() as client:
         yield client
-        while passed < (STEP_SECONDS if well else STEP_SECONDS_MAX):
-            await asyncio.sleep(1)
+        while passed < (max(STEP_SECONDS, unwell + WELL_SECONDS) if well else STEP_SECONDS_MAX):
+            await asyncio.sleep(LOOK_EVERY_SECONDS)
             asked = perf_counter()
-            well = await is_well(client, agents, tasks)
+            well, blamed = await look(client, agents, tasks)
             passed, slowest = perf_counter() - began, max(slowest, perf_counter() - asked)
-            unwell = unwell if well else passed
+            unwell, most_blamed = unwell if well else passed, max(most_blamed, blamed)
     figures = {
         "leader_cpu_seconds": round(cpu_seconds(pid) - before, 1),
         "watched_seconds": round(passed),
         "well_after_seconds": round(unwell) if well else None,
-        "slowest_status_seconds": round(slowest, 1),
+        "most_suspect_nodes": most_blamed,
+        "slowest_look_seconds": round(slowest, 1),
     }
     print(f"  {name}: {json.dumps(figures)}", flush=True)
 

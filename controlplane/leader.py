@@ -6,33 +6,33 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
+from controlplane.entries import in_entries, packed
 from controlplane.leadership import Leadership
 from controlplane.metrics.advice import Advice
 from controlplane.metrics.latest import Latest, Totals
 from controlplane.metrics.workloads import Workloads
+from controlplane.pace import Pace
 from controlplane.proposer import not_yet
-from controlplane.raft.log import ENTRY_BYTES_MAX, Log, LogStatus, Role
+from controlplane.raft.log import Log, LogStatus, Role
 from controlplane.reconcilers import RECONCILERS, Reconciler, decide_each
-from controlplane.reconcilers.isolation import FailedDecision, Isolation, in_steps, size_of
+from controlplane.reconcilers.isolation import FailedDecision, Isolation, in_steps
 from controlplane.routing.baselines import Baselines
 from controlplane.routing.outages import Outages
 from controlplane.routing.step_counts import StepCounts
 from controlplane.routing.traffic import Slice, Waiting, Window
-from controlplane.state.codec import encode_entry
-from controlplane.state.commands import Batch, Entry, Single
+from controlplane.state.commands import Single
 from controlplane.state.tables import SpecKey, State
 from controlplane.state.view import Gain, Measured, View
 from controlplane.state.vocabulary import Speaker, Words, agreed, lacking
 from orb.clock import Clock
 from orb.errors import OrbError, Unavailable, Unknown
 from orb.ids import Millis, NodeName, ServiceKey, TaskId
+from orb.lifecycle import NodeStatus
 from orb.logs import Logger
 from orb.metrics import MetricsReport
 from orb.routes import Traffic
 from orb.telemetry import SECONDS, Histogram
 
-AUTHOR: Final = "leader"
-"""The author of entries that no user requested."""
 TICK_MS: Final = 250
 """The maximum time between two passes: some decisions depend only on time."""
 PAUSE_MS: Final = 20
@@ -41,8 +41,6 @@ PAUSE_PER_PASS: Final = 2
 """The minimum pause as a multiple of the last pass's duration, which leaves time for other work."""
 STALL_MS: Final = 1_000
 """If the process stood still for this much longer than a tick, silent nodes are not to blame."""
-THINGS_PER_ENTRY_MAX: Final = 5_000
-"""Tasks and replicas that one entry names; more go into the next."""
 HEARTBEATS_MAX: Final = 25_000
 """Nodes whose heartbeat is kept; at the limit, those that are not in the state are dropped."""
 
@@ -101,6 +99,7 @@ class Leader:
         """Returns `View.reached`."""
         self.metrics: Final = Latest()
         self.advice: Final = Advice()
+        self.pace: Final = Pace()
         self.totals: Final = Totals(state)
         self._agreement, self._state, self._schedule, self._clock = log, state, schedule, clock
         self._reconcilers = reconcilers
@@ -108,6 +107,7 @@ class Leader:
         self._isolation = Isolation(_tell)
         self._gains: Mapping[TaskId, Gain] = {}
         self._heard: dict[NodeName, Millis] = {}
+        self._arrived_at = Millis(0)
         self._window = Window()
         self._steps = StepCounts(state)
         self._baselines = Baselines(state)
@@ -135,6 +135,8 @@ class Leader:
         return View(
             state=self._state,
             heard=self._heard,
+            arrived_at=self._arrived_at,
+            patience=self.pace.patience,
             reached=self.reached(),
             leading_since=term.since,
             watching_since=term.watching_since,
@@ -158,10 +160,14 @@ class Leader:
 
     def heard(self, node: NodeName, now: Millis) -> None:
         """Record a heartbeat of a node."""
+        if node not in self._heard and self.pace.patience > 1:
+            known = self._state.nodes.get(node)
+            if known is not None and known.status is NodeStatus.READY:
+                self._arrived_at = now
         self._heard[node] = now
         if len(self._heard) > HEARTBEATS_MAX:
-            known = self._state.nodes
-            self._heard = {name: at for name, at in self._heard.items() if name in known}
+            nodes = self._state.nodes
+            self._heard = {name: at for name, at in self._heard.items() if name in nodes}
 
     def measured(
         self, traffic: Sequence[Traffic], now: Millis, node: NodeName = NodeName("")
@@ -214,9 +220,20 @@ class Leader:
 
     async def _tick(self) -> None:
         while True:
+            began = self._clock.monotonic()
             await self._clock.sleep(TICK_MS / 1000)
             self._notice_a_stall()
+            if self.leads:
+                self._adapt_pace(self._clock.monotonic() - began)
             self._wake.set()
+
+    def _adapt_pace(self, tick_s: float) -> None:
+        before = self.pace.heartbeat_ms
+        self.pace.note(tick_s, tick_s - TICK_MS / 1000, len(self._state.nodes))
+        if (now := self.pace.heartbeat_ms) > before:
+            _log.warning("this server is overloaded: it notices lost nodes later", heartbeat_ms=now)
+        elif now < before:
+            _log.info("this server has time for more heartbeats", heartbeat_ms=now)
 
     async def _pass_after_pass(self) -> None:
         while True:
@@ -265,13 +282,15 @@ class Leader:
         await self._agreement.barrier()
         now = self._clock.now()
         self._leadership = Leadership(term, now, now)
+        self.pace.begin(len(self._state.nodes))
         _log.info("this server leads", term=term)
 
     def _step_down(self, why: str) -> None:
         if self._leadership is not None:
             _log.info("this server is no longer the leader", term=self._leadership.term, why=why)
         self._leadership = None
-        self._heard.clear()
+        self.pace.begin(0)
+        self._forget_heartbeats()
         for counts in (self._window, self._steps, self._baselines, self._outages):
             counts.clear()
         self._workloads.clear()
@@ -310,8 +329,12 @@ class Leader:
                 _log.warning("this server did not run for a while", milliseconds=int(ran_ms))
             else:
                 _log.warning("the clock of this server jumped", milliseconds=jump_ms)
-            self._heard.clear()
+            self._forget_heartbeats()
             self._leadership = self._leadership.after_gap(ran_ms + abs(jump_ms), now[0])
+
+    def _forget_heartbeats(self) -> None:
+        self._heard.clear()
+        self._arrived_at = Millis(0)
 
     async def _propose(self, commands: Sequence[Single]) -> None:
         """Propose the commands in order. Refusals are ignored: the next pass decides again."""
@@ -351,41 +374,6 @@ class Leader:
 def _tell(fault: FailedDecision) -> None:
     where = "" if fault.app is None else "/".join(fault.app)
     _log.failure("a decision fails", fault.error, decision=fault.decision, app=where)
-
-
-def in_entries(commands: Sequence[Single]) -> Iterator[Sequence[Single]]:
-    """The commands in order, grouped by the limit of an entry."""
-    together: list[Single] = []
-    size = 0
-    for command in commands:
-        size += size_of(command)
-        if together and size > THINGS_PER_ENTRY_MAX:
-            yield together
-            together, size = [], size_of(command)
-        together.append(command)
-    if together:
-        yield together
-
-
-def packed(
-    commands: Sequence[Single], now: Millis, speaker: Speaker | None = None
-) -> Iterator[bytes]:
-    """One encoded entry for all commands, or several if it would be too large. A command that
-    cannot be encoded is logged and left out."""
-    batch = Entry(command=Batch(commands=tuple(commands)), now=now, author=AUTHOR)
-    try:
-        entry = encode_entry(batch, speaker)
-    except Exception as error:  # noqa: BLE001 - the other commands are proposed
-        if len(commands) == 1:
-            _log.failure("a command cannot be encoded", error, command=type(commands[0]).__name__)
-            return
-    else:
-        if len(entry) <= ENTRY_BYTES_MAX or len(commands) == 1:
-            yield entry
-            return
-    middle = len(commands) // 2
-    yield from packed(commands[:middle], now, speaker)
-    yield from packed(commands[middle:], now, speaker)
 
 
 @contextmanager

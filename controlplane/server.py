@@ -80,6 +80,10 @@ PING_ANSWER_MS: Final = 30_000
 """The time in which the client itself must answer. On a slow link, pings wait behind images."""
 CLIENT_PING_EVERY_MS_MIN: Final = 1_000
 """The minimum interval of clients' keepalive pings."""
+WAITING_CALLS_MAX: Final = 12_000
+"""New calls that wait for the event loop: all agents call a new leader at once. gRPC would refuse
+them from 1,000 on, or after 30 s, and each would return with a new handshake."""
+WAITING_CALL_S_MAX: Final = 180
 
 _OPTIONS: Final = (
     ("grpc.max_receive_message_length", REQUEST_BYTES_MAX),
@@ -92,6 +96,9 @@ _OPTIONS: Final = (
     ("grpc.http2.min_ping_interval_without_data_ms", CLIENT_PING_EVERY_MS_MIN),
     ("grpc.http2.min_recv_ping_interval_without_data_ms", CLIENT_PING_EVERY_MS_MIN),
     ("grpc.so_reuseport", 0),
+    ("grpc.server.max_pending_requests", WAITING_CALLS_MAX),
+    ("grpc.server.max_pending_requests_hard_limit", WAITING_CALLS_MAX),
+    ("grpc.server_max_unrequested_time_in_server", WAITING_CALL_S_MAX),
 )
 
 log = Logger("server")

@@ -14,6 +14,8 @@ from orb.volume_users import changes_role
 from orb.volumes import binds_data
 
 HEARTBEAT_EVERY_MS: Final = 1_000
+HEARTBEAT_EVERY_MS_MAX: Final = 8_000
+"""The longest time between heartbeats that an overloaded leader asks for."""
 MESSAGE_CHARACTERS_MAX: Final = 1_000
 """The longest message in a report; the agent shortens it in the middle."""
 REPORT_PORTS_MAX: Final = 1_000

@@ -3,7 +3,8 @@ import heapq
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from controlplane.leader import AUTHOR, Leader, in_entries, packed
+from controlplane.entries import AUTHOR, in_entries, packed
+from controlplane.leader import Leader
 from controlplane.raft.log import LogStatus, Role
 from controlplane.reconcilers import RECONCILERS, Reconciler
 from controlplane.reconcilers.survey import Survey

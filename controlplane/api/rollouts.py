@@ -13,7 +13,7 @@ from controlplane.api.paused_services import why_down_in_pause, why_no_return
 from controlplane.api.replicas import NO_REASON, StateReason, state_reason
 from controlplane.api.services import Count, count_of
 from controlplane.api.shares import remarks, routed_share
-from controlplane.leader import AUTHOR
+from controlplane.entries import AUTHOR
 from controlplane.reconcilers.absent_nodes import awaited_nodes, awaited_until
 from controlplane.reconcilers.cluster_members import WAITS_MS_MAX, awaited_members
 from controlplane.reconcilers.deadlines import result_awaited_until, way_out, why_it_stays

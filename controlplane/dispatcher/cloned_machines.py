@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 from typing import Final
 
-from controlplane.dispatcher.sessions import Claim, Session
+from controlplane.dispatcher.callers import Claim
+from controlplane.dispatcher.sessions import Session
 from controlplane.state.tables import State
 from orb.clock import Clock
 from orb.errors import Denied
@@ -70,12 +71,16 @@ class NodeNames:
             and (one.waits or self._holders[node].heard_s > one.at_s)
         )
 
-    def take(self, session: Session, *, is_connected: bool) -> None:
+    def take(self, session: Session, *, is_connected: bool, patience: int = 1) -> None:
         """Claim the node's name for the machine of *session*. *is_connected* tells whether the node
-        has another open session. Raises Denied if another machine has the name."""
+        has another open session. Heartbeats may be *patience* times as far apart as usual.
+
+        Raises Denied if another machine has the name.
+        """
         node, now = session.node, self._clock.monotonic()
         first, heard_s = self._holder(node)
-        if first is not None and _keeps(first, session.claim, now - heard_s, is_connected):
+        silent_s = (now - heard_s) / patience
+        if first is not None and _keeps(first, session.claim, silent_s, is_connected):
             self._refuse(Twins(node, first, session.claim, now))
         if first is not None and self._waits_as_clone(session, first, heard_s):
             self._refuse(Twins(node, first, session.claim, now, waits=True))

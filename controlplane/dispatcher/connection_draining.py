@@ -77,6 +77,8 @@ class Handover:
     def __init__(self, state: State, routes: Routes) -> None:
         self.leaving: dict[TaskId, Leaving] = {}
         self.proxies: dict[NodeName, Proxy] = {}
+        self.patience = 1
+        """Proxies get so many times as long: an overloaded leader sends and reads late."""
         self._state, self._routes = state, routes
         self._released: dict[TaskId, None] = {}
         self._unplaced: dict[ServiceKey, dict[TaskId, Millis]] = {}
@@ -96,7 +98,7 @@ class Handover:
 
     def connected(self, node: NodeName, now: Millis) -> None:
         """Record a new session of a node's agent."""
-        until = Millis(0 if self._answers(node) else now + ACKNOWLEDGE_MS_MAX)
+        until = Millis(0 if self._answers(node) else now + self._acknowledge_ms)
         fresh = Proxy(since=now, connected=True, lives_until=until)
         self.proxies[node] = self._as_told(node, fresh)
 
@@ -106,7 +108,7 @@ class Handover:
         known = self.proxies.get(node)
         if known is not None:
             is_alive = self._answers(node) or now < known.lives_until
-            until = Millis(now + ACKNOWLEDGE_MS_MAX if is_alive else 0)
+            until = Millis(now + self._acknowledge_ms if is_alive else 0)
             gone = Proxy(since=now, seen=known.seen, lives_until=until)
             self.proxies[node] = self._as_told(node, gone)
 
@@ -278,6 +280,10 @@ class Handover:
             return False
         return node.status is NodeStatus.READY or (proxy is not None and now < proxy.lives_until)
 
+    @property
+    def _acknowledge_ms(self) -> int:
+        return ACKNOWLEDGE_MS_MAX * self.patience
+
     def _answers(self, node: NodeName) -> bool:
         known = self._state.nodes.get(node)
         return known is not None and known.status is NodeStatus.READY
@@ -288,7 +294,7 @@ class Handover:
         if not self._routes.version:
             return False  # a new cluster has no routes; agents of the first release do not report
         missed = bisect_right(self._versions, proxy.seen.version)
-        return now - max(self._times[missed], proxy.since) >= ACKNOWLEDGE_MS_MAX
+        return now - max(self._times[missed], proxy.since) >= self._acknowledge_ms
 
 
 class _Settled:

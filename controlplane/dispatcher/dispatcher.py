@@ -8,6 +8,7 @@ from typing import Final
 
 from controlplane.dispatcher.assignments import is_news, must_register
 from controlplane.dispatcher.background import keep_running
+from controlplane.dispatcher.callers import UNDATED, Certified, Claim
 from controlplane.dispatcher.checks import of_own_blocks
 from controlplane.dispatcher.cloned_machines import NodeNames
 from controlplane.dispatcher.collector import Collector, Propose
@@ -21,7 +22,7 @@ from controlplane.dispatcher.mesh_sender import MeshSender
 from controlplane.dispatcher.messages import Encoder
 from controlplane.dispatcher.relays import Relays
 from controlplane.dispatcher.replaced_machines import ended_tasks, lost_volumes, paths_in_doubt
-from controlplane.dispatcher.sessions import UNDATED, Certified, Claim, Session, Sessions
+from controlplane.dispatcher.sessions import Session, Sessions
 from controlplane.dispatcher.traffic import Traffic
 from controlplane.dispatcher.unhealthy import Unhealthy
 from controlplane.dispatcher.unknown_tasks import UnknownTasks
@@ -56,6 +57,7 @@ class Dispatcher:
         self, agreement: Log, state: State, proposer: Propose, leader: Listener, clock: Clock
     ) -> None:
         self.encoder: Final = Encoder()
+        self.pace: Final = leader.pace
         self.sessions: Final = Sessions(self._node_left)
         self.relays: Final = Relays(self.sessions.tell)
         self.images: Final = Images(
@@ -140,13 +142,16 @@ class Dispatcher:
         await self._check_changes(facts.name, obeyed)
         claim = Claim(facts.machine, address or facts.address)
         session = Session(facts.name, [report.task for report in reports], claim)
-        self.names.take(session, is_connected=facts.name in self.sessions)
-        session.takes_welcome = cluster is not None
+        self.names.take(
+            session, is_connected=facts.name in self.sessions, patience=self.pace.patience
+        )
+        session.welcome.is_expected = cluster is not None
         session.withheld.must_wait = partial(
             self.unknown.must_wait, reports_gone=cluster is not None
         )
-        session.lost_volumes = lost_volumes(self.state, facts, claim)
-        session.lost_volumes += paths_in_doubt(self.state, facts, claim)
+        session.welcome.lost_volumes = lost_volumes(self.state, facts, claim)
+        session.welcome.lost_volumes += paths_in_doubt(self.state, facts, claim)
+        session.welcome.heartbeat_ms = self.pace.heartbeat_ms
         session.certified = certified
         self.sessions.servers = _addresses(self._agreement.status())
         self.sessions.enter(session)
@@ -291,6 +296,8 @@ class Dispatcher:
         status = self._agreement.status()
         if status.role is not Role.LEADER:
             raise NotLeader(status.leader if status.quorum else None)
+        if status.term == self._term:
+            return  # the lock lets only one agent pass in each turn of the event loop
         async with self._beginning:  # many agents connect at once; the first one does this for all
             if status.term != self._term:
                 await self._agreement.barrier()
@@ -318,7 +325,9 @@ class Dispatcher:
             if words != self.state.words:
                 words = self.state.words
                 await self._repeat()
-            self.sessions.sweep(self.state, self._clock.monotonic())
+            self.sessions.ask_for_heartbeats(self.pace.heartbeat_ms)
+            self.sessions.sweep(self.state, self._clock.monotonic(), self.pace.patience)
+            self.traffic.handover.patience = self.pace.patience
             self._end_unhealthy()
             for session in self.sessions:
                 if session.withheld.is_any:

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import Protocol
 
+from controlplane.pace import Pace
 from orb.ids import Millis, NodeName, ServiceKey
 from orb.metrics import MetricsReport
 from orb.routes import Traffic as Counts
@@ -10,6 +11,11 @@ from orb.routes import Traffic as Counts
 
 class Listener(Protocol):
     """Receives reports that must not go into the log."""
+
+    @property
+    def pace(self) -> Pace:
+        """How much slower than usual the cluster is."""
+        ...
 
     def heard(self, node: NodeName, now: Millis) -> None:
         """A node has sent a heartbeat."""

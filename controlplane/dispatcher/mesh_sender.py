@@ -11,6 +11,7 @@ from typing import Final
 
 from controlplane.dispatcher.mesh import Mesh
 from controlplane.dispatcher.sessions import Sessions
+from controlplane.dispatcher.spare_time import until_spare_time
 from controlplane.state.tables import State
 from orb.clock import Clock
 from orb.ids import NodeName
@@ -20,6 +21,8 @@ EVERY_S: Final = 0.1
 """The shortest pause between two batches, in seconds."""
 PAUSE_PER_BATCH: Final = 5
 """The pause is at least this multiple of the time that it took to choose the last batch."""
+BUSY_PAUSE_S_MAX: Final = 1.0
+"""A batch waits up to this much longer while the leader has other work, in seconds."""
 MESSAGES_MAX: Final = 50
 """Messages from each of the two queues in one batch."""
 NODES_PER_MESSAGE: Final = 200
@@ -57,6 +60,7 @@ class MeshSender:
         took = 0.0
         while True:
             await self._clock.sleep(max(EVERY_S, PAUSE_PER_BATCH * took))
+            await until_spare_time(self._clock, len(self._sessions), BUSY_PAUSE_S_MAX)
             began = self._clock.monotonic()
             self.wake_batch()
             took = min(self._clock.monotonic() - began, 2 * EVERY_S)  # the machine may have stalled

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Final
 
-from controlplane.dispatcher.sessions import Claim
+from controlplane.dispatcher.callers import Claim
 from controlplane.state.homes import tracked_volumes
 from controlplane.state.tables import State
 from orb.data_folders import main_folders

@@ -8,6 +8,7 @@ from typing import Final
 import grpc
 from google.protobuf.message import Message
 
+from controlplane.dispatcher.callers import Certified
 from controlplane.dispatcher.checks import (
     checked_counts,
     checked_facts,
@@ -21,7 +22,7 @@ from controlplane.dispatcher.foreign_agents import Forgotten
 from controlplane.dispatcher.lost_changes import Obeyed
 from controlplane.dispatcher.relays import AnyRelay, lost
 from controlplane.dispatcher.route_messages import Receiver
-from controlplane.dispatcher.sessions import Certified, Session
+from controlplane.dispatcher.sessions import Session
 from controlplane.edge import (
     CertificateExpiries,
     Context,
@@ -257,7 +258,7 @@ class _SessionStream:
             ):
                 if message.HasField("assignments"):
                     message.assignments.index = dispatcher.state.index
-                await _write(context, message)
+                await _write(context, message, dispatcher.pace.patience)
             await session.wake.wait()
         raise session.ended
 
@@ -270,12 +271,13 @@ def _reports(messages: Iterable[types_pb2.Report], path: str) -> list[Report]:
     return [checked_report(to_record(message, Report, path)) for message in messages]
 
 
-async def _write(context: Context, message: pb.ServerMessage) -> None:
+async def _write(context: Context, message: pb.ServerMessage, patience: int = 1) -> None:
+    within_s = WRITE_WITHIN_S * patience
     try:
-        async with asyncio.timeout(WRITE_WITHIN_S):
+        async with asyncio.timeout(within_s):
             await context.write(message)
     except TimeoutError:
-        raise Unavailable(f"the agent took no message for {WRITE_WITHIN_S:.0f} s") from None
+        raise Unavailable(f"the agent took no message for {within_s:.0f} s") from None
 
 
 async def _hello(requests: AsyncIterator[pb.AgentMessage]) -> pb.Hello:

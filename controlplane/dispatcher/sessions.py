@@ -3,8 +3,7 @@
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from controlplane.dispatcher.assignments import (
     Awaiting,
@@ -16,17 +15,19 @@ from controlplane.dispatcher.assignments import (
     has_ended_for_good,
     wanted,
 )
+from controlplane.dispatcher.callers import NOBODY, UNDATED, Claim
 from controlplane.dispatcher.mesh import Mesh
 from controlplane.dispatcher.mesh_messages import Told
 from controlplane.dispatcher.messages import NEEDS_MAX, Encoder, answers
 from controlplane.dispatcher.route_messages import RoutesTold
 from controlplane.dispatcher.traffic import Traffic
+from controlplane.dispatcher.welcome import Welcome
 from controlplane.raft.log import FIRST_RELEASE
 from controlplane.state.forgotten import is_forgotten
 from controlplane.state.tables import State, Task
 from orb.address_blocks import OFF
 from orb.errors import OrbError, Unavailable
-from orb.ids import Millis, NodeName, TaskId
+from orb.ids import NodeName, TaskId
 from orb.v1 import agent_pb2 as pb
 
 if TYPE_CHECKING:
@@ -36,44 +37,6 @@ COMMANDS_WAITING_MAX: Final = 500
 """Commands (starts and stops of streams) queued for an agent; further starts are refused."""
 SILENT_S_MAX: Final = 10.0
 """A session that is silent for this long, in seconds, has a dead connection and is ended."""
-
-
-@dataclass(frozen=True, slots=True)
-class Claim:
-    """A machine that uses the certificate of a node."""
-
-    machine: str
-    """The machine's identity, `boot-folder`, as the agent reports it; empty from older agents."""
-    address: str
-
-    def __str__(self) -> str:
-        return f"{self.address} (machine {self.machine or 'unknown'})"
-
-    def differs(self, other: "Claim") -> bool:
-        """Whether the other agent is certainly a different one."""
-        return bool(self.machine and other.machine) and self.machine != other.machine
-
-    def has_other_folder(self, other: "Claim") -> bool:
-        """Whether its agent certainly has another data folder than the *other*."""
-        folders = (each.machine.partition("-")[2] for each in (self, other))
-        return self.differs(other) and next(folders) != next(folders)
-
-    def has_booted_with(self, other: "Claim") -> bool:
-        """Whether both run on one machine, whose agent has a new data folder."""
-        return self.machine.partition("-")[0] == other.machine.partition("-")[0]
-
-
-NOBODY: Final = Claim("", "")
-
-
-class Certified(NamedTuple):
-    """When the certificate of an agent was created, and when it expires; None if unknown."""
-
-    at: Millis | None = None
-    ends: Millis | None = None
-
-
-UNDATED: Final = Certified()
 
 
 class Session:
@@ -110,15 +73,7 @@ class Session:
         self.takes_routes = False
         """Whether the node has a proxy."""
         self.routes_told = RoutesTold()
-        self.takes_welcome = False
-        """Whether the agent remembers to which cluster it belongs."""
-        self.servers: tuple[str, ...] = ()
-        """Where agents reach the servers."""
-        self.lost_volumes: tuple[str, ...] = ()
-        """The volumes that the node had before, and that the agent's machine does not have; and the
-        bound folders that it may lack. Empty once the agent was told."""
-        self._welcomed: tuple[str, tuple[str, ...], tuple[str, ...]] | None = None
-        """The cluster, its recoveries and the servers of which the agent was told."""
+        self.welcome = Welcome()
         self._blocks_told: tuple[tuple[str, ...], str] | None = None
         self.mesh_told = Told()
 
@@ -158,11 +113,6 @@ class Session:
         """Whether an agent with assignments of that version and so many tasks has no others."""
         return self._told is not None and version == self._version and tasks <= len(self._told)
 
-    def lacks_welcome(self, state: State) -> bool:
-        """Whether the agent must be told which cluster this is, or where its servers are."""
-        now = (state.cluster, state.recoveries, self.servers)
-        return self.takes_welcome and self._welcomed != now
-
     def lacks_routes(self, version: int) -> bool:
         """Whether its proxy must be sent the routes of that version."""
         return self.takes_routes and self.routes_told.version != version
@@ -198,16 +148,8 @@ class Session:
         mesh: Mesh | None = None,
     ) -> Iterator[pb.ServerMessage]:
         """The messages to send now: first the complete set of assignments, then changes."""
-        if self.lacks_welcome(state):  # first, because the agent may have to refuse the rest
-            self._welcomed = state.cluster, state.recoveries, self.servers
-            welcome = pb.Welcome(
-                cluster=state.cluster,
-                recoveries=state.recoveries,
-                servers=self.servers,
-                lost_volumes=self.lost_volumes,
-            )
-            self.lost_volumes = ()  # the agent forgets a folder that turns up
-            yield pb.ServerMessage(welcome=welcome)
+        if self.welcome.is_due(state):  # first, because the agent may have to refuse the rest
+            yield self.welcome.message(state)
         while self._commands:
             yield self._commands.popleft()
         routes = None if traffic is None else traffic.routes
@@ -313,7 +255,7 @@ class Sessions:
         if addresses != self._servers:
             self._servers = addresses
             for session in self._of_node.values():
-                session.servers = addresses
+                session.welcome.servers = addresses
 
     def get(self, node: NodeName) -> Session | None:
         """The session of a node, if its agent is connected."""
@@ -321,7 +263,7 @@ class Sessions:
 
     def enter(self, session: Session) -> None:
         """Add a session; it replaces an older one of the same node."""
-        session.servers = self._servers
+        session.welcome.servers = self._servers
         older = self._of_node.get(session.node)
         self._of_node[session.node] = session
         if older is not None:
@@ -373,17 +315,25 @@ class Sessions:
     def wake_those_behind(self, state: State) -> None:
         """Wake the sessions whose assignments have changed."""
         for session in self._of_node.values():
-            if session.is_behind(state) or session.lacks_welcome(state):
+            if session.is_behind(state) or session.welcome.is_due(state):
                 session.wake.set()
 
-    def sweep(self, state: State, now_s: float) -> None:
+    def ask_for_heartbeats(self, every_ms: int) -> None:
+        """Tell the agents the time between heartbeats, if it has changed."""
+        for session in self._of_node.values():
+            if session.welcome.heartbeat_ms != every_ms:
+                session.welcome.heartbeat_ms = every_ms
+                session.wake.set()
+
+    def sweep(self, state: State, now_s: float, patience: int = 1) -> None:
         """End silent sessions, and those of removed nodes. Release the output of reaped tasks, and
         follow the ingress of tasks that start."""
+        silent_s = SILENT_S_MAX * patience
         for session in self._of_node.values():
             is_known = session.node in state.nodes
             is_removed = session.registered and not is_known
-            if now_s - session.heard_s > SILENT_S_MAX:
-                session.end(Unavailable(f"nothing heard for {SILENT_S_MAX:.0f} s"))
+            if now_s - session.heard_s > silent_s:
+                session.end(Unavailable(f"nothing heard for {silent_s:.0f} s"))
             elif is_removed or is_forgotten(state, session.node, session.certified.at):
                 session.end(Unavailable(f"{session.node} was removed from the cluster"))
             elif session.must_clear(state) or session.awaiting.told:

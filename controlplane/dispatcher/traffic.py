@@ -9,6 +9,7 @@ from typing import Final, Protocol
 from controlplane.dispatcher.background import keep_running
 from controlplane.dispatcher.connection_draining import Handover
 from controlplane.dispatcher.routes import Routes
+from controlplane.dispatcher.spare_time import until_spare_time
 from controlplane.state.own_commands import Happened
 from controlplane.state.tables import State, Task
 from orb.clock import Clock
@@ -90,7 +91,9 @@ class Traffic:
                 await asyncio.sleep(0)  # the sessions send
                 pause = PAUSE_PER_SENDING * (self._clock.monotonic() - began)
                 least, most = PAUSE_PER_NODE_S * told, PAUSE_PER_NODE_S_MAX * told
-                await self._clock.sleep(min(max(least, pause), most))
+                pause = min(max(least, pause), most)
+                await self._clock.sleep(pause)
+                await until_spare_time(self._clock, told, most - pause)
 
     async def _let_go(self) -> None:
         """Free stopping tasks as soon as the last proxy allows it."""

@@ -125,7 +125,8 @@ class Recorder:
 
     async def _record(self) -> None:
         now = self._clock.now()
-        if now - self._leader.view.leading_since >= HEARD_ALL_MS:
+        view = self._leader.view
+        if now - view.leading_since >= HEARD_ALL_MS * view.patience:
             known = self._known(now)
             at = now // 1000 // FINE_S * FINE_S - FINE_S
             await self._store.record(at, lambda: sample(known))

@@ -232,8 +232,9 @@ def _are_proxies_heard(view: View, now: Millis) -> bool:
     """Whether every proxy that may receive requests has reported recently."""
     nodes = view.state.nodes.values()
     proxies = [one for one in nodes if one.facts.proxy and one.status is not NodeStatus.DOWN]
+    silent_ms = SILENT_MS * view.patience
     return bool(proxies) and all(
-        node.status is NodeStatus.READY and now - view.heard.get(node.name, Millis(0)) < SILENT_MS
+        node.status is NodeStatus.READY and now - view.heard.get(node.name, Millis(0)) < silent_ms
         for node in proxies
     )
 

@@ -105,7 +105,7 @@ def _emptied(survey: Survey) -> list[NodeName]:
 
 def _doubtful(survey: Survey) -> list[Node]:
     """The nodes that are not ready or are silent."""
-    heard, fresh = survey.view.heard, survey.now - BRAKE_AFTER_MS
+    heard, fresh = survey.view.heard, survey.now - BRAKE_AFTER_MS * survey.view.patience
     return [
         node
         for name, node in survey.state.nodes.items()
@@ -114,9 +114,17 @@ def _doubtful(survey: Survey) -> list[Node]:
 
 
 def silence_of(survey: Survey, node: Node) -> Millis:
+    """The silence of a node that counts for verdicts: time passes more slowly under overload."""
+    return Millis(_silent_for(survey, node) // survey.view.patience)
+
+
+def _silent_for(survey: Survey, node: Node) -> Millis:
     """How long a node has been silent, without time for which this leader is to blame."""
-    heard = survey.view.heard.get(node.name, Millis(survey.view.leading_since + RECONNECT_MS))
-    newest = max(heard, survey.view.leading_since)
+    view = survey.view
+    heard = view.heard.get(node.name)
+    if heard is None:
+        heard = max(Millis(view.leading_since + RECONNECT_MS), view.arrived_at)
+    newest = max(heard, view.leading_since)
     if node.status is NodeStatus.READY and node.status_since <= survey.now:
         newest = max(newest, node.status_since)  # else it is from a leader with another clock
     return Millis(max(0, survey.now - newest))
@@ -126,7 +134,7 @@ def _verdict(survey: Survey, node: Node, *, brake: bool) -> NodeStatus:
     silence = silence_of(survey, node)
     if node.status is NodeStatus.READY:
         return NodeStatus.SUSPECT if silence > SUSPECT_AFTER_MS else NodeStatus.READY
-    if silence <= SUSPECT_AFTER_MS and node.name in survey.view.heard:
+    if _silent_for(survey, node) <= SUSPECT_AFTER_MS and node.name in survey.view.heard:
         return NodeStatus.READY
     if node.status is NodeStatus.SUSPECT and silence > DOWN_AFTER_MS and not brake:
         return NodeStatus.DOWN
@@ -136,7 +144,7 @@ def _verdict(survey: Survey, node: Node, *, brake: bool) -> NodeStatus:
 def _reason(survey: Survey, node: Node, verdict: NodeStatus) -> str:
     if verdict is NodeStatus.READY:
         return "it answers again"
-    return f"nothing heard for {silence_of(survey, node) / 1000:.0f} s"
+    return f"nothing heard for {_silent_for(survey, node) / 1000:.0f} s"
 
 
 def _brake_reason(survey: Survey, *, on: bool) -> str:
@@ -182,6 +190,7 @@ def _unacknowledged(survey: Survey) -> Iterator[LoseTasks]:
         if task.state is TaskState.ASSIGNED
     ]
     patience = UNACKNOWLEDGED_AFTER_MS + UNACKNOWLEDGED_PER_TASK_MS * len(waiting)
+    patience *= survey.view.patience
     late: dict[NodeName, list[TaskId]] = {}
     for task in waiting:
         node = survey.node_of(task)
@@ -264,7 +273,10 @@ def may_have_stand_in(service: Service) -> bool:
     return not (has_data or spec.is_global or runs_once(spec))
 
 
-def informed_at(survey: Survey, wait_ms: int = REPORTED_AFTER_MS) -> Millis:
+def informed_at(survey: Survey, wait_ms: int | None = None) -> Millis:
     """The earliest end of a wait of that length: it may have passed without a leader, and tasks may
     have ended meanwhile."""
-    return Millis(survey.view.watching_since + min(wait_ms, REPORTED_AFTER_MS))
+    reported_ms = RECONNECT_MS + SUSPECT_AFTER_MS * survey.view.patience
+    return Millis(
+        survey.view.watching_since + min(reported_ms if wait_ms is None else wait_ms, reported_ms)
+    )

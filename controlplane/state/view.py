@@ -114,6 +114,11 @@ class View:
     state: State
     heard: Mapping[NodeName, Millis] = field(default_factory=dict)
     """The time of each node's last heartbeat, since this server leads."""
+    arrived_at: Millis = Millis(0)
+    """When a slowed leader last heard a ready node for the first time. Until then, the nodes that
+    it has not heard may have waited for their turn."""
+    patience: int = 1
+    """All waits for nodes are so many times as long: this leader is or was overloaded."""
     reached: Collection[TaskId] = ()
     """The databases on silent nodes to which other nodes have lately connected."""
     leading_since: Millis = Millis(0)

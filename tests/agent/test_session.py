@@ -15,10 +15,11 @@ from agent.metrics.gauge import Newest
 from agent.network.base import NoNetwork
 from agent.network.mesh_base import NoMeshing
 from agent.partials import Partials
+from agent.patience import FIRST_ANSWER_SECONDS
 from agent.reporter import Reporter
 from agent.runtime.fake import FakeRuntime
 from agent.runtime.former_volumes import FormerVolumes
-from agent.session import FIRST_ANSWER_SECONDS, HINTS_FOLLOWED_MAX, Session
+from agent.session import HINTS_FOLLOWED_MAX, Session
 from agent.session_parts import SessionParts
 from agent.streams import REFUSAL, SPARE_FOR_COMMANDS, STREAMS_MAX
 from orb.contents import digest_of
@@ -453,7 +454,7 @@ def test_a_server_that_says_nothing_is_given_up() -> None:
 def test_where_all_are_silent_the_patience_grows() -> None:
     async def story(bench: Bench) -> None:
         await asyncio.sleep(600)
-        assert 10 < len(bench.servers.links) < 20
+        assert len(bench.servers.links) == 8
 
     with_bench(story, "a:1", "b:1")
 

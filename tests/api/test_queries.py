@@ -12,8 +12,8 @@ from controlplane.api.releases import events, releases
 from controlplane.api.replicas import main_task, replicas
 from controlplane.api.services import services
 from controlplane.api.status import PROBLEMS_MAX, status
+from controlplane.dispatcher.callers import Claim
 from controlplane.dispatcher.cloned_machines import Twins
-from controlplane.dispatcher.sessions import Claim
 from controlplane.raft.log import Role, Software
 from controlplane.state.tables import Event, State, Task
 from orb.autoscale import Autoscale

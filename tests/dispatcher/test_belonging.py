@@ -5,9 +5,10 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.dispatcher.callers import Certified
 from controlplane.dispatcher.foreign_agents import REMEMBERED_S, Belonging, Forgotten
 from controlplane.dispatcher.messages import Encoder
-from controlplane.dispatcher.sessions import Certified, Session
+from controlplane.dispatcher.sessions import Session
 from controlplane.dispatcher.unknown_tasks import WAIT_S_MAX
 from controlplane.state.apply import apply
 from controlplane.state.commands import Entry, RemoveNode
@@ -160,16 +161,16 @@ def test_the_last_certificate_of_a_removed_node_is_refused_whatever_its_date(
 def test_an_agent_that_knows_of_identities_hears_of_it_first_and_when_it_is_given() -> None:
     state, encoder = State(), Encoder()
     session = Session(N1, [])
-    session.takes_welcome = True
+    session.welcome.is_expected = True
 
     first = [message.WhichOneof("message") for message in session.messages(state, encoder)]
     assert first == ["welcome", "assignments"]
 
     state.cluster = "one"
-    assert session.lacks_welcome(state)
+    assert session.welcome.is_due(state)
     (told,) = session.messages(state, encoder)
     assert told.welcome.cluster == "one"
-    assert not session.lacks_welcome(state)
+    assert not session.welcome.is_due(state)
 
 
 def test_an_agent_of_the_first_release_hears_nothing_that_it_does_not_know() -> None:

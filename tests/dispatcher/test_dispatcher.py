@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Coroutine, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import pytest
@@ -11,6 +11,7 @@ from controlplane.dispatcher.dispatcher import Dispatcher
 from controlplane.dispatcher.lost_changes import Obeyed
 from controlplane.dispatcher.messages import Encoder
 from controlplane.dispatcher.sessions import SILENT_S_MAX
+from controlplane.pace import Pace
 from controlplane.raft.log import Role
 from controlplane.reconcilers.blocks import blocks
 from controlplane.state.apply import apply
@@ -54,6 +55,7 @@ class Ears:
 
     signs: list[tuple[NodeName, Millis]]
     counted: list[Counts]
+    pace: Pace = field(default_factory=Pace)
 
     def heard(self, node: NodeName, now: Millis) -> None:
         self.signs.append((node, now))

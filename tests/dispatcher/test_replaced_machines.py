@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.dispatcher.callers import Claim
 from controlplane.dispatcher.messages import Encoder
 from controlplane.dispatcher.replaced_machines import (
     REPLACED,
@@ -11,7 +12,6 @@ from controlplane.dispatcher.replaced_machines import (
     lost_volumes,
     paths_in_doubt,
 )
-from controlplane.dispatcher.sessions import Claim
 from controlplane.state import indexes
 from controlplane.state.tables import Node, State
 from orb.lifecycle import NodeStatus, TaskState
@@ -156,7 +156,7 @@ def test_the_agent_hears_of_them_before_its_tasks() -> None:
         first = next(iter(session.messages(scene.dispatcher.state, Encoder())))
         assert first.welcome.lost_volumes == ["default.shop.data", "default.shop.logs", "/srv/a"]
 
-        session.servers = ("s4:7400",)  # the folder may have turned up meanwhile
+        session.welcome.servers = ("s4:7400",)  # the folder may have turned up meanwhile
         again = next(iter(session.messages(scene.dispatcher.state, Encoder())))
         assert (again.welcome.servers, again.welcome.lost_volumes) == (["s4:7400"], [])
 

@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.dispatcher.sessions import Claim, Session
+from controlplane.dispatcher.callers import Claim
+from controlplane.dispatcher.sessions import Session
 from controlplane.state import indexes
 from controlplane.state.tables import State
 from orb.errors import Denied

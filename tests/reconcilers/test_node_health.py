@@ -214,3 +214,28 @@ def test_drained_nodes_on_both_sides_of_a_partition_do_not_outvote_the_others() 
     toy.run(20)
 
     assert not toy.is_braked()
+
+
+def judged_slowly(node: Node, silent_ms: int) -> list[Single]:
+    """The verdicts of a leader with four times the patience."""
+    state = a_state_with(node, a_node("other"))
+    heard = {node.name: Millis(LATER - silent_ms), NodeName("other"): LATER}
+    view = View(state=state, heard=heard, leading_since=NOW, patience=4)
+    return list(node_health(look(view, LATER)))
+
+
+@pytest.mark.parametrize(
+    ("old", "silent_ms", "new", "reason"),
+    [
+        (S.READY, 12_000, None, ""),
+        (S.READY, 13_000, S.SUSPECT, "nothing heard for 13 s"),
+        (S.SUSPECT, 3_000, S.READY, "it answers again"),
+        (S.SUSPECT, 4_000, None, ""),
+        (S.DOWN, 4_000, None, ""),
+        (S.SUSPECT, 60_000, None, ""),
+        (S.SUSPECT, 61_000, S.DOWN, "nothing heard for 61 s"),
+    ],
+)
+def test_patience_delays_verdicts_and_brings_no_silent_node_back(old, silent_ms, new, reason):
+    expected = [] if new is None else [status("n1", old, new, reason)]
+    assert judged_slowly(a_node("n1", status=old), silent_ms) == expected

@@ -14,7 +14,8 @@ from controlplane.dispatcher.assignments import (
     wanted,
 )
 from controlplane.dispatcher.connection_draining import Handover
-from controlplane.leader import AUTHOR, PAUSE_MS, TICK_MS, in_entries
+from controlplane.entries import AUTHOR, in_entries
+from controlplane.leader import PAUSE_MS, TICK_MS
 from controlplane.reconcilers import decide
 from controlplane.scheduler import Scheduler
 from controlplane.state.codec import decode_answer

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from random import Random
 from typing import Final, assert_never
 
-from controlplane.leader import AUTHOR
+from controlplane.entries import AUTHOR
 from controlplane.reconcilers.certificates import (
     Need,
     NeedAccount,

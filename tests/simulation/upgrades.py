@@ -7,7 +7,7 @@ that release can read, until the last server is upgraded.
 from dataclasses import replace
 from typing import Final
 
-from controlplane.leader import AUTHOR
+from controlplane.entries import AUTHOR
 from controlplane.state.machine import Machine
 from controlplane.state.own_commands import SetRules
 from controlplane.state.rules import FIRST_RELEASE

@@ -1,0 +1,108 @@
+"""Agents leave an overloaded leader time to work."""
+
+import asyncio
+from collections import Counter
+from dataclasses import replace
+from itertools import pairwise
+from random import Random
+
+import pytest
+
+from agent.heartbeats import Heartbeats
+from agent.link import LinkBroken
+from agent.patience import Patience
+from agent.session import Session
+from orb.v1 import agent_pb2 as pb
+from tests.agent.test_session import Bench, whole, with_bench
+from tests.virtual_time import run
+
+LEADER, FOLLOWERS = "a:1", ("b:1", "c:1")
+
+
+@pytest.mark.parametrize("followers", [(), FOLLOWERS], ids=["one server", "three servers"])
+def test_all_get_a_session_although_the_queue_is_far_longer_than_the_first_timeout(followers):
+    """The leader takes one call in two seconds, in order, and an abandoned one costs a quarter."""
+
+    async def main():
+        calls, sessions = asyncio.Queue(), []
+        for number in range(50):
+            bench = Bench(LEADER, *followers)
+            bench.servers.answers = dict.fromkeys(followers, LinkBroken("not I", leader=LEADER))
+
+            def dial(address, servers=bench.servers):
+                link = servers.dial(address)
+                if address == LEADER:
+                    calls.put_nowait(link)
+                return link
+
+            parts = replace(bench.session._parts, dial=dial, chance=Random(number))
+            sessions.append(Session(parts))
+
+        async def lead():
+            while True:
+                link = await calls.get()
+                await asyncio.sleep(0.5 if link.closed else 2)
+                link.say(whole())
+
+        running = [asyncio.ensure_future(one) for one in (lead(), *(s.run() for s in sessions))]
+        await asyncio.sleep(400)
+        found = Counter(session.server for session in sessions)
+        for one in running:
+            one.cancel()
+        await asyncio.gather(*running, return_exceptions=True)
+        return found
+
+    assert run(main()) == {LEADER: 50}
+
+
+def test_only_the_server_that_others_name_gets_more_time():
+    patience, limits = Patience(), []
+    for leader in (LEADER, LEADER, LEADER, "b:1", LEADER):
+        patience.failed(leader)
+        limits.append((patience.seconds_for(leader), patience.seconds_for("c:1")))
+        patience.timed_out(leader)
+    assert limits == [(5, 5), (10, 5), (20, 5), (5, 5), (5, 5)]
+    patience.succeeded()
+    assert patience.seconds_for(LEADER) == 5
+
+
+@pytest.mark.parametrize(
+    ("asked_ms", "beats"), [(0, 40), (1_000, 40), (4_000, 10), (8_000, 5), (2**31 - 1, 5), (-5, 40)]
+)
+def test_the_leader_decides_how_many_heartbeats_it_gets(asked_ms, beats):
+    async def story(bench):
+        bench.link.say(pb.ServerMessage(welcome=pb.Welcome(heartbeat_ms=asked_ms)))
+        bench.link.say(whole())
+        await asyncio.sleep(10.5)
+        bench.link.call.sent.clear()
+        await asyncio.sleep(40)
+        assert bench.link.kinds() == ["heartbeat"] * beats
+        bench.link.say(LinkBroken("gone"))
+        await asyncio.sleep(1)
+        bench.link.say(whole())  # an older server
+        await asyncio.sleep(9.5)
+        assert bench.link.kinds() == ["hello", *["heartbeat"] * 10]
+
+    with_bench(story)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_no_gap_is_longer_than_the_longest_time_that_was_asked_for_during_it(seed):
+    chance = Random(seed)
+    heartbeats, every, asked, beats = Heartbeats(chance), 1, [], []
+    for second in range(500):
+        if chance.random() < 0.2:
+            every = chance.choice([1, 2, 4, 8])
+            heartbeats.ask(every * 1_000)
+        asked.append(every)
+        beats += [second] * heartbeats.is_due()
+    assert [(a, b) for a, b in pairwise(beats) if b - a > max(asked[a : b + 1])] == []
+
+
+def test_agents_that_are_told_together_spread_over_all_seconds():
+    agents = [Heartbeats(Random(number)) for number in range(800)]
+    for every in (2_000, 4_000, 8_000):
+        for agent in agents:
+            agent.ask(every)
+    counts = [sum(agent.is_due() for agent in agents) for _ in range(8)]
+    assert (sum(counts), max(counts) < 130) == (800, True)

@@ -1,0 +1,98 @@
+"""The dispatcher of an overloaded leader sends less, and waits longer for agents."""
+
+import asyncio
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from controlplane.dispatcher import mesh_sender, traffic
+from controlplane.dispatcher.spare_time import until_spare_time
+from orb.errors import Denied
+from tests.dispatcher.test_dispatcher import Scene
+from tests.dispatcher.test_mesh_sender import Fleet
+from tests.dispatcher.test_route_pauses import SlowSessions, a_scene
+from tests.dispatcher.test_twins import CLONE, FIRST, connect
+from tests.factories import some_facts
+from tests.virtual_time import run
+
+
+class BusyClock:
+    """Timers are 0.1 s late until the given time."""
+
+    def __init__(self, until):
+        self.seconds, self.until = 0.0, until
+
+    def monotonic(self):
+        return self.seconds
+
+    async def sleep(self, seconds):
+        self.seconds += 0.1 if self.seconds < self.until else seconds
+
+
+@pytest.mark.parametrize(
+    ("nodes", "busy_s", "waited_s"), [(100, 9, 0), (101, 0, 0.01), (101, 0.45, 0.51), (101, 9, 1)]
+)
+def test_a_large_cluster_waits_for_spare_time_but_not_for_ever(nodes, busy_s, waited_s):
+    clock = BusyClock(busy_s)
+    run(until_spare_time(clock, nodes, 0.95))
+    assert clock.seconds == pytest.approx(waited_s)
+
+
+def test_routes_and_container_network_wait_for_spare_time(monkeypatch):
+    wait = AsyncMock(side_effect=asyncio.CancelledError)
+    for module in (traffic, mesh_sender):
+        monkeypatch.setattr(module, "until_spare_time", wait)
+    clock, fleet = Mock(monotonic=lambda: 0.0, sleep=AsyncMock()), Fleet(3)
+    routes = traffic.Traffic(a_scene(), clock, SlowSessions(1_000, 0), lambda _: None)
+    routes.state_changed()
+    sender = mesh_sender.MeshSender(fleet.mesh, fleet.state, fleet.sessions, clock)
+    for loop in (routes._follow, sender.run):
+        with pytest.raises(asyncio.CancelledError):
+            run(loop())
+    assert [call.args[1:] for call in wait.await_args_list] == [(1_000, pytest.approx(2.7)), (3, 1)]
+
+
+def test_agents_do_not_queue_at_the_lock_once_the_term_has_begun():
+    async def story():
+        scene = Scene()
+        await scene.dispatcher.enter(some_facts("n1"), [])
+        async with scene.dispatcher._beginning, asyncio.timeout(1):
+            return (await scene.dispatcher.enter(some_facts("n2"), [])).node
+
+    assert run(story()) == "n2"
+
+
+def test_agents_learn_the_pace_and_their_sessions_last_longer():
+    async def story(dispatcher):
+        def asked(session):
+            messages = session.messages(dispatcher.state, dispatcher.encoder)
+            return [one.welcome.heartbeat_ms for one in messages if one.HasField("welcome")]
+
+        first = await dispatcher.enter(some_facts("n1"), [], "")
+        assert asked(first) == [1_000]
+        first.wake.clear()
+        dispatcher.pace.begin(1_000)
+        assert asked(await dispatcher.enter(some_facts("n2"), [], "")) == [4_000]
+        await asyncio.sleep(39.5)
+        assert (first.wake.is_set(), asked(first), first.ended) == (True, [4_000], None)
+        assert dispatcher.traffic.handover._acknowledge_ms == 40_000
+        await asyncio.sleep(2)
+        assert first.ended.message == "nothing heard for 40 s"
+
+    async def main():
+        scene = Scene()
+        await scene.play(story(scene.dispatcher))
+
+    run(main())
+
+
+def test_a_clone_does_not_take_the_name_between_two_slow_heartbeats():
+    async def story():
+        scene = Scene()
+        scene.dispatcher.pace.begin(5_000)
+        await connect(scene, FIRST)
+        await asyncio.sleep(8)
+        with pytest.raises(Denied, match="another machine is n1"):
+            await connect(scene, CLONE)
+
+    run(story())
