@@ -26,6 +26,7 @@ from cli.image_choice import (
 from cli.image_push import send_image
 from cli.image_questions import ask, ask_registries, in_private_registries
 from cli.missing_images import refuse_missing
+from cli.older_servers import check_supported
 from cli.queries import ImageAnswer, ImageQuestion
 from cli.screen import note
 from orb.errors import InvalidInput, NotFound, Unavailable
@@ -81,6 +82,9 @@ async def resolve_images(
     position of each missing image.
     """
     options = options or ImageOptions()
+    if any(one.task.container.image.startswith("[") for one in loaded.app.services):
+        what = "an IPv6 address in the name of an image"
+        check_supported(await client.status(), what, "use a host name for the registry")
     work = [] if options.only_look else build.jobs(loaded, everything=options.build)
     async with reserved(engine.host(), _names_of(work)):
         return await _resolved(client, environment, loaded, options)

@@ -87,12 +87,13 @@ def is_outdated(error: Conflict) -> bool:
     return isinstance(error, Outdated) or _OUTDATED in error.message
 
 
-def check_supported(status: StatusView, option: str) -> None:
-    """Raises Unsupported if the leader is of the first release, which silently ignores *option*."""
+def check_supported(status: StatusView, option: str, instead: str = "remove the option") -> None:
+    """Raises Unsupported if the leader is of the first release, which silently ignores *option*, or
+    takes it for a mistake."""
     if any(one.name == status.leader and not one.version for one in status.servers):
         raise Unsupported(
             f"the server {status.leader} is older than this orbctl and does not support {option}",
-            remedy="upgrade the servers, or remove the option",
+            remedy=f"upgrade the servers, or {instead}",
         )
 
 

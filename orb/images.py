@@ -20,7 +20,11 @@ DEFAULT_HOST: Final = "docker.io"
 LOGIN_PREFIX: Final = "registry/"
 """The prefix of stored secrets with registry credentials, followed by the host. Apps cannot use
 such a secret, because the name contains a slash."""
-LOGIN_NAME: Final = re.compile(r"registry/[A-Za-z0-9]([A-Za-z0-9.-]{0,250}[A-Za-z0-9])?(:\d{1,5})?")
+IPV6_HOST: Final = r"\[(?=[A-Fa-f0-9]*:)[A-Fa-f0-9:]{2,39}\]"
+"""The pattern of a registry's IPv6 address: `[2001:db8::1]`."""
+LOGIN_NAME: Final = re.compile(
+    rf"registry/([A-Za-z0-9]([A-Za-z0-9.-]{{0,250}}[A-Za-z0-9])?|{IPV6_HOST})(:\d{{1,5}})?"
+)
 LOGIN_CHARACTERS_MAX: Final = 16 * 1024
 """The length of user and password together; some passwords are long tokens."""
 SHORT_DIGITS: Final = 12

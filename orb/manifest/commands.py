@@ -14,7 +14,7 @@ from orb.manifest.service_keys import HEALTHCHECK, HOOK
 from orb.manifest.variables import read_environment
 from orb.spec import Healthcheck
 
-RETRIES_MAX: Final = 10_000
+RETRIES_MAX: Final = 1_000_000
 _KINDS: Final = ("CMD", "CMD-SHELL", "NONE")
 _OF_IMAGE: Final = Healthcheck(
     test=(), interval_ms=Millis(0), timeout_ms=Millis(0), retries=0, start_interval_ms=Millis(0)
@@ -77,7 +77,7 @@ def _test(node: Node, context: Context) -> tuple[str, ...] | None:
         message = f"the shell runs {excerpt(words[1])} only: the other words are its $0, $1, …"
         context.problems.warn(node.place, message, "Write the whole line as one text.")
         words = words[:2]
-    if (len(words) > 1) is (words[0] == "NONE"):
+    if len(words) == 1 and words[0] != "NONE":
         context.problems.error(node.place, f"{words[0]} has the wrong number of words after it")
         return None
     return words

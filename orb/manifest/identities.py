@@ -20,7 +20,8 @@ def of_port(item: Node) -> str:
             with suppress(InvalidInput):
                 address = ports.parse_ip(address, address)
         usual = {"published": "0", "target": "", "protocol": "tcp"}
-        return ":".join((address, *(field_of(item, name) or usual[name] for name in usual)))
+        rest = (field_of(item, name).lower() or usual[name] for name in usual)
+        return ":".join((address, *rest))
     text = item.text if isinstance(item, Scalar) else str(item.place)
     try:
         found = ports.parse_short(text)

@@ -28,13 +28,14 @@ def read_kernel(entries: Entries, limits: Entries, context: Context) -> Kernel:
     def number(key: str, least: int, most: int) -> int | None:
         return values.optional(entries, key, lambda n, w: values.integer(n, w, least, most))
 
+    swappiness = number("mem_swappiness", -1, 100)  # -1: as on the node
     return Kernel(
         ulimits=read_ulimits(entries, context),
         sysctls=read_labels(entries.get("sysctls"), None, context),
         shm_size_bytes=values.optional(entries, "shm_size", values.size_bytes) or 0,
         pids_limit=_pids(entries, limits, context),
         memswap_limit_bytes=_swap(entries, context),
-        mem_swappiness=number("mem_swappiness", 0, 100),
+        mem_swappiness=None if swappiness == -1 else swappiness,
         oom_kill_disable=values.optional(entries, "oom_kill_disable", values.boolean) or False,
         oom_score_adj=number("oom_score_adj", -1000, 1000) or 0,
         cpuset=values.optional(entries, "cpuset", values.text) or "",

@@ -8,7 +8,7 @@ from typing import Final
 from orb.errors import InvalidInput
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place, excerpt
-from orb.manifest.nodes import Entry, MapNode, Node
+from orb.manifest.nodes import Entry, MapNode, Node, Scalar
 from orb.manifest.service_keys import PORT
 from orb.spec import AppSpec, Port, Protocol, PublishMode
 
@@ -132,8 +132,8 @@ def read_expose(node: Node, context: Context, published: tuple[Port, ...]) -> tu
 
 
 def _exposed(text: str) -> dict[tuple[int, Protocol], Port]:
-    target, slash, word = text.partition("/")
-    protocol = PROTOCOLS.get(word.lower() if slash else "tcp")
+    target, _, word = text.partition("/")
+    protocol = PROTOCOLS.get(word.lower() or "tcp")
     if protocol is None:
         raise InvalidInput(f"{excerpt(text)} has a protocol other than tcp and udp")
     ports = parse_range(target, text)
@@ -192,7 +192,7 @@ def _long(item: MapNode, context: Context) -> list[Port]:
         if "target" not in entries:
             context.problems.error(item.place, "a port needs a `target`")
         return []
-    protocol = values.optional(entries, "protocol", lambda n, w: values.choice(n, w, PROTOCOLS))
+    protocol = values.optional(entries, "protocol", lambda n, w: _protocol(n, w, context))
     mode = values.optional(entries, "mode", lambda n, w: values.choice(n, w, MODES))
     host_ip = values.optional(entries, "host_ip", values.text) or ""
     name = values.optional(entries, "name", values.text) or ""
@@ -218,6 +218,12 @@ def _long(item: MapNode, context: Context) -> list[Port]:
             "Add `published`, or remove `mode: host`.",
         )
     return [replace(port, ipv6=bool(port.published))]
+
+
+def _protocol(node: Node, what: str, context: Context) -> Protocol | None:
+    """As in the short syntax, the case does not matter, and an empty word means TCP."""
+    word = node.text.lower() or "tcp" if isinstance(node, Scalar) else ""
+    return PROTOCOLS.get(word) or context.values.choice(node, what, PROTOCOLS)
 
 
 def is_all_of_ipv6(text: str) -> bool:

@@ -13,6 +13,7 @@ from orb.contents import Grant
 from orb.ids import Millis
 from orb.manifest.build import image_name, read_build
 from orb.manifest.commands import HealthSettings, read_health, read_hooks, read_user
+from orb.manifest.container_hostname import read_hostname
 from orb.manifest.context import Context
 from orb.manifest.deploy import (
     names_restart,
@@ -305,7 +306,7 @@ def _container(name: str, entries: Entries, parts: _Parts, context: Context) -> 
         environment=read_environment(entries, context),
         user=read_user(entries, context),
         working_dir=text("working_dir"),
-        hostname=text("hostname"),
+        hostname=read_hostname(entries, context),
         container_name=text("container_name"),
         labels=read_labels(entries.get("labels"), entries.get("label_file"), context),
         mounts=parts.mounts,

@@ -42,7 +42,9 @@ _UNIT_MS: Final = {
     "s": Decimal(1000), "m": Decimal(60_000), "h": Decimal(3_600_000), "d": Decimal(86_400_000),
     "w": Decimal(604_800_000),
 }  # fmt: skip
-_SIZE: Final = re.compile(r"(\d+\.?\d*|\.\d+) ?([kmgtp]?)(?:i?b)?", re.IGNORECASE)
+_SIZE: Final = re.compile(
+    r"\+?((?:\d+\.?\d*|\.\d+)(?:e[+-]?\d{1,3})?) ?([kmgtp]?)(?:i?b)?", re.IGNORECASE
+)
 _MEANT_AS_OCTAL: Final = re.compile("[4-7][04-7][04-7]")
 """Permissions that users often write without the leading zero."""
 _TRUE: Final = frozenset({"true", "yes", "on", "y"})
@@ -200,15 +202,21 @@ class Values:
             return None
         exponent = " kmgtp".index(found[2].lower() or " ")
         size = Decimal(found[1]) * 1024**exponent
-        return int(size) if self._in_range(size, node, what, 0, BYTES_MAX) else None
+        if not self._in_range(size, node, what, 0, BYTES_MAX):
+            return None
+        if size and isinstance(node, Scalar) and isinstance(node.value, float):
+            message = f"{what} is {int(size)} bytes here; Compose does not apply {text} without"
+            self.problems.warn(node.place, f"{message} quotes", f"Write {int(size)}.")
+        return int(size)
 
     def duration(self, node: Node, what: str) -> Millis | None:
         """A duration like `1m30s`; fractions of a millisecond are rounded up."""
         text = self._amount(node, what)
         if text is None:
             return None
-        parts = _DURATION_PART.findall(text) if len(text) <= NUMBER_CHARACTERS_MAX else []
-        if text != "0" and (not parts or "".join(map("".join, parts)) != text):
+        plain = text.removeprefix("+").replace("\N{GREEK SMALL LETTER MU}", "µ")
+        parts = _DURATION_PART.findall(plain) if len(text) <= NUMBER_CHARACTERS_MAX else []
+        if plain != "0" and (not parts or "".join(map("".join, parts)) != plain):
             remedy = (
                 f"Write {text}s for seconds." if text.isdigit() else "The units are ms, s, m, h."
             )

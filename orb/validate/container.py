@@ -6,7 +6,7 @@ from posixpath import normpath
 from typing import Final
 
 from orb.container import Hook
-from orb.images import digest_in, full_name, is_identity, is_pin
+from orb.images import IPV6_HOST, digest_in, full_name, is_identity, is_pin
 from orb.placeholders import like
 from orb.resources import Resources
 from orb.spec import ContainerSpec, Mount, MountKind, VolumeSpec
@@ -33,7 +33,8 @@ HOOKS_MAX: Final = 20
 """Commands after the start, or before the stop."""
 
 _IMAGE: Final = re.compile(
-    r"([A-Za-z0-9.-]+(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+)*+(/[a-z0-9]+([._-]+[a-z0-9]+)*+)*+"
+    rf"(([A-Za-z0-9.-]+|{IPV6_HOST})(:[0-9]+)?/)?"
+    r"[a-z0-9]+([._-]+[a-z0-9]+)*+(/[a-z0-9]+([._-]+[a-z0-9]+)*+)*+"
     r"(:\w[\w.-]{0,127})?(@[a-z0-9]+:[0-9a-f]{32,128})?",
     re.ASCII,
 )

@@ -184,3 +184,22 @@ def test_a_program_keeps_the_reservation_of_the_first_release_too(
 
     sent = cluster.asked("Apply")[-1].spec.services
     assert {one.name: one.task.reservations.milli_cpus for one in sent} == {"db": 100, "web": 10}
+
+
+@pytest.mark.parametrize("command", ["apply", "plan"])
+def test_an_image_that_the_leader_would_take_for_a_mistake_is_not_sent(
+    orbctl: Orbctl, cluster: FakeCluster, tmp_path: Path, command: str
+) -> None:
+    (tmp_path / "compose.yaml").write_text("services: {web: {image: '[2001:db8::1]:5000/web'}}")
+    result = orbctl(command, "-f", str(tmp_path), "-p", "shop")
+    assert (result.exit_code, result.stderr.splitlines()) == (
+        1,
+        [
+            (
+                "error: the server s1 is older than this orbctl and does not support an IPv6 "
+                "address in the name of an image"
+            ),
+            "  → upgrade the servers, or use a host name for the registry",
+        ],
+    )
+    assert cluster.asked("Apply") + cluster.asked("Plan") == []
