@@ -15,6 +15,7 @@ from cli.older_servers import failed_replica, paused_by
 from cli.progress import News, block, summary, troubles
 from cli.queries import AppliedRelease, Failed, LogQuery, StillGoing, Unreachable, View
 from cli.release_state import ReleaseState, outcome, with_views
+from cli.rollbacks import warn_of_spared
 from cli.scope import finish, lost_contact
 from cli.screen import Screen, note
 from cli.untried import warn_of_untried
@@ -274,6 +275,7 @@ async def _follow_rollback(
     if back is None:
         return []
     screen.say(f"release {known.number} failed: returning to release {back.restores}")
+    warn_of_spared(back)
     way = ReleaseState(environment=known.environment, app=known.app, number=back.number)
     try:
         async with asyncio.timeout_at(until):

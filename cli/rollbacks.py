@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from cli.apply_release import Seen, current_app
-from cli.formatting import plain
+from cli.formatting import listed, plain
 from cli.merging import touched
 from cli.older_servers import changed_parts, is_scaled
 from cli.queries import Failed, Query, Unreachable
@@ -100,6 +100,18 @@ def warn_of_rollback(current: "ReleaseView") -> None:
             f"warning: release {current.number - 1} of {current.app} failed; release "
             f"{current.number} is only the return to release {current.restores}\n"
             f"  → `orbctl wait {current.app} --release {current.number - 1}` shows why, and fails"
+        )
+        warn_of_spared(current)
+
+
+def warn_of_spared(rollback: "ReleaseView") -> None:
+    """Name the databases that a rollback has kept: it has not simply restored its release."""
+    if rollback.spared:
+        them = "it" if len(rollback.spared) == 1 else "them"
+        undo = f"; `orbctl undo {rollback.app}` would stop {them}" if rollback.current else ""
+        note(
+            f"warning: release {rollback.number} of {rollback.app} keeps "
+            f"{listed([*rollback.spared])}, which release {rollback.restores} did not run{undo}"
         )
 
 

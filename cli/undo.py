@@ -9,8 +9,8 @@ from cli.apply import release_option, report_and_wait
 from cli.apply_release import takes_steps, wait_for_paused_release
 from cli.completion import complete_name
 from cli.fetching import fetch_images, no_fetch_option
+from cli.formatting import listed, plain
 from cli.formatting import now as time_now
-from cli.formatting import plain
 from cli.naming import find_app, is_number, split_release
 from cli.older_servers import changed_parts, is_outdated
 from cli.plan import show
@@ -50,7 +50,10 @@ COMPARE_WITHIN_S: Final = 2.0
     "-y",
     "--yes",
     is_flag=True,
-    help="Do not ask. Undo asks only right after an undo or an automatic rollback.",
+    help=(
+        "Do not ask. Undo asks only right after an undo or an automatic rollback, and before it "
+        "stops a database that a rollback has kept."
+    ),
 )
 @no_fetch_option
 @release_option
@@ -95,8 +98,7 @@ def undo(
         scope.run(plan)
         return
     target = scope.run(lambda client: _target(client, environment, names, number))
-    if number is None:
-        _ask_if_just_undone(target, yes=yes)
+    _ask_or_warn(target, number, yes=yes)
 
     async def work(client: "Client") -> None:
         seconds = None if detach else timeout
@@ -295,6 +297,29 @@ async def _has_just_returned(client: "Client", current: "ReleaseView") -> bool:
 
 def _is_new(view: "ReleaseView | EventView") -> bool:
     return abs(time_now() - view.time) < JUST_MS
+
+
+def _ask_or_warn(target: _Target, number: int | None, *, yes: bool) -> None:
+    """Say what the undo may do unexpectedly; ask if it names no release. Raises Declined."""
+    if stops := _stop_of_spared(target, number):
+        if number is None and not yes:
+            confirm(stops, yes=False)
+        else:
+            note(f"warning: {stops}")
+    elif number is None:
+        _ask_if_just_undone(target, yes=yes)
+
+
+def _stop_of_spared(target: _Target, number: int | None) -> str:
+    """What the undo does to databases that the current rollback has kept; empty if nothing."""
+    back = target.current
+    if back is None or not back.spared or target.services or number not in {None, back.restores}:
+        return ""
+    them = "it" if len(back.spared) == 1 else "them"
+    return (
+        f"This stops {listed([*back.spared])}: release {back.restores} of {back.app} did not run "
+        f"{them}, and the rollback has kept {them}."
+    )
 
 
 def _ask_if_just_undone(target: _Target, *, yes: bool) -> None:

@@ -259,6 +259,8 @@ class ReleaseView:
     """Whether it only changed numbers of replicas; None: unknown."""
     parts: tuple[str, ...] = ()
     """What it changed: `web`, `volume data`; empty also if that is not fully known."""
+    spared: tuple[str, ...] = ()
+    """For an automatic rollback: databases that it runs, although the restored release did not."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,6 +8,7 @@ from typing import Final
 
 from controlplane.api.look import Filter, Look
 from controlplane.api.replicas import number_of
+from controlplane.api.spared_databases import spared_by
 from controlplane.state import counts, first_release
 from controlplane.state.events import NODES_PER_EVENT_MAX
 from controlplane.state.tables import Event, Release, Service, State
@@ -41,7 +42,7 @@ def releases(look: Look, wanted: Filter) -> Iterator[ReleaseView]:
     for release in found:
         app = look.state.apps.get(release.app)
         is_current = app is not None and app.release == release.number
-        view = _release_view(release, current=is_current)
+        view = _release_view(look.state, release, current=is_current)
         # The comparison covers whole specs, which is too slow for the releases of all apps.
         yield replace(view, scaled=_only_scales(look.state, release)) if wanted.app else view
 
@@ -93,7 +94,7 @@ def _is_of_replica(event: Event, number: int) -> bool:
     return event.replica == number or number in event.replicas or are_unknown
 
 
-def _release_view(release: Release, *, current: bool) -> ReleaseView:
+def _release_view(state: State, release: Release, *, current: bool) -> ReleaseView:
     return ReleaseView(
         environment=release.app.environment,
         app=release.app.app,
@@ -110,6 +111,7 @@ def _release_view(release: Release, *, current: bool) -> ReleaseView:
         automatic=release.automatic,
         paused_by=release.paused_by,
         failed_replica=release.failed_replica,
+        spared=spared_by(state, release),
     )
 
 

@@ -13,6 +13,7 @@ from controlplane.api.paused_services import why_down_in_pause, why_no_return
 from controlplane.api.replicas import NO_REASON, StateReason, state_reason
 from controlplane.api.services import Count, count_of
 from controlplane.api.shares import remarks, routed_share
+from controlplane.api.spared_databases import spared_by
 from controlplane.entries import AUTHOR
 from controlplane.reconcilers.absent_nodes import awaited_nodes, awaited_until
 from controlplane.reconcilers.cluster_members import WAITS_MS_MAX, awaited_members
@@ -171,9 +172,11 @@ def _status_of(look: Look, survey: Survey, key: AppKey) -> str:
         then = look.state.releases[key].get(release.restores)
         option = option_for(look.state, key.environment)
         work = "" if then is None else note_of_rollback(look.state, then, release.spec, option)
+        spared = listed([*spared_by(look.state, release)])
+        kept = f"; the rollback keeps {spared}, which release {release.restores} did not run"
         return (
             f"{name} returned to release {release.restores} because release "
-            f"{release.number - 1} failed{work}"
+            f"{release.number - 1} failed{spared and kept}{work}"
         )
     ends_trial = release.restores and release.author == AUTHOR
     return f"{name}: {release.reason}" if ends_trial else ""

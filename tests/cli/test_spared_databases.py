@@ -1,0 +1,53 @@
+"""The operator learns of a database that a rollback has spared, at the latest before an undo."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.cli.conftest import Orbctl
+from tests.cli.fake_control import FakeCluster, a_release_view
+from tests.cli.test_exit_codes import it_is_done
+
+BACK = a_release_view(3, automatic=True, restores=1, spared=("db",))
+WARNING = (
+    "warning: release 3 of shop keeps db, which release 1 did not run; "
+    "`orbctl undo shop` would stop it"
+)
+STOPS = "This stops db: release 1 of shop did not run it, and the rollback has kept it."
+
+
+@pytest.fixture(autouse=True)
+def _rolled_back(cluster: FakeCluster) -> None:
+    it_is_done(cluster)
+    failed = a_release_view(2, status="failed", current=False, message="web/1 did not get ready")
+    cluster.releases = [BACK, failed, a_release_view(1, current=False)]
+
+
+@pytest.mark.parametrize("words", ["wait", "rollout status", "wait --release 2"])
+def test_each_report_of_the_rollback_names_it(orbctl: Orbctl, words: str) -> None:
+    assert orbctl(*words.split()).stderr.splitlines().count(WARNING) == 1
+
+
+def test_no_undo_is_mentioned_after_a_later_release(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.releases[:1] = [a_release_view(4), replace(BACK, current=False)]
+    said = orbctl("wait", "--release", "2").stderr.splitlines()
+    assert [line for line in said if "keeps" in line] == [WARNING.partition(";")[0]]
+
+
+def test_a_plain_undo_asks_however_old_the_rollback_is(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    result = orbctl("undo", "shop", "-d")
+    assert (result.exit_code, cluster.asked("Undo")) == (1, [])
+    assert STOPS in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [("-y", [f"warning: {STOPS}"]), ("1", [f"warning: {STOPS}"]), ("2", []), ("web", [])],
+)
+def test_other_undos_only_warn_if_they_stop_it(
+    orbctl: Orbctl, words: str, expected: list[str]
+) -> None:
+    result = orbctl("undo", "shop", words, "-d")
+    assert (result.exit_code, result.stderr.splitlines()) == (0, expected)
