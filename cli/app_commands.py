@@ -6,7 +6,7 @@ import click
 
 from cli.apply import announce, release_option, report_and_wait, wait_for_release
 from cli.completion import complete_name
-from cli.down_nodes import warn_of_any_down_node
+from cli.down_nodes import warn_of_unreached_nodes
 from cli.formatting import count
 from cli.naming import (
     app_of_this_folder,
@@ -89,8 +89,8 @@ async def _wait_for_stops(
             verb = "is" if len(ended) == 1 else "are"
             what = f"{', '.join(sorted(ended))} of {app} {verb} stopping"
             await finish(_until_stopped(client, environment, app, ended), seconds, what)
-    if any(0 in counts.values() for counts in apps.values()):
-        await warn_of_any_down_node(client)
+    stopped = [app for app, counts in apps.items() if 0 in counts.values()]
+    await warn_of_unreached_nodes(client, environment, stopped)
 
 
 async def _until_stopped(
@@ -230,7 +230,7 @@ def delete(scope: Scope, *, app: str, yes: bool, detach: bool, timeout: float) -
         click.echo(f"{app} is deleted; {count(tasks, 'task')} told to stop")
         if tasks and not detach:
             await finish(_until_gone(client, environment, app), timeout, f"{app} is stopping")
-        await warn_of_any_down_node(client)
+        await warn_of_unreached_nodes(client, environment, [app])
 
     scope.run(work)
 

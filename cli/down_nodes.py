@@ -2,9 +2,10 @@
 
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from cli.formatting import listed
+from cli.queries import Query
 from cli.screen import note
 from orb.cluster import NodeView
 from orb.errors import OrbError
@@ -13,10 +14,15 @@ if TYPE_CHECKING:
     from cli.client import Client
 
 
-async def warn_of_any_down_node(client: "Client") -> None:
-    """Warn after a stop. The servers no longer know which tasks they have given up on a node."""
+async def warn_of_unreached_nodes(client: "Client", environment: str, apps: Iterable[str]) -> None:
+    """Warn after a stop in these apps. The servers leave out nodes that surely have nothing."""
     with suppress(OrbError):  # the work is done, even if this is not known
-        if warn_of_down_nodes(await client.nodes()):
+        views: dict[str, NodeView] = {}
+        for app in apps:
+            query = Query(kind="nodes", environment=environment, app=app, unreached=True)
+            found = cast("tuple[NodeView, ...]", await client.get(query))
+            views.update((view.name, view) for view in found)
+        if warn_of_down_nodes(views.values()):
             note("  It is not known whether these services have any containers there.")
 
 

@@ -113,6 +113,9 @@ class Query:
     limit: int = 0
     at: str = ""
     """Show earlier specs: at the number of a release, or at `@` and a time in milliseconds."""
+    unreached: bool = False
+    """For nodes: only those that are down and may still run containers of the app. Older servers
+    return all nodes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -104,6 +104,7 @@ def get_request(query: Query) -> pb.GetRequest:
         limit=query.limit,
         node=query.node,
         at=query.at,
+        unreached=query.unreached,
     )
 
 

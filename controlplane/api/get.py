@@ -97,4 +97,5 @@ def filter_of(request: pb.GetRequest) -> Filter:
         node=request.node,
         after=request.after,
         limit=request.limit,
+        unreached=request.unreached,
     )

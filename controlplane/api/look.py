@@ -131,6 +131,7 @@ class Filter:
     node: str = ""
     after: int = 0
     limit: int = 0
+    unreached: bool = False
 
     def takes(self, environment: str, app: str, service: str = "") -> bool:
         """Whether the filter selects objects of that service."""

@@ -9,6 +9,7 @@ from controlplane.api.look import Filter, Look, amounts, option_for
 from controlplane.api.mesh import mesh_of, why_without_blocks
 from controlplane.api.moving_databases import moves
 from controlplane.api.traffic import troubles_of_node
+from controlplane.api.unreached_nodes import unreached_nodes
 from controlplane.reconcilers.arrivals import Arrival
 from controlplane.reconcilers.drain import is_awaited, why_it_is_kept
 from controlplane.reconcilers.replica_tasks import is_over, place_of
@@ -33,7 +34,8 @@ LISTED_PEERS_MAX: Final = 10_000
 def nodes(look: Look, wanted: Filter) -> Iterator[NodeView]:
     """The requested nodes, by name; each view is made when it is consumed."""
     listed = 1 if wanted.name or wanted.node else len(look.state.nodes)
-    for name in sorted(look.state.nodes, key=natural):
+    names = unreached_nodes(look.state, wanted) if wanted.unreached else look.state.nodes
+    for name in sorted(names, key=natural):
         node = look.state.nodes.get(name)
         if node is not None and {wanted.name, wanted.node} <= {"", name}:
             yield node_view(look, node, max(1, LISTED_PEERS_MAX // listed))

@@ -517,7 +517,7 @@ class ImageHolders(_message.Message):
     def __init__(self, nodes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetRequest(_message.Message):
-    __slots__ = ("kind", "environment", "app", "service", "name", "stale", "after", "limit", "node", "at")
+    __slots__ = ("kind", "environment", "app", "service", "name", "stale", "after", "limit", "node", "at", "unreached")
     KIND_FIELD_NUMBER: _ClassVar[int]
     ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     APP_FIELD_NUMBER: _ClassVar[int]
@@ -528,6 +528,7 @@ class GetRequest(_message.Message):
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     AT_FIELD_NUMBER: _ClassVar[int]
+    UNREACHED_FIELD_NUMBER: _ClassVar[int]
     kind: Kind
     environment: str
     app: str
@@ -538,7 +539,8 @@ class GetRequest(_message.Message):
     limit: int
     node: str
     at: str
-    def __init__(self, kind: _Optional[_Union[Kind, str]] = ..., environment: _Optional[str] = ..., app: _Optional[str] = ..., service: _Optional[str] = ..., name: _Optional[str] = ..., stale: _Optional[bool] = ..., after: _Optional[int] = ..., limit: _Optional[int] = ..., node: _Optional[str] = ..., at: _Optional[str] = ...) -> None: ...
+    unreached: bool
+    def __init__(self, kind: _Optional[_Union[Kind, str]] = ..., environment: _Optional[str] = ..., app: _Optional[str] = ..., service: _Optional[str] = ..., name: _Optional[str] = ..., stale: _Optional[bool] = ..., after: _Optional[int] = ..., limit: _Optional[int] = ..., node: _Optional[str] = ..., at: _Optional[str] = ..., unreached: _Optional[bool] = ...) -> None: ...
 
 class GetReply(_message.Message):
     __slots__ = ("status", "nodes", "services", "replicas", "releases", "events", "configs", "secrets", "environments", "rollouts", "certificates")

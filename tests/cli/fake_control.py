@@ -426,6 +426,8 @@ def _is_asked(view: View, request: pb.GetRequest) -> bool:
         "node": getattr(view, "node", ""),
         "environment": getattr(view, "environment", ""),
     }
+    if isinstance(view, NodeView):  # as in older servers, which ignore `unreached`
+        del own["app"], own["environment"]
     return all(getattr(request, key) in {"", value} for key, value in own.items())
 
 

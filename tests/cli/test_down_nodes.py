@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from cli.client import Client
+from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import (
     FakeCluster,
@@ -66,3 +67,16 @@ def test_a_drain_is_done_even_if_these_names_never_arrive(
     monkeypatch.setattr("cli.unplaced.ASKS_S_MAX", 0, raising=False)
     result = orbctl("drain", "n1", "-y", "--timeout", "5s")
     assert (result.exit_code, result.stderr) == (0, "")
+
+
+@pytest.mark.parametrize("command", ["down shop -y", "scale shop.web=0"])
+def test_a_stop_asks_only_for_the_nodes_of_its_app(
+    orbctl: Orbctl, cluster: FakeCluster, command: str
+) -> None:
+    cluster.services = [a_service_view()]
+    cluster.releases = [a_release_view(2, status="done", current=True)]
+    orbctl(*command.split(), "--timeout", "5s")
+    asked = [one for one in cluster.asked("Get") if one.kind == pb.KIND_NODES]
+    assert [(one.environment, one.app, one.unreached) for one in asked] == [
+        ("default", "shop", True)
+    ]

@@ -1,0 +1,55 @@
+"""Which nodes that are down may still have containers of an app."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.api.get import filter_of
+from controlplane.api.nodes import nodes
+from controlplane.state import events
+from controlplane.state.commands import DeleteApp, RegisterNode
+from controlplane.state.tables import EVENTS_MAX
+from orb.v1 import control_pb2 as pb
+from tests.api.looks import a_look
+from tests.factories import a_service_spec, some_facts
+from tests.reconcilers.test_kept_databases import SHOP, a_database, without_agent
+from tests.reconcilers.test_removed_data_user import on
+
+WEB = on("n1", a_service_spec("web", replicas=2))
+
+
+def deleted(*services):
+    """The app ran on n1. That node and n3 are down."""
+    cluster = without_agent(*services)
+    cluster.do(RegisterNode(facts=some_facts("n4")))
+    cluster.do(RegisterNode(facts=some_facts("n5")))
+    cluster.silent = ["n1", "n3"]
+    cluster.run(60, 2_000)
+    cluster.do(DeleteApp(app=SHOP))
+    cluster.run(60, 2_000)
+    return cluster.state
+
+
+def unreached(state, app: str = "shop") -> list[str]:
+    request = pb.GetRequest(environment="default", app=app, unreached=True)
+    return [view.name for view in nodes(a_look(state), filter_of(request))]
+
+
+@pytest.mark.parametrize("service", [WEB, a_database()], ids=["lost", "kept"])
+def test_only_nodes_that_had_its_tasks_count(service) -> None:
+    state = deleted(service)
+    assert (unreached(state), unreached(state, "blog")) == (["n1"], [])
+
+
+def test_all_count_if_the_events_since_their_loss_are_no_longer_kept() -> None:
+    state = deleted(WEB)
+    for _ in range(EVENTS_MAX):
+        events.keep(state, replace(state.events[-1], kind="task.failed", app="other"))
+    assert unreached(state) == ["n1", "n3"]
+
+
+def test_all_count_if_older_servers_did_not_note_the_nodes() -> None:
+    state = deleted(WEB)
+    for number, event in enumerate([*state.events]):
+        state.events[number] = replace(event, nodes=())
+    assert unreached(state) == ["n1", "n3"]
