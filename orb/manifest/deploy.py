@@ -129,8 +129,9 @@ def _restart(node: Node, usual: RestartCondition, context: Context) -> RestartPo
     text = values.text(node, "`restart`")
     word, colon, written = ("on-failure" if text == "on-failure:" else text or "").partition(":")
     attempts = written.lstrip("0") or written[:1]
-    # `restart: no` reads as text in YAML 1.2; some write `false` or `none` for it.
-    condition = RestartCondition.NONE if word in {"false", "none"} else RESTARTS.get(word)
+    # `restart: no` reads as text in YAML 1.2; some write `false` for it. Compose also takes the
+    # words of `restart_policy` here.
+    condition = RestartCondition.NONE if word == "false" else CONDITIONS.get(word)
     if not text:
         return RestartPolicy(condition=usual)
     counts = attempts.isascii() and attempts.isdigit() and int(attempts[:9]) <= ATTEMPTS_MAX

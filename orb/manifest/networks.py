@@ -274,19 +274,20 @@ def _extra_hosts(entries: Entries, context: Context) -> tuple[str, ...]:
                 message = f"{excerpt(text)} is not `name:address`"
                 context.problems.error(place, message, "Write `db:10.0.0.5`.")
             else:
-                found += [_host(name, each) for each in address.split(",")]
+                found += [one for each in address.split(",") for one in _hosts(name, each)]
     else:
         for name, entry in values.entries(node, "`extra_hosts`").items():
             for address, _ in values.texts(entry.node, f"the addresses of {excerpt(name)}"):
-                found.append(_host(name, address))
+                found += _hosts(name, address)
     return tuple(dict.fromkeys(found))
 
 
-def _host(name: str, address: str) -> str:
+def _hosts(names: str, address: str) -> list[str]:
+    """An entry for each name: as in a line of /etc/hosts, spaces separate several."""
     address = address.strip()
     if address.startswith("[") and address.endswith("]"):
         address = address[1:-1]
-    return f"{name.strip()}:{address}"
+    return [f"{name}:{address}" for name in names.split() or [""]]
 
 
 def with_links(
