@@ -6,7 +6,8 @@ from typing import Final
 
 from agent.link import Exchange
 from agent.runtime.base import OutputLine, Runtime, RuntimeFailure
-from orb.concurrency import run_all, run_until_received
+from orb.clock import Clock
+from orb.concurrency import run_all, run_until_first_ends, run_until_received
 from orb.ids import Millis, TaskId
 from orb.v1 import agent_pb2 as pb
 
@@ -18,6 +19,8 @@ LINES_PER_CHUNK_MAX: Final = 200
 CHUNK_BYTES_MAX: Final = 256 * 1024
 """A chunk is sent when it reaches this size or the line limit, or when no line waits."""
 ERROR_CHARACTERS_MAX: Final = 1_000
+SILENT_S: Final = 1.0
+"""After this time without a line, the stored lines of a followed log count as read."""
 
 
 class _Waiting(asyncio.Queue[OutputLine | str]):
@@ -26,9 +29,11 @@ class _Waiting(asyncio.Queue[OutputLine | str]):
     def _init(self, maxsize: int) -> None:
         super()._init(maxsize)
         self._characters = 0
+        self.added = 0
 
     def _put(self, item: OutputLine | str) -> None:
         self._characters += _size(item)
+        self.added += 1
         super()._put(item)
 
     def _get(self) -> OutputLine | str:
@@ -46,17 +51,16 @@ def _size(item: OutputLine | str) -> int:
 
 
 async def send_logs(
-    runtime: Runtime, exchange: Exchange[pb.LogChunk, pb.SendLogsReply], wanted: pb.StartLogs
+    runtime: Runtime,
+    exchange: Exchange[pb.LogChunk, pb.SendLogsReply],
+    wanted: pb.StartLogs,
+    clock: Clock,
 ) -> None:
     """Send all lines, or until the server wants no more. Raises LinkBroken."""
-    lines = runtime.logs(
-        TaskId(wanted.task),
-        tail=wanted.tail if wanted.HasField("tail") else None,
-        since=Millis(wanted.since) if wanted.HasField("since") else None,
-        follow=wanted.follow,
-    )
+    waiting = _Waiting(LINES_WAITING_MAX)
+    sending = run_all(_read(runtime, wanted, waiting, clock), _send(waiting, exchange))
     # No timeout: megabytes of sent lines may still wait for a slow reader, and would be dropped.
-    await run_until_received(_read_and_send(lines, exchange), _until_over(exchange))
+    await run_until_received(sending, _until_over(exchange))
 
 
 async def _until_over(exchange: Exchange[pb.LogChunk, pb.SendLogsReply]) -> None:
@@ -64,21 +68,43 @@ async def _until_over(exchange: Exchange[pb.LogChunk, pb.SendLogsReply]) -> None
     await exchange.receive()
 
 
-async def _read_and_send(
-    lines: AsyncIterator[OutputLine], exchange: Exchange[pb.LogChunk, pb.SendLogsReply]
-) -> None:
-    waiting = _Waiting(LINES_WAITING_MAX)
-    await run_all(_read(lines, waiting), _send(waiting, exchange))
-
-
-async def _read(lines: AsyncIterator[OutputLine], waiting: _Waiting) -> None:
-    end = ""
+async def _read(runtime: Runtime, wanted: pb.StartLogs, waiting: _Waiting, clock: Clock) -> None:
+    task, end = TaskId(wanted.task), ""
+    tail = wanted.tail if wanted.HasField("tail") else None
+    since = Millis(wanted.since) if wanted.HasField("since") else None
+    lines = runtime.logs(task, tail=tail, since=since, follow=wanted.follow)
     try:
-        async for line in lines:
-            await waiting.put(line)
+        if since is None or not wanted.follow:
+            await _copy(lines, waiting)
+        elif not await _copy_until_hidden(lines, waiting, since, clock):
+            await _copy(runtime.logs(task, tail=0, since=None, follow=True), waiting)
     except RuntimeFailure as failure:
         end = str(failure)[:ERROR_CHARACTERS_MAX]
     await waiting.put(end)
+
+
+async def _copy(lines: AsyncIterator[OutputLine], waiting: _Waiting) -> None:
+    async for line in lines:
+        await waiting.put(line)
+
+
+async def _copy_until_hidden(
+    lines: AsyncIterator[OutputLine], waiting: _Waiting, since: Millis, clock: Clock
+) -> bool:
+    """Whether it has copied all lines. It gives up when none come and the clock is before *since*,
+    as after it was set back: the runtime would hide new lines until it reaches that time again."""
+
+    async def watch() -> None:
+        while True:
+            added, was_full = waiting.added, waiting.full()
+            await clock.sleep(SILENT_S)
+            if added == waiting.added and not was_full and clock.now() < since:
+                is_hidden.set()
+                return
+
+    is_hidden = asyncio.Event()
+    await run_until_first_ends(_copy(lines, waiting), watch())
+    return not is_hidden.is_set()
 
 
 async def _send(waiting: _Waiting, exchange: Exchange[pb.LogChunk, pb.SendLogsReply]) -> None:

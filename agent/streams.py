@@ -83,7 +83,7 @@ class Streams:
         """Send the output of a task."""
         exchange = self._link.logs(wanted.stream)
         if len(self._open) < STREAMS_MAX:
-            work = send_logs(self._runtime, exchange, wanted)
+            work = send_logs(self._runtime, exchange, wanted, self._clock)
         else:
             work = _refuse(exchange, pb.LogChunk(error=REFUSAL, busy=True))
         self._start(wanted.stream, exchange, work)

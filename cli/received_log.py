@@ -23,8 +23,6 @@ class ReceivedLog:
     def __init__(self, since: int | None) -> None:
         self._asked_since = since
         self._tasks: dict[str, ReceivedLines[LogLine]] = {}
-        self._repeats_until: dict[str, int] = {}
-        """By task, the time before which the new stream only repeats lines."""
         self._ends: dict[LogLine, None] = {}
 
     @property
@@ -35,14 +33,14 @@ class ReceivedLog:
     @property
     def since(self) -> int | None:
         """The time at which the next stream starts."""
-        times = self._newest().values()
+        times = [one.since for one in self._tasks.values() if one.since is not None]
         return max(min(times), max(times) - BEHIND_MAX_MS) if times else self._asked_since
 
     def resume(self) -> None:
         """Expect a new stream that starts at `since`."""
-        self._repeats_until = self._newest()
+        start = self.since
         for received in self._tasks.values():
-            received.resume()
+            received.resume(start)
 
     def is_new(self, line: LogLine) -> bool:
         """Whether the next line is new; it then counts as received."""
@@ -57,14 +55,7 @@ class ReceivedLog:
         return is_new
 
     def _is_new_output(self, line: LogLine) -> bool:
-        if line.time < self._repeats_until.get(line.task, line.time):
-            return False
-        self._repeats_until.pop(line.task, None)
         received = self._tasks[line.task] = self._tasks.pop(line.task, ReceivedLines())
         if len(self._tasks) > TASKS_MAX:
             del self._tasks[next(iter(self._tasks))]
         return received.is_new(line, line.time)
-
-    def _newest(self) -> dict[str, int]:
-        """The time of the newest line of each task."""
-        return {task: one.since for task, one in self._tasks.items() if one.since is not None}

@@ -9,34 +9,51 @@ L = TypeVar("L", bound=Hashable)
 
 
 class ReceivedLines(Generic[L]):
-    """Remembers the newest lines. After an interruption, the new stream starts at the time of the
-    newest line and repeats the lines of that time."""
+    """Remembers the last lines. After an interruption, the new stream starts at the time of the
+    last line and repeats the lines of that time. If the clock was set back, it also repeats earlier
+    lines with later times, which come before these."""
 
     def __init__(self, since: int | None = None) -> None:
         self.since = since
-        """The time of the newest line."""
-        self._newest: Counter[L] = Counter()
-        """The lines of that time."""
+        """The time of the last line."""
+        self._latest = since or 0
+        """The latest time of any line."""
+        self._last: Counter[L] = Counter()
+        """The last lines, which have one time."""
         self._repeated: Counter[L] = Counter()
         """The lines that the new stream will repeat,"""
         self._repeated_at: int | None = None
         """and their time."""
+        self._skipped = range(0)
+        """The times of the lines that it may repeat before them."""
 
-    def resume(self) -> None:
-        """Expect a new stream that starts at `since`."""
-        self._repeated, self._repeated_at = self._newest.copy(), self.since
+    def resume(self, start: int | None = None) -> None:
+        """Expect a new stream that starts at the time *start*, or else at `since`."""
+        self._repeated, self._repeated_at = self._last.copy(), self.since
+        if self.since is not None:
+            self._skipped = range(self.since if start is None else start, self._latest + 1)
 
     def is_new(self, line: L, at: int) -> bool:
         """Whether the next line is new; it then counts as received."""
+        if self._is_repeated(line, at):
+            return False
+        self._skipped = range(0)
+        if at != self.since:
+            self.since, self._latest = at, max(at, self._latest)
+            self._last.clear()
+        self._last[line] += 1
+        return True
+
+    def _is_repeated(self, line: L, at: int) -> bool:
         if at == self._repeated_at and self._repeated[line]:
             self._repeated[line] -= 1
-            return False
-        if self.since is None or at > self.since:
-            self.since = at
-            self._newest.clear()
-        if at == self.since:
-            self._newest[line] += 1
-        return True
+            if not self._repeated.total():
+                self._skipped = range(0)
+            return True
+        is_skipped = at in self._skipped
+        if at == self._latest and (self._repeated_at or 0) < self._skipped.start:
+            self._skipped = range(0)  # the stream starts too late to repeat the last lines
+        return is_skipped
 
 
 Resumed = ReceivedLines

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from cli.received_log import ENDS_MAX, ReceivedLog
 from orb.cluster import LogLine
 from tests.cli.fake_control import a_log_line
@@ -71,3 +73,20 @@ def test_lines_are_shown_if_a_clock_is_set_back_after_the_interruption() -> None
     shown(received, of_task("a", 30))
     assert resumed(received, of_task("a", 30), of_task("a", 31)) == ["a31"]
     assert shown(received, of_task("a", 5)) == ["a5"]
+
+
+def test_lines_go_on_if_a_clock_was_set_back_before_the_interruption() -> None:
+    received = ReceivedLog(None)
+    before = [of_task("a", second) for second in (4, 6, 3_600, 5)]
+    shown(received, *before)
+    assert resumed(received, *before, of_task("a", 7)) == ["a7"]
+    assert resumed(received, *before, of_task("a", 7), of_task("a", 8)) == ["a8"]
+
+
+@pytest.mark.parametrize("seconds", [(1_000,), (3_500, 3_700, 1_000)])
+def test_a_task_that_has_long_been_silent_goes_on_too(seconds: tuple[int, ...]) -> None:
+    received = ReceivedLog(None)
+    before = [*(of_task("a", second) for second in seconds), of_task("b", 3_600)]
+    shown(received, *before)
+    assert resumed(received, *before) == []
+    assert shown(received, of_task("a", 900), of_task("a", 3_650)) == ["a900", "a3650"]

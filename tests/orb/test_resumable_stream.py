@@ -1,5 +1,7 @@
 """A stream that broke goes on: each line once, also equal ones of one moment."""
 
+from itertools import product
+
 from orb.resumable_stream import ReceivedLines
 
 
@@ -37,3 +39,13 @@ def test_lines_that_come_again_late_are_left_out_too() -> None:
     read(had, (1, "a"), (2, "b"))
     had.resume()
     assert read(had, (3, "c"), (2, "b"), (2, "d")) == [(3, "c"), (2, "d")]
+
+
+def test_in_any_order_of_times_it_gets_the_rest_of_the_new_stream() -> None:
+    for times, cut in product(product(range(3), repeat=5), range(1, 6)):
+        lines = [(at, str(number)) for number, at in enumerate(times)]
+        had: ReceivedLines[str] = ReceivedLines()
+        read(had, *lines[:cut])
+        had.resume()
+        again = [line for line in lines if line[0] >= times[cut - 1]]
+        assert read(had, *again) == [line for line in again if line in lines[cut:]]
