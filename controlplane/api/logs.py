@@ -77,7 +77,7 @@ class LogReader:
     async def write_to(self, write: Callable[[LogLine], Awaitable[None]]) -> None:
         """Write all lines. Raises NotFound, InvalidInput; Unavailable if nothing can be read."""
         look = await self._reading.look(stale=False)
-        self._asked = exactly(resolve(look.state, self._asked))
+        self._asked = exactly(resolve(look.state, self._asked, app_before_node=True))
         first = self._new_tasks(look.state)
         if self._waiting:
             raise InvalidInput(
@@ -219,7 +219,6 @@ class LogReader:
     ) -> AsyncGenerator[LogLine, None]:
         task = reader.task
         assert task.node is not None, "only tasks with a node are read"  # noqa: S101 - `with_output` chose them
-        broke_off_at = reader.received.since
         async with self._parts.dispatcher.relays.logs(
             task.node, self._wish(reader, from_start=from_start)
         ) as relay:
@@ -227,8 +226,7 @@ class LogReader:
                 if not chunk.error:
                     reader.error = None
                 for line in _lines(task, chunk):
-                    is_older = broke_off_at is not None and line.time < broke_off_at
-                    if not is_older and reader.received.is_new((line.stream, line.text), line.time):
+                    if reader.received.is_new((line.stream, line.text), line.time):
                         yield line
                 if chunk.error:
                     refusal = _Busy if chunk.busy else _Refused

@@ -44,13 +44,16 @@ class Asked:
     kind: str = ""
 
 
-def resolve(state: State, asked: Asked) -> Meaning:
-    """The object with that name. Raises NotFound, or InvalidInput if the name is ambiguous."""
+def resolve(state: State, asked: Asked, *, app_before_node: bool = False) -> Meaning:
+    """The object with that name. Raises NotFound, or InvalidInput if the name is ambiguous.
+    *app_before_node* is for requests that cannot mean a node: an app has no longer name."""
     if asked.kind not in {"", *KINDS}:
         raise InvalidInput(f"{asked.kind!r} must be one of {', '.join(KINDS)}")
     found = [one for one in _meanings(state, asked) if asked.kind in {"", one.kind}]
     if len(found) > 1:
         found = _without_its_app(found)
+    if app_before_node and [one.kind for one in found] == ["node", "app"]:
+        found = found[1:]
     if len(found) == 1:
         return found[0]
     if found:
@@ -102,6 +105,8 @@ def _without_its_app(found: list[Meaning]) -> list[Meaning]:
 def _ambiguous(asked: Asked, found: list[Meaning]) -> InvalidInput:
     names = ", ".join(map(str, found[:CANDIDATES_SHOWN_MAX]))
     kind = f"add the kind: `orbctl describe {found[-1].kind} {asked.name}`"
+    if found[0].kind == "service":  # only some commands take a kind
+        kind = f"write {exactly(found[0]).name} for the service, or {kind}"
     several_apps = len({one.kind for one in found}) == 1
     first = found[0].key
     app = "" if isinstance(first, str) else f"{first.app}."

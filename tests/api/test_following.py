@@ -187,7 +187,7 @@ def read(agents: Written, **asked: Any) -> tuple[list[str], str]:
 
     async def story() -> str:
         parts = SimpleNamespace(clock=LoopClock(), dispatcher=SimpleNamespace(relays=agents))
-        request = pb.LogsRequest(name="web", **asked)
+        request = pb.LogsRequest(**{"name": "web", **asked})
         try:
             await LogReader(cast("Any", parts), cast("Any", agents), request).write_to(write)
         except OrbError as error:
@@ -284,3 +284,34 @@ def test_the_end_of_a_task_stands_before_what_its_successor_wrote_meanwhile() ->
     newest = replace(CRASHED[2], started_at=Millis(3))
 
     assert read(Written(old, newest)) == (["1", "1", END, "3", "3"], "")
+
+
+class SetBack(Written):
+    """The clock was set back after the line of time 90. Each connection gets one more line."""
+
+    def __init__(self) -> None:
+        super().__init__(a_task(1, node="n1"))
+        self._times, self._written = (10, 20, 90, 15, 21, 25), 3
+
+    @asynccontextmanager
+    async def logs(self, node: NodeName, wish: agent_pb2.StartLogs) -> AsyncIterator[Any]:
+        self._written += 1
+        times = (at for at in self._times[: self._written] if at >= wish.since)
+        lines = (agent_pb2.OutputLine(text=f"{n}", at=n, stream="stdout") for n in times)
+        pipe: Pipe[agent_pb2.LogChunk] = Pipe(32)
+        await pipe.put(agent_pb2.LogChunk(lines=[*lines]))
+        pipe.end(lost(node))
+        yield SimpleNamespace(incoming=pipe)
+
+
+def test_it_goes_on_after_the_clock_of_the_node_was_set_back() -> None:
+    async def story() -> list[LogLine]:
+        return await followed(SetBack(), 10)
+
+    assert [one.time for one in run(story()) if one.stream == "stdout"] == [10, 20, 90, 15, 21, 25]
+
+
+def test_an_app_that_is_named_like_a_node_has_logs() -> None:
+    agents = Written(a_task(1, node="n1"))
+    agents.state = a_state_with(a_service(), a_node("shop"), a_replica(), a_task(1, node="shop"))
+    assert read(agents, name="shop") == (["1", "1"], "")

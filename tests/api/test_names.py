@@ -54,7 +54,7 @@ def test_a_name_means_one_thing(state: State, name: str, kind: str, meaning: str
         (
             Asked("default", "n2"),
             "'n2' may be service odd.n2, node n2",
-            "add the kind: `orbctl describe node n2`",
+            "write odd.n2 for the service, or add the kind: `orbctl describe node n2`",
         ),
         (
             Asked("", "shop.web"),
