@@ -1,8 +1,8 @@
 """The leader's work for the container network of a large cluster, beside a cluster without one.
 
 Repeat with: python -m bench.large_network [agents] [off] [on] [proxies]; the last is `on` with
-proxies. Server and sessions are real. The agents report networks and acknowledge routes, but set up
-nothing (bench/fleet_network.py, bench/fleet_proxy.py).
+proxies. Three servers and the sessions are real. The agents report networks and acknowledge routes,
+but set up nothing (bench/fleet_network.py, bench/fleet_proxy.py).
 """
 
 import asyncio
@@ -22,7 +22,6 @@ from orb.errors import OrbError
 from orb.spec import AppSpec, ContainerSpec, Mode, Port, ServiceSpec, TaskSpec
 from tests.cluster.harness import Cluster, a_cluster
 
-SERVER: Final = "s1"
 STEP_SECONDS: Final = 30.0
 """Each step is watched for this long, and until the cluster has been well for WELL_SECONDS."""
 WELL_SECONDS: Final = 15.0
@@ -53,8 +52,8 @@ async def look(client: Client, agents: int, tasks: int) -> tuple[bool, int]:
 async def step(cluster: Cluster, name: str, agents: int, tasks: int) -> AsyncIterator[Client]:
     """Print the leader's CPU time, when the cluster was last not well, and how many nodes were
     taken for lost although all run."""
-    pid = cluster.processes[SERVER].pid
-    before, began = cpu_seconds(pid), perf_counter()
+    before = {one.pid: cpu_seconds(one.pid) for one in cluster.processes.values()}
+    began = perf_counter()
     passed, unwell, slowest, well, most_blamed = 0.0, 0.0, 0.0, False, 0
     async with cluster.client() as client:
         yield client
@@ -65,7 +64,7 @@ async def step(cluster: Cluster, name: str, agents: int, tasks: int) -> AsyncIte
             passed, slowest = perf_counter() - began, max(slowest, perf_counter() - asked)
             unwell, most_blamed = unwell if well else passed, max(most_blamed, blamed)
     figures = {
-        "leader_cpu_seconds": round(cpu_seconds(pid) - before, 1),
+        "leader_cpu_seconds": round(max(cpu_seconds(pid) - before[pid] for pid in before), 1),
         "watched_seconds": round(passed),
         "well_after_seconds": round(unwell) if well else None,
         "most_suspect_nodes": most_blamed,
@@ -84,9 +83,10 @@ async def steps(cluster: Cluster, agents: int) -> None:
     tasks = 10 * APPS + agents
     async with step(cluster, "a global service starts", agents, tasks) as client:
         await client.apply("default", an_app("everywhere", Mode.GLOBAL))
-    cluster.kill(SERVER)
-    cluster.start(SERVER)
-    async with step(cluster, "the leader restarts", agents, tasks):
+    leader = await cluster.leader()
+    cluster.kill(leader)
+    cluster.start(leader)
+    async with step(cluster, "the leader is killed", agents, tasks):
         pass
 
 
@@ -97,7 +97,7 @@ def main() -> None:
         print(f"{agents} agents, container network {network}", flush=True)
         with (
             tempfile.TemporaryDirectory(prefix="orb-bench-") as folder,
-            a_cluster(Path(folder), (SERVER,)) as cluster,
+            a_cluster(Path(folder)) as cluster,
         ):
             fleet = start_fleet(cluster, agents, *OPTIONS[network])
             try:
