@@ -5,6 +5,7 @@ and the server still pays for the abandoned call. So if agents give up before th
 a session.
 """
 
+from collections import Counter
 from typing import Final
 
 FIRST_ANSWER_SECONDS: Final = 5.0
@@ -14,32 +15,34 @@ DOUBLINGS_MAX: Final = 5
 
 
 class Patience:
-    """The time doubles with each timeout if no other server answers either, or if another one says
-    that the silent server leads."""
+    """The time doubles with each timeout if no other server answers either. It doubles twice if
+    another server says that the silent one leads: then that one is alive."""
 
     def __init__(self) -> None:
         self.silences = 0
         """Consecutive servers that did not answer at all."""
         self._leader = ""
-        self._timeouts = 0
-        """Those of the leader that was last named, since the last session."""
+        """The server that was last named as leader."""
+        self._timeouts: Counter[str] = Counter()
+        """Those of each server since the last session."""
 
     def seconds_for(self, address: str) -> float:
         """The time limit for the next attempt at this server."""
-        doublings = max(self.silences, self._timeouts if address == self._leader else 0)
-        return FIRST_ANSWER_SECONDS * (1 << min(doublings, DOUBLINGS_MAX))
+        as_leader = 2 * self._timeouts[address] if address == self._leader else 0
+        return FIRST_ANSWER_SECONDS * (1 << min(max(self.silences, as_leader), DOUBLINGS_MAX))
 
     def timed_out(self, address: str) -> None:
         """The server has not answered in time."""
         self.silences += 1
-        self._timeouts += address == self._leader
+        self._timeouts[address] += 1
+        self._leader = ""  # it may have failed since it was named
 
     def failed(self, leader: str = "") -> None:
         """An attempt has ended in another way; the server may have named the *leader*."""
         self.silences = 0
-        if leader and leader != self._leader:
-            self._leader, self._timeouts = leader, 0
+        self._leader = leader or self._leader
 
     def succeeded(self) -> None:
         """A session has begun."""
-        self.silences = self._timeouts = 0
+        self.silences = 0
+        self._timeouts.clear()

@@ -6,9 +6,10 @@ import pytest
 
 from controlplane.leader import TICK_MS
 from controlplane.pace import Pace
+from controlplane.state.apply import apply
 from orb.ids import NodeName
 from orb.lifecycle import NodeStatus
-from tests.test_leader import Stage, play
+from tests.test_leader import Stage, an_app, play
 
 TICK_S = TICK_MS / 1000
 
@@ -116,9 +117,11 @@ def test_a_new_leader_judges_no_node_while_the_others_still_arrive():
     nodes = names(300)
 
     async def scene(stage: Stage):
-        for count in range(10, 300, 10):
-            await beat(stage, nodes[:count], 1, late_s=0.02)
-        assert stage.kinds() == []
+        apply(stage.state, an_app(replicas=1), stage.state.index + 1)
+        await beat(stage, nodes[-1:], 0)  # a call that the agent has given up
+        for count in range(10, 295, 5):
+            await beat(stage, nodes[2:count], 1, late_s=0.02)
+        assert stage.kinds() == ["OpenService", "CreateTasks", "AssignTasks"]
         for _ in range(15):
             await beat(stage, nodes[:290], 1)
         assert unready(stage) == nodes[290:]

@@ -260,6 +260,7 @@ class _SessionStream:
                     message.assignments.index = dispatcher.state.index
                 await _write(context, message, dispatcher.pace.patience)
             await session.wake.wait()
+            await dispatcher.traffic.turns.take()
         raise session.ended
 
 

@@ -10,6 +10,7 @@ from controlplane.dispatcher.background import keep_running
 from controlplane.dispatcher.connection_draining import Handover
 from controlplane.dispatcher.routes import Routes
 from controlplane.dispatcher.spare_time import until_spare_time
+from controlplane.dispatcher.turns import Turns
 from controlplane.state.own_commands import Happened
 from controlplane.state.tables import State, Task
 from orb.clock import Clock
@@ -59,6 +60,8 @@ class Traffic:
     ) -> None:
         self.routes = Routes(state)
         self.handover = Handover(state, self.routes)
+        self.turns: Final = Turns()
+        """The queue of all sessions that have something to send."""
         self.troubles: dict[NodeName, tuple[Trouble, ...]] = {}
         """Problems that the proxies of connected nodes report."""
         self._said: dict[NodeName, tuple[Trouble, ...]] = {}
@@ -88,7 +91,8 @@ class Traffic:
             if self._catch_up():
                 told = self._sessions.wake_those_without(self.routes.version)
                 began = self._clock.monotonic()
-                await asyncio.sleep(0)  # the sessions send
+                await asyncio.sleep(0)  # the sessions queue
+                await self.turns.take()  # and have sent
                 pause = PAUSE_PER_SENDING * (self._clock.monotonic() - began)
                 least, most = PAUSE_PER_NODE_S * told, PAUSE_PER_NODE_S_MAX * told
                 pause = min(max(least, pause), most)

@@ -125,6 +125,8 @@ def _silent_for(survey: Survey, node: Node) -> Millis:
     if heard is None:
         heard = max(Millis(view.leading_since + RECONNECT_MS), view.arrived_at)
     newest = max(heard, view.leading_since)
+    if node.status is NodeStatus.READY:
+        newest = max(newest, view.arrived_at)  # its first call may have timed out
     if node.status is NodeStatus.READY and node.status_since <= survey.now:
         newest = max(newest, node.status_since)  # else it is from a leader with another clock
     return Millis(max(0, survey.now - newest))
@@ -205,7 +207,8 @@ def _unacknowledged(survey: Survey) -> Iterator[LoseTasks]:
 
 def _asked_since(survey: Survey, task: Task, node: Node) -> Millis:
     """Since when this node could have answered this leader."""
-    return max(task.since, survey.view.leading_since, node.status_since)
+    view = survey.view
+    return max(task.since, view.leading_since, view.arrived_at, node.status_since)
 
 
 def stand_ins(survey: Survey) -> Iterator[CreateTasks]:

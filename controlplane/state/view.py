@@ -115,8 +115,8 @@ class View:
     heard: Mapping[NodeName, Millis] = field(default_factory=dict)
     """The time of each node's last heartbeat, since this server leads."""
     arrived_at: Millis = Millis(0)
-    """When a slowed leader last heard a ready node for the first time. Until then, the nodes that
-    it has not heard may have waited for their turn."""
+    """When a slowed leader last heard a ready node for the first time. Until then, silent nodes
+    may have waited for their turn."""
     patience: int = 1
     """All waits for nodes are so many times as long: this leader is or was overloaded."""
     reached: Collection[TaskId] = ()

@@ -61,7 +61,10 @@ def test_only_the_server_that_others_name_gets_more_time():
         patience.failed(leader)
         limits.append((patience.seconds_for(leader), patience.seconds_for("c:1")))
         patience.timed_out(leader)
-    assert limits == [(5, 5), (10, 5), (20, 5), (5, 5), (5, 5)]
+    assert limits == [(5, 5), (20, 5), (80, 5), (5, 5), (160, 5)]
+    patience.failed()
+    assert patience.seconds_for(LEADER) == 5, "nobody has named it since its last timeout"
+    patience.failed(LEADER)
     patience.succeeded()
     assert patience.seconds_for(LEADER) == 5
 

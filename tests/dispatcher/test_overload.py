@@ -7,6 +7,7 @@ import pytest
 
 from controlplane.dispatcher import mesh_sender, traffic
 from controlplane.dispatcher.spare_time import until_spare_time
+from controlplane.dispatcher.turns import Turns
 from orb.errors import Denied
 from tests.dispatcher.test_dispatcher import Scene
 from tests.dispatcher.test_mesh_sender import Fleet
@@ -96,3 +97,22 @@ def test_a_clone_does_not_take_the_name_between_two_slow_heartbeats():
             await connect(scene, CLONE)
 
     run(story())
+
+
+def test_few_sessions_send_in_each_turn_and_a_cancelled_one_takes_no_place():
+    async def story():
+        turns, sent, counts = Turns(), [], []
+
+        async def send(number):
+            await turns.take()
+            sent.append(number)
+
+        senders = [asyncio.ensure_future(send(number)) for number in range(100)]
+        for _ in range(6):
+            await asyncio.sleep(0)
+            senders[50].cancel()
+            counts.append(len(sent))
+        await turns.take()
+        return sent, sorted(set(counts))
+
+    assert run(story()) == ([*range(50), *range(51, 100)], [40, 80, 99])
