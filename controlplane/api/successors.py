@@ -22,11 +22,10 @@ from controlplane.state.releases import current
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
-from orb.constraints import parse_stored
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import NodeStatus
-from orb.spec import AppSpec, ServiceSpec, TaskSpec
+from orb.spec import AppSpec, ServiceSpec
 
 
 def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
@@ -70,27 +69,17 @@ def _check_kept(
 
 def _check_global(state: State, app: AppKey, spec: AppSpec) -> None:
     """Raises Conflict if a database that may run on a silent node would be given up, because those
-    of global services are not kept. It may have been removed or scaled to 0 since. One that was
-    global may return, unless another node could then take its place."""
-    new = {ServiceKey(*app, one.name): one.task for one in spec.services if one.is_global}
+    of global services are not always kept. It may have been removed or scaled to 0 since."""
+    keys = {ServiceKey(*app, one.name) for one in spec.services if one.is_global}
+    keys -= {key for key in keys if key in state.services and state.services[key].spec.is_global}
     silent = (node for node in state.nodes.values() if node.status is not NodeStatus.READY)
-    for task in (task for node in silent for task in state.tasks_at(node.name)) if new else ():
-        if task.replica.owner not in new or not may_be_kept(state, task):
-            continue
-        if not task.was_global or _is_wider(new[task.replica.owner], state.spec_of(task)):
-            change = "get other nodes" if task.was_global else "become global"
+    for task in (task for node in silent for task in state.tasks_at(node.name)) if keys else ():
+        if task.replica.owner in keys and not task.was_global and may_be_kept(state, task):
             raise Conflict(
-                f"{task.replica.service} cannot {change} now: {task.replica.name} may still "
+                f"{task.replica.service} cannot become global now: {task.replica.name} may still "
                 f"run on {task.node}, whose agent does not answer",
                 remedy=f"start that agent, or switch {task.node} off; then try again",
             )
-
-
-def _is_wider(new: TaskSpec, old: TaskSpec) -> bool:
-    """Whether *new* may suit a node that *old* does not, also one that joins later."""
-    is_other_platform = old.placement.platform not in {"", new.placement.platform}
-    had, has = ({*map(parse_stored, one.placement.constraints)} for one in (old, new))
-    return is_other_platform or not had <= has
 
 
 def _check_switched_on(

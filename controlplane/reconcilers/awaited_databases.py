@@ -12,7 +12,7 @@ from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import RollBack, SetReleaseStatus
 from controlplane.state.former_revisions import data_of, is_off
-from controlplane.state.kept_databases import may_be_kept
+from controlplane.state.kept_databases import is_kept, may_be_kept, why_kept
 from controlplane.state.rollouts import after_rollback
 from controlplane.state.tables import Release, Service, State, Task
 from orb.colocation import joined_by
@@ -33,6 +33,13 @@ def waited_until(survey: Survey, service: Service) -> Iterator[Millis]:
             yield task.since if node is None else min(task.since, node.status_since)
         elif node is not None and node.status is NodeStatus.READY:
             yield node.status_since
+
+
+def why_it_does_not_start(survey: Survey, service: Service) -> str:
+    """The reason and the remedy if it waits for a kept database of its own; else empty."""
+    own = (task for task in _holders(survey, service) if task.replica.owner == service.key)
+    kept = (task for task in own if is_kept(survey.state, task, survey.now))
+    return next((why_kept(task.replica.name, task.node) for task in kept), "")
 
 
 def unless_it_loses_one(
@@ -137,7 +144,11 @@ def _needs(service: Service) -> Iterator[tuple[ServiceKey, ServiceKey]]:
 def _told_to_stop(survey: Survey, service: Service) -> Iterator[Task]:
     places = survey.kept.get(service.key, ())
     tasks = [task for place in places for task in (*place.stopping, *place.ended)]
-    if service.opened != service.revision or starts_no_tasks(survey, service):
-        tasks += holders_of_data(survey, service)
+    tasks += _holders(survey, service)
     told = (task for task in tasks if task.desired is Desired.STOP and task.node is not None)
     return (task for task in told if database_mounts(survey.state.spec_of(task)))
+
+
+def _holders(survey: Survey, service: Service) -> Iterator[Task]:
+    if service.opened != service.revision or starts_no_tasks(survey, service):
+        yield from holders_of_data(survey, service)

@@ -24,10 +24,15 @@ def cannot_stop(survey: Survey, place: Place) -> bool:
     """Whether a ready task must stop first, but its engine does not answer; or it belongs to a
     database whose agent does not. Replacing it would only take away its requests."""
     ready = [task for task in place.wanted if task.ready]
-    if any(one.node in survey.silent and stays_with_database(survey.state, one) for one in ready):
+    if any(is_kept_serving(survey, one) for one in ready):
         return True
     nodes = map(survey.node_of, ready)
     return any(node and node.facts.trouble for node in nodes) and stops_first(survey.state, place)
+
+
+def is_kept_serving(survey: Survey, task: Task) -> bool:
+    """Whether the task is ready and belongs to a database whose agent does not answer."""
+    return task.ready and task.node in survey.silent and stays_with_database(survey.state, task)
 
 
 def keeps_its_turn(survey: Survey, place: Place) -> bool:

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.fitting import fits_after
+from controlplane.reconcilers.moving_databases import predecessors
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.former_revisions import (
     data_of,
@@ -13,7 +14,7 @@ from controlplane.state.former_revisions import (
     own_name,
     volumes_of,
 )
-from controlplane.state.kept_databases import may_be_kept
+from controlplane.state.kept_databases import is_on_each_node, may_be_kept
 from controlplane.state.tables import Service, State, Task
 from orb.data_folders import runs_database
 from orb.ids import ServiceKey
@@ -24,7 +25,8 @@ from orb.work import written_paths
 
 def data_in_use(survey: Survey, service: Service) -> str | None:
     """The reason to wait if another task may still write to the service's data without sharing it:
-    that of a service that was removed, was renamed, or no longer has the volume.
+    that of a service that was removed, was renamed, or no longer has the volume; or its own
+    database under another replica.
 
     This includes tasks on a silent node, until the node is given up. A service that another app
     removes is started again until that release is done, so it counts also while it is down.
@@ -46,6 +48,7 @@ def holders_of_data(survey: Survey, service: Service) -> Iterator[Task]:
         for data, tasks in _given_to_newest(survey, service, wanted):
             yield from _holders(survey, service, data, tasks)
         yield from _holders(survey, service, wanted, _switched_off(survey, service, wanted))
+        yield from _holders(survey, service, wanted, predecessors(survey, service))
 
 
 def _switched_off(survey: Survey, service: Service, wanted: frozenset[str]) -> Iterator[Task]:
@@ -238,8 +241,7 @@ def _held(survey: Survey, service: Service, task: Task) -> Iterator[str]:
 def _may_run_database(survey: Survey, task: Task) -> bool:
     """Whether it is kept, or is a database on a suspect node. That may have started since its last
     report, which then has no ports."""
-    service = survey.state.services.get(task.replica.owner)
-    if task.ended or _is_away(survey, task) or (service and service.spec.is_global):
+    if task.ended or _is_away(survey, task) or is_on_each_node(survey.state, task):
         return False
     return _is_kept(survey, task) or runs_database(survey.state.spec_of(task))
 

@@ -3,7 +3,11 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from controlplane.reconcilers.awaited_databases import waited_until, with_clients
+from controlplane.reconcilers.awaited_databases import (
+    waited_until,
+    why_it_does_not_start,
+    with_clients,
+)
 from controlplane.reconcilers.braked import (
     cannot_stop,
     is_braked,
@@ -246,9 +250,9 @@ def why_late(survey: Survey, release: Release, service: Service) -> Failure:
 
 def stuck_at(survey: Survey, service: Service, places: Sequence[Place]) -> Failure:
     """The reason why a service has not converged."""
-    if service.opened != service.revision:
+    if (why := why_it_does_not_start(survey, service)) or service.opened != service.revision:
         waits = waits_for(survey, service) or "waits to be opened"
-        return Failure(f"{service.key.service} {waits}")
+        return Failure(why or f"{service.key.service} {waits}")
     if is_in_steps(service):  # the others are not meant to have the new version yet
         places = sorted(places, key=lambda place: not _has_got_newest(place))
     for place in places:

@@ -27,6 +27,7 @@ from controlplane.reconcilers.indirect_dependencies import (
     takes_turns,
     updates_ahead,
 )
+from controlplane.reconcilers.moving_databases import predecessors
 from controlplane.reconcilers.replica_tasks import Place, place_of, repeats_work, stopped
 from controlplane.reconcilers.restarting_givers import why_giver_returns
 from controlplane.reconcilers.survey import Survey
@@ -98,11 +99,12 @@ def _loses_data(survey: Survey, service: Service, revision: int) -> bool:
 
 def starts_no_tasks(survey: Survey, service: Service) -> bool:
     """Whether the service may start neither old nor new tasks: the old ones make way for services
-    that take over their data, and the newest revision is not open yet."""
+    that take over their data, and the newest revision is not open yet. Or its database moves."""
     if service.key not in survey.starts_no_tasks:
         is_open = service.opened == service.revision
         makes_way = _may_not_start_again if is_open else _makes_way
-        survey.starts_no_tasks[service.key] = makes_way(survey, service)
+        moves = any(predecessors(survey, service))
+        survey.starts_no_tasks[service.key] = moves or makes_way(survey, service)
     return survey.starts_no_tasks[service.key]
 
 

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from controlplane.reconcilers.awaited_databases import why_it_does_not_start
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.tables import Service, State, Task
@@ -39,7 +40,9 @@ def last_awaited(survey: Survey, app: AppKey) -> Iterator[Task]:
 
 
 def why_it_serves_on(survey: Survey, key: ServiceKey) -> str:
-    """For which dependent a task of the service waits before it gets its signal; empty if none."""
+    """For which agent or dependent an old task waits before it gets its signal; empty if none."""
+    if why := why_it_does_not_start(survey, survey.state.services[key]):
+        return why
     tasks = [task for task in _tasks(survey.state, key) if task.ready]
     if not tasks or any(task.wanted for task in tasks):
         return ""

@@ -4,8 +4,10 @@ from collections.abc import Container, Iterator, Sequence
 from itertools import count
 from typing import Final
 
+from controlplane.reconcilers.braked import is_kept_serving
 from controlplane.reconcilers.dependencies import is_opening, starts_no_tasks
 from controlplane.reconcilers.drain import is_awaited
+from controlplane.reconcilers.moving_databases import is_predecessor
 from controlplane.reconcilers.replica_tasks import Place, is_over, place_of
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import CreateTasks, StopTasks
@@ -153,13 +155,20 @@ def _surplus_of(survey: Survey, place: Place) -> Iterator[tuple[str, Task]]:
     may_start = survey.may_start(place.service, place.replica)
     for task in place.wanted:
         if not keeps:
-            if task.ready and (_is_needed(survey, place.service) or _serves_needed(survey, task)):
+            if task.ready and _serves_on(survey, place, task):
                 continue
-            if place.service.spec.is_global and is_awaited(survey, task):
+            is_global = place.service.spec.is_global
+            if is_global and (is_awaited(survey, task) or is_kept_serving(survey, task)):
                 continue
             yield _why_surplus(survey, place.service, place.replica), task
         elif not may_start and task.state is TaskState.NEW:
             yield f"node {place.replica.home} takes no tasks now", task
+
+
+def _serves_on(survey: Survey, place: Place, task: Task) -> bool:
+    """Whether a surplus task stays until others are ready. Not if these wait for its data."""
+    is_needed = _is_needed(survey, place.service) or _serves_needed(survey, task)
+    return is_needed and not is_predecessor(survey, place, task)
 
 
 def _is_needed(survey: Survey, service: Service) -> bool:

@@ -10,6 +10,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 
 from controlplane.state import colocation
+from controlplane.state.lone_databases import is_lone
 from controlplane.state.tables import State, Task
 from orb.colocation import service_in
 from orb.data_folders import database_mounts, may_be_shared
@@ -31,10 +32,16 @@ def may_be_kept(state: State, task: Task) -> bool:
     files or is the only replica."""
     mounts = database_mounts(state.spec_of(task)) if task.ports or task.beside else []
     service = state.services.get(task.replica.owner)
-    if not mounts or (service and service.spec.is_global) or not endpoints(state, task):
+    if not mounts or is_on_each_node(state, task) or not endpoints(state, task):
         return False
     is_alone = service is not None and service.spec.replicas == 1 and task.wanted
     return is_alone or any(map(may_be_shared, mounts))
+
+
+def is_on_each_node(state: State, task: Task) -> bool:
+    """Whether its service is global, and no task on another node could get its files."""
+    service = state.services.get(task.replica.owner)
+    return service is not None and service.spec.is_global and not is_lone(state, task)
 
 
 def with_joined(state: State, task: Task) -> Iterator[Task]:

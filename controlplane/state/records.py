@@ -93,6 +93,8 @@ class Task:
     """That of its removed service: others still reach it at this address while they stop."""
     was_global: bool = False
     """Its removed service was global, and has not returned as a replicated one."""
+    had_peers: bool = False
+    """That service also ran its database on other nodes (controlplane.state.lone_databases)."""
 
     @property
     def ended(self) -> bool:

@@ -1,6 +1,6 @@
 """Tasks: creation, placement, stop, loss and deletion."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from controlplane.state import (
@@ -27,6 +27,7 @@ from controlplane.state.commands import (
 from controlplane.state.cordons import takes
 from controlplane.state.drafts import changed
 from controlplane.state.former_revisions import retained_revision
+from controlplane.state.lone_databases import has_peers
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import TASKS_MAX, Node, Service, State, Task
 from orb.combined_specs import needed_by
@@ -259,7 +260,7 @@ def idle_among(state: State, services: Iterable[Service]) -> Mapping[str, Servic
 
 
 def note_removal(
-    state: State, tasks: Iterable[Task], service: Service, idle: Mapping[str, ServiceSpec]
+    state: State, tasks: Sequence[Task], service: Service, idle: Mapping[str, ServiceSpec]
 ) -> None:
     """Store what a new leader must know of a removed service: its dependencies, which outlive its
     tasks, and its address. It also needs what the *idle* ones of its dependencies need."""
@@ -271,7 +272,9 @@ def note_removal(
     for task in tasks if (needs or place or was_global) and state.rules >= NEEDS_RULES else ():
         now = state.tasks[task.id]
         if not now.ended:
-            indexes.put_task(state, changed(now, needs=needs, place=place, was_global=was_global))
+            had_peers = now.had_peers or (was_global and has_peers(state, now, tasks))
+            now = changed(now, needs=needs, place=place, was_global=was_global, had_peers=had_peers)
+            indexes.put_task(state, now)
 
 
 def note_return(state: State, services: Iterable[ServiceSpec], app: AppKey) -> None:

@@ -22,7 +22,7 @@ from controlplane.state.kept_databases import endpoints
 from orb.errors import Conflict
 from orb.ids import AppKey
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
-from orb.spec import Dependency, Mode, Mount, MountKind, Placement, VolumeSpec
+from orb.spec import Dependency, Mode, Mount, MountKind, VolumeSpec
 from orb.v1 import agent_pb2 as pb
 from orb.work import BoundPort, Report
 from tests.api.looks import a_look
@@ -382,23 +382,3 @@ def test_one_that_has_been_replicated_since_may_not_become_global(seconds, is_de
     cluster.run(30, 2_000)
     with pytest.raises(Conflict, match="db cannot become global now: db/1 may still run on n1"):
         check_successors(cluster.state, SHOP, an_app_spec(db))
-
-
-def a_global_database(*constraints):
-    db = a_database(BIND)
-    task = replace(db.task, placement=Placement(constraints=constraints))
-    return replace(db, mode=Mode.GLOBAL, task=task)
-
-
-@pytest.mark.parametrize("constraints", [["node.name == n2"], []], ids=["other", "none"])
-def test_one_that_was_global_may_not_return_on_other_nodes(constraints):
-    cluster = without_agent(a_global_database("node.name == n1"), seconds=6)
-    cluster.do(DeleteApp(app=SHOP))
-    cluster.run(30, 2_000)
-    with pytest.raises(Conflict, match="db cannot get other nodes now: db/1 may still run on n1"):
-        check_successors(cluster.state, SHOP, an_app_spec(a_global_database(*constraints)))
-    narrower = a_global_database("node.name != n3", "node.name==n1")
-    check_successors(cluster.state, SHOP, an_app_spec(narrower))
-    cluster.reached = ()
-    cluster.run(4, 2_000)
-    check_successors(cluster.state, SHOP, an_app_spec(a_global_database(*constraints)))
