@@ -232,23 +232,22 @@ def _return_to_data(state: State, key: ReplicaKey, spec: TaskSpec) -> None:
     """Give a replica the node where it has had all its volumes, if its home has none of their data.
     That home is the one of a service that begins to share them, and it would stay after a rollback.
     """
-    replica, nodes = state.replicas[key], [*{node for _, node in _found(state, key, spec)}]
-    home = replica.home
-    if len(nodes) != 1 or home is None or home in nodes or may_have_data(state, key, home):
+    replica, volumes = state.replicas[key], [*named(key, spec)]
+    if not volumes or replica.home is None or may_have_data(state, key, replica.home):
         return
-    volumes = [*named(key, spec)]
-    if volumes and all(was_placed_with(state, key, data, nodes[0]) for data in volumes):
+    nodes = [*{node for _, node in _found(state, key, spec)}]
+    if len(nodes) == 1 and all(was_placed_with(state, key, data, nodes[0]) for data in volumes):
         indexes.put_replica(state, replace(replica, home=nodes[0], home_since=TaskId(0)))
 
 
 def _correct_home(state: State, group: Sequence[ReplicaKey]) -> None:
-    specs = {key: state.services[key.owner].spec.task for key in group}
-    found = _most(node for key, spec in specs.items() for _, node in _found(state, key, spec))
     replicas = [state.replicas[key] for key in group if key in state.replicas]
     homes = dict.fromkeys(one.home for one in replicas if one.home is not None)
-    if found is None or any(may_have_data(state, key, home) for home in homes for key in group):
-        return
-    for replica in replicas:
+    if any(may_have_data(state, key, home) for home in homes for key in group):
+        return  # the usual case, and much faster than the search
+    specs = {key: state.services[key.owner].spec.task for key in group}
+    found = _most(node for key, spec in specs.items() for _, node in _found(state, key, spec))
+    for replica in replicas if found is not None else ():
         indexes.put_replica(state, replace(replica, home=found, home_since=TaskId(0)))
 
 
