@@ -4,6 +4,7 @@ its target."""
 import errno
 import os
 import stat
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -40,16 +41,20 @@ def _is_reached_by(group: int, file: Path) -> bool:
     """False for a link that leads through a folder that may be closed to the group. It must have
     a target. Raises OSError."""
     own = Path(os.path.realpath(file.parent))
-    passed: set[Path] = set()
-    while file.is_symlink():
-        file = file.parent / file.readlink()
-        for named in map(Path.resolve, file.parents):
-            passed.update((named, *named.parents))
-    further = (one for one in passed if not own.is_relative_to(one))
+    further = (one for one in _passed(own / file.name) if not own.is_relative_to(one))
     return all(
         folder.st_mode & (stat.S_IXGRP if folder.st_gid == group else stat.S_IXOTH)
         for folder in map(Path.stat, further)
     )
+
+
+def _passed(path: Path) -> Iterator[Path]:
+    """The folders that are searched on the way to *path*, which exists; some may repeat."""
+    for part in (path, *path.parents):
+        folder = part.parent.resolve()
+        yield folder
+        if part.is_symlink():
+            yield from _passed(folder / part.readlink())
 
 
 def _copy_access_list(new: int, replaced: Path) -> None:

@@ -173,6 +173,21 @@ def test_nor_does_a_link_that_leads_through_a_closed_folder(own: Path) -> None:
     assert rights(own / "key.pem") == (0, KEYS, 0o600)
 
 
+def test_nor_does_a_link_to_a_folder_that_leads_through_a_closed_one(own: Path) -> None:
+    vault, keys = own.parents[1] / "vault", own.parents[1] / "keys"
+    for folder, mode in ((vault, 0o700), (keys, 0o755)):
+        folder.mkdir()
+        give(folder, 0, 0, mode)
+    (own / "key.pem").rename(keys / "n1.key")
+    give(keys / "n1.key", 0, KEYS, 0o640)
+    (vault / "keys").symlink_to(keys)
+    (own.parents[1] / "current").symlink_to("vault/keys")
+    (own / "key.pem").symlink_to("../../current/n1.key")
+    assert "key.pem" not in readable(own, SERVER, KEYS)
+    renew(own)
+    assert rights(own / "key.pem") == (0, KEYS, 0o600)
+
+
 def test_links_to_the_ca_and_to_its_key_stay(own: Path) -> None:
     ca, offline = own.parents[1] / "ca", own.parents[1] / "offline.key"
     Authority.create("orb", days=30).save(ca)
