@@ -45,7 +45,8 @@ def _good_folders(state: State, service: Service) -> Iterator[str]:
 
 
 def good_contents(state: State, service: Service) -> list[str]:
-    """The images and mounts of these versions, whose folders the service must not forget."""
+    """The images and mounts of these versions, whose folders the service must not forget. The one
+    that had replicas is the last."""
     if not service.kept or state.rules < UNNAMED_VOLUMES_STAY_RULES:
         return []
     return [contents_of(one.task, state.rules) for one in _good_versions(state, service)]

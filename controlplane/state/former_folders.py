@@ -26,13 +26,14 @@ def with_former_folders(
     rules: int,
     *,
     was_good: bool = True,
-    good: Collection[str] = (),
+    good: Sequence[str] = (),
 ) -> Service:
     """The service with the folders of unnamed volumes that it has under *spec*: those from the last
     time with that image and those mounts, else the present ones where *spec* mounts nothing else,
     and former ones that another mount no longer covers. Those of the same volumes of plugins
     stay. Unless the present version *was_good*, so do those that it has lost: its image may have
-    been the wrong one. The records of the *good* contents are dropped last."""
+    been the wrong one. The records of the *good* contents are dropped last, and the final one of
+    these never."""
     before, after = (contents_of(one.task, rules) for one in (service.spec, spec))
     if before == after:
         return _with_mounted_again(service, spec, rules)
@@ -50,7 +51,7 @@ def with_former_folders(
     known = dict.fromkeys((*had, *_replaced(service, rules), *again))
     free = [folder for folder in known if folder not in mounted]
     free = [*dict.fromkeys((*free, *_used_again(kept, spec.task)))]
-    staying = sorted(kept, key=lambda key: key in good)[-FORMER_KEPT_MAX:]
+    staying = sorted(kept, key=lambda key: (key in good, key in good[-1:]))[-FORMER_KEPT_MAX:]
     kept = {key: folders for key, folders in kept.items() if key in staying}
     return replace(service, keeps=kept.get(after, tuple(free)), kept=kept)
 

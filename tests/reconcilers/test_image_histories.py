@@ -153,3 +153,12 @@ def test_many_unfinished_versions_do_not_hide_the_data_of_the_good_one(count):
     disks = after(Version("#"), *unfinished, *BROKEN)
     disks.release(40, db=NEW)
     assert disks.empty_starts == []
+
+
+@pytest.mark.parametrize("count", [2, 12])
+def test_nor_do_many_versions_without_replicas(count):
+    off = (Version("#", 0, tag=f":o{number}") for number in range(count))
+    unfinished = (Version("#", is_broken=True, tag=f":b{number}") for number in range(count))
+    disks = after(Version("#"), *off, *unfinished, *BROKEN)
+    disks.release(40, db=Version("#"))
+    assert disks.empty_starts == []
