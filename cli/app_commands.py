@@ -6,7 +6,7 @@ import click
 
 from cli.apply import announce, release_option, report_and_wait, wait_for_release
 from cli.completion import complete_name
-from cli.down_nodes import warn_of_unreached_nodes
+from cli.down_nodes import warning_of_unreached_nodes
 from cli.formatting import count
 from cli.naming import (
     app_of_this_folder,
@@ -84,13 +84,13 @@ async def _wait_for_stops(
     client: "Client", environment: str, apps: "Mapping[str, Mapping[str, int]]", seconds: float
 ) -> None:
     """Wait until services that were scaled to 0 have stopped. Raises StillGoing."""
-    for app, counts in apps.items():
-        if ended := frozenset(name for name, number in counts.items() if number == 0):
-            verb = "is" if len(ended) == 1 else "are"
-            what = f"{', '.join(sorted(ended))} of {app} {verb} stopping"
-            await finish(_until_stopped(client, environment, app, ended), seconds, what)
     stopped = [app for app, counts in apps.items() if 0 in counts.values()]
-    await warn_of_unreached_nodes(client, environment, stopped)
+    async with warning_of_unreached_nodes(client, environment, stopped):
+        for app, counts in apps.items():
+            if ended := frozenset(name for name, number in counts.items() if number == 0):
+                verb = "is" if len(ended) == 1 else "are"
+                what = f"{', '.join(sorted(ended))} of {app} {verb} stopping"
+                await finish(_until_stopped(client, environment, app, ended), seconds, what)
 
 
 async def _until_stopped(
@@ -228,9 +228,9 @@ def delete(scope: Scope, *, app: str, yes: bool, detach: bool, timeout: float) -
     async def work(client: "Client") -> None:
         tasks = await client.delete(environment, app)
         click.echo(f"{app} is deleted; {count(tasks, 'task')} told to stop")
-        if tasks and not detach:
-            await finish(_until_gone(client, environment, app), timeout, f"{app} is stopping")
-        await warn_of_unreached_nodes(client, environment, [app])
+        async with warning_of_unreached_nodes(client, environment, [app]):
+            if tasks and not detach:
+                await finish(_until_gone(client, environment, app), timeout, f"{app} is stopping")
 
     scope.run(work)
 

@@ -1,11 +1,11 @@
 """Warns that tasks on a node that is down count as ended, although nothing has stopped them."""
 
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, cast
 
 from cli.formatting import listed
-from cli.queries import Query
+from cli.queries import Query, StillGoing
 from cli.screen import note
 from orb.cluster import NodeView
 from orb.errors import OrbError
@@ -14,16 +14,36 @@ if TYPE_CHECKING:
     from cli.client import Client
 
 
-async def warn_of_unreached_nodes(client: "Client", environment: str, apps: Iterable[str]) -> None:
-    """Warn after a stop in these apps. The servers leave out nodes that surely have nothing."""
-    with suppress(OrbError):  # the work is done, even if this is not known
-        views: dict[str, NodeView] = {}
+@asynccontextmanager
+async def warning_of_unreached_nodes(
+    client: "Client", environment: str, apps: Iterable[str]
+) -> AsyncIterator[None]:
+    """Warn after the wait for a stop in these apps, also if it times out: a database on a node that
+    is down can be the reason."""
+    try:
+        yield
+    except StillGoing as error:
+        if error.__cause__ is None:  # otherwise the servers no longer answer
+            await _warn(client, environment, apps)
+        raise
+    await _warn(client, environment, apps)
+
+
+async def _warn(client: "Client", environment: str, apps: Iterable[str]) -> None:
+    """The servers leave out nodes that surely have nothing of the apps."""
+    views: dict[str, NodeView] = {}
+    try:
         for app in apps:
             query = Query(kind="nodes", environment=environment, app=app, unreached=True)
             found = cast("tuple[NodeView, ...]", await client.get(query))
             views.update((view.name, view) for view in found)
-        if warn_of_down_nodes(views.values()):
-            note("  It is not known whether these services have any containers there.")
+    except OrbError:  # the work is done, even if this is not known
+        note(
+            "warning: the servers did not say which nodes are down, and nothing was stopped on "
+            "those: see `orbctl get nodes`"
+        )
+    if warn_of_down_nodes(views.values()):
+        note("  It is not known whether these services have any containers there.")
 
 
 def warn_of_down_nodes(views: Iterable[NodeView]) -> bool:

@@ -3,23 +3,31 @@
 Lost tasks do not stay in the state, but each loss is an event.
 """
 
+from collections.abc import Container
+from typing import Final
+
 from controlplane.api.look import Filter
 from controlplane.state.events import NODES_PER_EVENT_MAX
-from controlplane.state.tables import EVENTS_MAX, Event, Node, State
+from controlplane.state.tables import EVENTS_MAX, Event, State
 from orb.ids import NodeName
 from orb.lifecycle import NodeStatus
+
+_OF_STATUS: Final = frozenset(f"node.{status.name.lower()}" for status in NodeStatus)
 
 
 def unreached_nodes(state: State, wanted: Filter) -> list[NodeName]:
     """Those of the requested app. In doubt, a node that is down counts."""
-    down = [node for node in state.nodes.values() if node.status is NodeStatus.DOWN]
+    down = [node.name for node in state.nodes.values() if node.status is NodeStatus.DOWN]
     if not down:
         return []
     events = [one for one in state.events if wanted.takes(one.environment, one.app)]
     if any(map(_lacks_nodes, events)):
-        return [node.name for node in down]
+        return down
     named = {name for one in events for name in (one.node, *one.nodes)}
-    return [node.name for node in down if node.name in named or _may_have(state, node, wanted)]
+    known = _with_known_losses(state)
+    return [
+        one for one in down if one in named or one not in known or _has_task(state, one, wanted)
+    ]
 
 
 def _lacks_nodes(event: Event) -> bool:
@@ -28,8 +36,14 @@ def _lacks_nodes(event: Event) -> bool:
     return event.kind == "task.lost" and not is_complete
 
 
-def _may_have(state: State, node: Node, wanted: Filter) -> bool:
-    """Whether it has a task of the app, or the event about the loss of one may be dropped."""
-    if len(state.events) == EVENTS_MAX and state.events[0].at >= node.status_since:
-        return True
-    return any(wanted.takes(*task.replica[:2]) for task in state.tasks_at(node.name))
+def _with_known_losses(state: State) -> Container[str]:
+    """The nodes for which no event about a loss can have been dropped. A node whose events begin
+    with its return may have fallen silent again before it stopped what was lost."""
+    if len(state.events) < EVENTS_MAX:
+        return state.nodes
+    first = {one.node: one.kind for one in reversed(state.events) if one.kind in _OF_STATUS}
+    return {node for node, kind in first.items() if kind != "node.ready"}
+
+
+def _has_task(state: State, node: NodeName, wanted: Filter) -> bool:
+    return any(wanted.takes(*task.replica[:2]) for task in state.tasks_at(node))

@@ -53,3 +53,33 @@ def test_all_count_if_older_servers_did_not_note_the_nodes() -> None:
     for number, event in enumerate([*state.events]):
         state.events[number] = replace(event, nodes=())
     assert unreached(state) == ["n1", "n3"]
+
+
+def with_events_from(state, kind: str, node: str):
+    """Other events have displaced all before the last one of that kind about the node."""
+    first = [one for one in state.events if (one.kind, one.node) == (kind, node)][-1]
+    while len(state.events) < EVENTS_MAX or state.events[0] is not first:
+        events.keep(state, replace(state.events[-1], kind="task.failed", app="other"))
+    return state
+
+
+def test_dropped_events_from_before_its_silence_do_not_matter() -> None:
+    state = with_events_from(deleted(WEB), "node.suspect", "n1")
+    assert (unreached(state), unreached(state, "blog")) == (["n1"], [])
+
+
+def test_a_node_counts_that_was_back_for_a_moment_long_after_its_loss() -> None:
+    cluster = without_agent(WEB)
+    cluster.run(60, 2_000)
+    cluster.do(DeleteApp(app=SHOP))
+    cluster.run(60, 2_000)
+    cluster.do(RegisterNode(facts=cluster.state.nodes["n1"].facts))
+    cluster.run(60, 2_000)
+    assert unreached(with_events_from(cluster.state, "node.ready", "n1")) == ["n1"]
+
+
+def test_all_count_if_an_event_has_no_room_for_more_nodes() -> None:
+    state, many = deleted(WEB), tuple(f"m{n}" for n in range(events.NODES_PER_EVENT_MAX))
+    lost = next(one for one in state.events if one.kind == "task.lost")
+    events.keep(state, replace(lost, app="blog", nodes=many))
+    assert unreached(state, "blog") == ["n1", "n3"]

@@ -5,6 +5,8 @@ import asyncio
 import pytest
 
 from cli.client import Client
+from cli.queries import Query
+from orb.errors import Unavailable
 from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import (
@@ -80,3 +82,34 @@ def test_a_stop_asks_only_for_the_nodes_of_its_app(
     assert [(one.environment, one.app, one.unreached) for one in asked] == [
         ("default", "shop", True)
     ]
+
+
+@pytest.mark.parametrize("command", ["down shop -y", "scale shop.web=0"])
+def test_a_stop_that_times_out_names_them_too(
+    orbctl: Orbctl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    cluster.nodes, cluster.services = [a_node_view("n1", state="down")], [a_service_view()]
+    cluster.releases = [a_release_view(2, status="done", current=True)]
+    cluster.replicas = [a_replica_view()]
+    for waiting in ("_until_gone", "_until_stopped"):
+        monkeypatch.setattr(f"cli.app_commands.{waiting}", lambda *_: asyncio.Event().wait())
+    result = orbctl(*command.split(), "--timeout", "1s")
+    assert (result.stderr.startswith(WARNING), "timed out" in result.stderr) == (True, True)
+
+
+def test_a_stop_says_if_it_cannot_learn_which_nodes_are_down(
+    orbctl: Orbctl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def without_nodes(client: Client, query: Query) -> object:
+        if query.kind == "nodes":
+            raise Unavailable("there is no leader")
+        return await get(client, query)
+
+    cluster.services, get = [a_service_view()], Client.get
+    monkeypatch.setattr(Client, "get", without_nodes)
+    result = orbctl("down", "shop", "-y", "-d")
+    assert (result.exit_code, result.stderr) == (
+        0,
+        "warning: the servers did not say which nodes are down, and nothing was stopped on those: "
+        "see `orbctl get nodes`\n",
+    )
