@@ -76,7 +76,7 @@ async def _read(runtime: Runtime, wanted: pb.StartLogs, waiting: _Waiting, clock
     try:
         if since is None or not wanted.follow:
             await _copy(lines, waiting)
-        elif not await _copy_until_hidden(lines, waiting, since, clock):
+        elif not await _copy_until_hidden(lines, waiting, wanted, clock):
             await _copy(runtime.logs(task, tail=0, since=None, follow=True), waiting)
     except RuntimeFailure as failure:
         end = str(failure)[:ERROR_CHARACTERS_MAX]
@@ -89,16 +89,19 @@ async def _copy(lines: AsyncIterator[OutputLine], waiting: _Waiting) -> None:
 
 
 async def _copy_until_hidden(
-    lines: AsyncIterator[OutputLine], waiting: _Waiting, since: Millis, clock: Clock
+    lines: AsyncIterator[OutputLine], waiting: _Waiting, wanted: pb.StartLogs, clock: Clock
 ) -> bool:
-    """Whether it has copied all lines. It gives up when none come and the clock is before *since*,
-    as after it was set back: the runtime would hide new lines until it reaches that time again."""
+    """Whether it has copied all lines. It gives up when none come and the clock is before the start
+    again, as after it was set back: the runtime would hide new lines until it reaches that time."""
 
     async def watch() -> None:
+        has_begun = wanted.resumed  # otherwise a person may have chosen a time in the future
         while True:
+            has_begun = has_begun or clock.now() >= wanted.since
             added, was_full = waiting.added, waiting.full()
             await clock.sleep(SILENT_S)
-            if added == waiting.added and not was_full and clock.now() < since:
+            is_silent = added == waiting.added and not was_full
+            if has_begun and is_silent and clock.now() < wanted.since:
                 is_hidden.set()
                 return
 

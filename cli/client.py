@@ -181,6 +181,8 @@ class Client:
                 follow=query.follow,
                 task=query.task,
                 previous=query.previous,
+                resumed=received.has_output,
+                task_since=received.task_since,
             )
             begun = False
             try:

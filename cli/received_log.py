@@ -36,6 +36,17 @@ class ReceivedLog:
         times = [one.since for one in self._tasks.values() if one.since is not None]
         return max(min(times), max(times) - BEHIND_MAX_MS) if times else self._asked_since
 
+    @property
+    def task_since(self) -> dict[str, int]:
+        """Earlier starts for tasks that lag even more; not for one whose clock was set back, which
+        would repeat lines from before `since` that are not remembered."""
+        start = self.since or 0
+        return {
+            task: one.since
+            for task, one in self._tasks.items()
+            if one.since is not None and one.since < start and one.is_in_order
+        }
+
     def resume(self) -> None:
         """Expect a new stream that starts at `since`."""
         start = self.since

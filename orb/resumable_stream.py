@@ -26,12 +26,20 @@ class ReceivedLines(Generic[L]):
         """and their time."""
         self._skipped = range(0)
         """The times of the lines that it may repeat before them."""
+        self._repeats_last = False
+        """Whether it starts early enough to repeat the last lines."""
+
+    @property
+    def is_in_order(self) -> bool:
+        """Whether no line has a later time than the last one."""
+        return self.since == self._latest
 
     def resume(self, start: int | None = None) -> None:
         """Expect a new stream that starts at the time *start*, or else at `since`."""
         self._repeated, self._repeated_at = self._last.copy(), self.since
         if self.since is not None:
             self._skipped = range(self.since if start is None else start, self._latest + 1)
+            self._repeats_last = self._skipped.start <= self.since
 
     def is_new(self, line: L, at: int) -> bool:
         """Whether the next line is new; it then counts as received."""
@@ -47,13 +55,17 @@ class ReceivedLines(Generic[L]):
     def _is_repeated(self, line: L, at: int) -> bool:
         if at == self._repeated_at and self._repeated[line]:
             self._repeated[line] -= 1
-            if not self._repeated.total():
-                self._skipped = range(0)
-            return True
-        is_skipped = at in self._skipped
-        if at == self._latest and (self._repeated_at or 0) < self._skipped.start:
-            self._skipped = range(0)  # the stream starts too late to repeat the last lines
-        return is_skipped
+            is_over = not self._repeated.total()
+        elif at in self._skipped:
+            is_over = at == self._latest and not self._repeats_last
+        else:
+            return False
+        if is_over:
+            self._skipped = range(0)
+        elif self._skipped and self._repeats_last:
+            # After their first line, newer Docker Engines also send those before the start.
+            self._skipped = range(self._skipped.stop)
+        return True
 
 
 Resumed = ReceivedLines

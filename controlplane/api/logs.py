@@ -235,8 +235,11 @@ class LogReader:
     def _wish(self, reader: _Reader, *, from_start: bool) -> agent_pb2.StartLogs:
         task = reader.task
         wish = agent_pb2.StartLogs(task=task.id, follow=self._request.follow and not task.ended)
-        if reader.received.since is not None:
-            wish.since = reader.received.since
+        last = reader.received.since
+        last = self._request.task_since.get(str(task.id)) if last is None else last
+        wish.resumed = last is not None or self._request.resumed
+        if last is not None:
+            wish.since = last
             return wish
         if self._request.HasField("tail") and not from_start:
             wish.tail = max(0, self._request.tail)

@@ -479,18 +479,20 @@ class Login(_message.Message):
     def __init__(self, task: _Optional[int] = ..., host: _Optional[str] = ..., content: _Optional[bytes] = ...) -> None: ...
 
 class StartLogs(_message.Message):
-    __slots__ = ("stream", "task", "tail", "since", "follow")
+    __slots__ = ("stream", "task", "tail", "since", "follow", "resumed")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     TASK_FIELD_NUMBER: _ClassVar[int]
     TAIL_FIELD_NUMBER: _ClassVar[int]
     SINCE_FIELD_NUMBER: _ClassVar[int]
     FOLLOW_FIELD_NUMBER: _ClassVar[int]
+    RESUMED_FIELD_NUMBER: _ClassVar[int]
     stream: int
     task: int
     tail: int
     since: int
     follow: bool
-    def __init__(self, stream: _Optional[int] = ..., task: _Optional[int] = ..., tail: _Optional[int] = ..., since: _Optional[int] = ..., follow: _Optional[bool] = ...) -> None: ...
+    resumed: bool
+    def __init__(self, stream: _Optional[int] = ..., task: _Optional[int] = ..., tail: _Optional[int] = ..., since: _Optional[int] = ..., follow: _Optional[bool] = ..., resumed: _Optional[bool] = ...) -> None: ...
 
 class StartSearch(_message.Message):
     __slots__ = ("stream", "tasks", "pattern", "ignore_case", "since", "limit")

@@ -659,7 +659,14 @@ class HistoryPoint(_message.Message):
     def __init__(self, at: _Optional[int] = ..., length_ms: _Optional[int] = ..., value: _Optional[float] = ...) -> None: ...
 
 class LogsRequest(_message.Message):
-    __slots__ = ("environment", "name", "tail", "since", "follow", "task", "previous")
+    __slots__ = ("environment", "name", "tail", "since", "follow", "task", "previous", "resumed", "task_since")
+    class TaskSinceEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     TAIL_FIELD_NUMBER: _ClassVar[int]
@@ -667,6 +674,8 @@ class LogsRequest(_message.Message):
     FOLLOW_FIELD_NUMBER: _ClassVar[int]
     TASK_FIELD_NUMBER: _ClassVar[int]
     PREVIOUS_FIELD_NUMBER: _ClassVar[int]
+    RESUMED_FIELD_NUMBER: _ClassVar[int]
+    TASK_SINCE_FIELD_NUMBER: _ClassVar[int]
     environment: str
     name: str
     tail: int
@@ -674,7 +683,9 @@ class LogsRequest(_message.Message):
     follow: bool
     task: str
     previous: bool
-    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., tail: _Optional[int] = ..., since: _Optional[int] = ..., follow: _Optional[bool] = ..., task: _Optional[str] = ..., previous: _Optional[bool] = ...) -> None: ...
+    resumed: bool
+    task_since: _containers.ScalarMap[str, int]
+    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., tail: _Optional[int] = ..., since: _Optional[int] = ..., follow: _Optional[bool] = ..., task: _Optional[str] = ..., previous: _Optional[bool] = ..., resumed: _Optional[bool] = ..., task_since: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class SearchLogsRequest(_message.Message):
     __slots__ = ("environment", "name", "pattern", "ignore_case", "since", "limit")

@@ -57,19 +57,31 @@ class Node(LoopClock):
         pass
 
 
-@pytest.mark.parametrize(
-    ("set_back_at", "missed"),
-    [(99, []), (4, [4, 5, 6]), (10, [10])],
-    ids=["never", "before the request", "after it"],
-)
-def test_new_lines_are_sent_once(set_back_at: int, missed: list[int]) -> None:
+def sent(since_s: int, set_back_at: int, *, resumed: bool) -> list[int]:
+    """The answer to a request that comes after the line 5."""
+
     async def story() -> list[int]:
         node: Any = Node()
         writing = asyncio.ensure_future(node.write(set_back_at))
         await node.sleep(5.55)
-        wanted = pb.StartLogs(task=1, since=node.stored[2].at, follow=True)
+        since = node.stored[0].at + since_s * 1_000
+        wanted = pb.StartLogs(task=1, since=since, follow=True, resumed=resumed)
         await send_logs(node, node, wanted, node)
         await writing
         return cast("list[int]", node.sent)
 
-    assert run(story()) == [number for number in range(2, 20) if number not in missed]
+    return run(story())
+
+
+@pytest.mark.parametrize(
+    ("set_back_at", "resumed", "missed"),
+    [(99, True, []), (4, True, [4, 5, 6]), (10, True, [10]), (10, False, [10])],
+    ids=["never", "before the request", "after it", "after a first request"],
+)
+def test_new_lines_are_sent_once(set_back_at: int, resumed: bool, missed: list[int]) -> None:
+    expected = [number for number in range(2, 20) if number not in missed]
+    assert sent(2, set_back_at, resumed=resumed) == expected
+
+
+def test_it_waits_for_a_future_time_that_a_person_has_chosen() -> None:
+    assert sent(15, 99, resumed=False) == [15, 16, 17, 18, 19]

@@ -315,3 +315,28 @@ def test_an_app_that_is_named_like_a_node_has_logs() -> None:
     agents = Written(a_task(1, node="n1"))
     agents.state = a_state_with(a_service(), a_node("shop"), a_replica(), a_task(1, node="shop"))
     assert read(agents, name="shop") == (["1", "1"], "")
+
+
+class Asked(SetBack):
+    """It notes the start of each request, and whether that resumes another."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.wishes: list[tuple[int, bool]] = []
+
+    def logs(self, node: NodeName, wish: agent_pb2.StartLogs) -> Any:
+        self.wishes.append((wish.since, wish.resumed))
+        return super().logs(node, wish)
+
+
+def test_an_agent_learns_whether_a_person_has_chosen_the_start() -> None:
+    agents = Asked()
+    run(followed(agents, 10))
+    assert agents.wishes[:2] == [(0, False), (15, True)]
+
+
+def test_a_resumed_request_may_have_a_start_for_each_task() -> None:
+    agents = Asked()
+    read(agents, since=50, resumed=True, task_since={"2": 5})
+    read(agents, since=50, resumed=True, task_since={"1": 20})
+    assert agents.wishes == [(50, True), (20, True)]

@@ -8,7 +8,9 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import grpc
 import pytest
@@ -27,6 +29,7 @@ from orb.errors import NoQuorum, Unavailable
 from orb.tls import Authority, Credentials, Identity
 from orb.tls_renewal import STOP_SERVERS_FIRST
 from orb.v1 import control_pb2 as pb
+from orb.wire import to_message
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import (
     FakeCluster,
@@ -510,3 +513,29 @@ def test_a_person_whose_certificate_another_ca_has_signed_is_told_that_it_is_ref
     result = orbctl("status")
     assert "it rejects the certificate of this context: another CA signed it" in result.stderr
     assert "check the context" in result.stderr
+
+
+def test_a_resumed_log_tells_the_servers_where_each_task_was(
+    server: Loopback, certificates: dict[str, Credentials]
+) -> None:
+    lagging = replace(a_log_line("early"), task="lagging")
+    asked: list[tuple[bool, dict[str, int]]] = []
+
+    class Broken(Channels):
+        """Its first stream breaks after two lines."""
+
+        async def stream(self, _method: str, request: Any, answer: Any) -> Any:
+            asked.append((request.resumed, dict(request.task_since)))
+            if len(asked) == 1:
+                for line in (lagging, a_log_line("late", second=600)):
+                    yield to_message(line, answer)
+                raise Unavailable("the leader has changed")
+
+    async def followed() -> list[str]:
+        client = _client(server, certificates)
+        client.channels = Broken(client.context)
+        query = LogQuery(environment="default", name="web", follow=True)
+        return [line.text async for line in client.logs(query)]
+
+    assert asyncio.run(followed()) == ["early", "late"]
+    assert asked == [(False, {}), (True, {"lagging": lagging.time})]

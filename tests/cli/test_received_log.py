@@ -1,6 +1,7 @@
 """`logs -f` after a change of the leader: each line once, whatever the servers say in between."""
 
 from dataclasses import replace
+from itertools import product
 
 import pytest
 
@@ -90,3 +91,23 @@ def test_a_task_that_has_long_been_silent_goes_on_too(seconds: tuple[int, ...]) 
     shown(received, *before)
     assert resumed(received, *before) == []
     assert shown(received, of_task("a", 900), of_task("a", 3_650)) == ["a900", "a3650"]
+
+
+@pytest.mark.parametrize("is_older_server", [False, True])
+def test_each_line_comes_once_whatever_the_clocks_of_nodes_say(is_older_server: bool) -> None:
+    for behind_s, cut in product((0, 1, 119, 600), range(2, 8)):
+        clocks = {"a": 1_000, "b": 1_000 - behind_s}
+        lines = [of_task(task, clocks[task] + second) for second in range(4) for task in "ab"]
+        received = ReceivedLog(None)
+        shown(received, *lines[:cut])
+        received.resume()
+        since, own = received.since or 0, {} if is_older_server else received.task_since
+        again = [line for line in lines if line.time >= own.get(line.task, since)]
+        expected = [line for line in lines[cut:] if line in again or not is_older_server]
+        assert shown(received, *again) == [line.text for line in expected]
+
+
+def test_a_task_whose_clock_was_set_back_far_does_not_bring_all_its_output_again() -> None:
+    received = ReceivedLog(None)
+    shown(received, of_task("a", 3_000), of_task("a", 5), of_task("b", 3_600), of_task("c", 7))
+    assert received.task_since == {"c": of_task("c", 7).time}

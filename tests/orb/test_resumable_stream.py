@@ -49,3 +49,21 @@ def test_in_any_order_of_times_it_gets_the_rest_of_the_new_stream() -> None:
         had.resume()
         again = [line for line in lines if line[0] >= times[cut - 1]]
         assert read(had, *again) == [line for line in again if line in lines[cut:]]
+
+
+def test_also_if_the_stream_has_all_lines_after_its_first() -> None:
+    """Newer Docker Engines only look for the first line that is not before the start."""
+    for times, cut in product(product(range(3), repeat=5), range(1, 6)):
+        lines = [(at, str(number)) for number, at in enumerate(times)]
+        had: ReceivedLines[str] = ReceivedLines()
+        read(had, *lines[:cut])
+        had.resume()
+        first = next(number for number, at in enumerate(times) if at >= times[cut - 1])
+        assert read(had, *lines[first:]) == lines[cut:]
+
+
+def test_an_earlier_line_is_new_if_nothing_was_repeated_before_it() -> None:
+    had: ReceivedLines[str] = ReceivedLines()
+    read(had, (9, "a"))
+    had.resume()
+    assert read(had, (1, "b"), (9, "c")) == [(1, "b"), (9, "c")]
