@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from agent.logs import send_logs
+from agent.logs import LINES_WAITING_MAX, send_logs
 from agent.runtime.base import OutputLine
 from orb.ids import Millis, TaskId
 from orb.v1 import agent_pb2 as pb
@@ -85,3 +85,40 @@ def test_new_lines_are_sent_once(set_back_at: int, resumed: bool, missed: list[i
 
 def test_it_waits_for_a_future_time_that_a_person_has_chosen() -> None:
     assert sent(15, 99, resumed=False) == [15, 16, 17, 18, 19]
+
+
+class Slow(Node):
+    """Its lines are from before its clock was set back; it takes time to read or to send them."""
+
+    def __init__(self, count: int, read_s: float, send_s: float) -> None:
+        super().__init__()
+        self.stored = [OutputLine(self.now(), "stdout", str(number)) for number in range(count)]
+        self.offset_ms -= HOUR_MS
+        self._read_s, self._send_s = read_s, send_s
+
+    async def logs(self, task: TaskId, **asked: Any) -> AsyncIterator[OutputLine]:
+        async for line in super().logs(task, **asked):
+            if self._read_s:
+                await self.sleep(self._read_s)
+            yield line
+
+    async def send(self, chunk: pb.LogChunk) -> None:
+        await self.sleep(0 if self.sent else self._send_s)
+        await super().send(chunk)
+
+
+@pytest.mark.parametrize(
+    ("count", "read_s", "send_s"),
+    [(10, 0.4, 0), (2 * LINES_WAITING_MAX, 0, 5.5)],
+    ids=["engine", "reader"],
+)
+def test_no_stored_line_is_lost_if_they_pass_slowly(
+    count: int, read_s: float, send_s: float
+) -> None:
+    async def story() -> list[int]:
+        node: Any = Slow(count, read_s, send_s)
+        wanted = pb.StartLogs(task=1, since=node.stored[0].at, follow=True, resumed=True)
+        await send_logs(node, node, wanted, node)
+        return cast("list[int]", node.sent)
+
+    assert run(story()) == [*range(count)]

@@ -113,3 +113,10 @@ def test_an_unknown_name_gets_a_suggestion(
     with pytest.raises(NotFound) as caught:
         resolve(state, asked)
     assert (caught.value.message, caught.value.remedy) == (message, remedy)
+
+
+def test_an_app_comes_before_a_node_only_on_request() -> None:
+    state, asked = a_state_with(a_service("web"), a_node("shop")), Asked("default", "shop")
+    assert str(resolve(state, asked, app_before_node=True)) == "app shop"
+    with pytest.raises(InvalidInput, match="may be node shop, app shop"):
+        resolve(state, asked)

@@ -7,9 +7,11 @@ import pytest
 from controlplane.api.look import Filter
 from controlplane.api.releases import releases
 from controlplane.api.rollouts import under_way
+from controlplane.api.spared_databases import spared_by
 from controlplane.state.commands import UndoRelease
 from controlplane.state.restored import target
 from tests.api.looks import a_look
+from tests.factories import a_service_spec
 from tests.reconcilers.test_awaited_databases import recover, two_clients, with_failed_client
 from tests.reconcilers.test_kept_databases import SHOP, a_database
 
@@ -39,3 +41,13 @@ def test_a_database_that_ran_before_is_not_named() -> None:
     cluster = with_failed_client(good, bad)
     recover(cluster)
     assert said(cluster) == ([RETURNED.replace("release 2", "release 1")], [(), (), (), ()])
+
+
+def test_only_databases_count_that_an_automatic_rollback_runs() -> None:
+    cluster = with_failed_client(two_clients("app:1"), [a_database(), *two_clients("app:2")])
+    recover(cluster)
+    back = cluster.state.releases[SHOP][4]
+    others = a_service_spec("cache"), a_database(name="off", replicas=0)
+    back = replace(back, spec=replace(back.spec, services=(*back.spec.services, *others)))
+    undo = replace(back, automatic=False)
+    assert (spared_by(cluster.state, back), spared_by(cluster.state, undo)) == (("db",), ())

@@ -83,3 +83,13 @@ def test_all_count_if_an_event_has_no_room_for_more_nodes() -> None:
     lost = next(one for one in state.events if one.kind == "task.lost")
     events.keep(state, replace(lost, app="blog", nodes=many))
     assert unreached(state, "blog") == ["n1", "n3"]
+
+
+def test_the_event_about_a_single_task_names_its_node() -> None:
+    assert unreached(deleted(on("n1", a_service_spec("web", replicas=1)))) == ["n1"]
+
+
+def test_a_task_that_is_still_there_needs_no_event() -> None:
+    state = without_agent(a_database()).state
+    state.events.clear()
+    assert (unreached(state), unreached(state, "blog")) == (["n1"], [])

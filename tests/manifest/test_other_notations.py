@@ -52,6 +52,7 @@ def test_it_means_the_same_as_the_usual_one(tmp_path: Path, written: str, meant:
         ("mem_limit: -1e9", "`mem_limit` must be an amount like 64M"),
         ("hostname: .", "'.' is not a hostname"),
         ("hostname: db..", "'db..' is not a hostname"),
+        ("extra_hosts: {' ': 10.0.0.1}", "'' is not a host name"),
         ("stop_grace_period: +", "must be a time like 1m30s"),
         ("restart: 'always:'", "`restart` must be no, always"),
         ("ports: [{target: 80, protocol: SCTP}]", "must be one of tcp, udp, not 'SCTP'"),
@@ -69,6 +70,7 @@ def test_similar_values_are_refused(tmp_path: Path, line: str, message: str) -> 
             "`mem_limit` is 1000000000 bytes here; Compose does not apply 1e9 without quotes",
         ),
         ("mem_limit: '1e9'", None),
+        ("mem_limit: 0.0", None),
         ("hostname: db.", "the container gets the host name 'db', without the final dot"),
     ],
 )
