@@ -78,7 +78,7 @@ def sent(since_s: int, set_back_at: int, *, resumed: bool) -> list[int]:
     [(99, True, []), (4, True, [4, 5, 6]), (10, True, [10]), (10, False, [10])],
     ids=["never", "before the request", "after it", "after a first request"],
 )
-def test_new_lines_are_sent_once(set_back_at: int, resumed: bool, missed: list[int]) -> None:
+def test_new_lines_are_sent_once(set_back_at: int, missed: list[int], *, resumed: bool) -> None:
     expected = [number for number in range(2, 20) if number not in missed]
     assert sent(2, set_back_at, resumed=resumed) == expected
 

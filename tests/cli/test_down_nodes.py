@@ -108,8 +108,8 @@ def test_a_stop_says_if_it_cannot_learn_which_nodes_are_down(
     cluster.services, get = [a_service_view()], Client.get
     monkeypatch.setattr(Client, "get", without_nodes)
     result = orbctl("down", "shop", "-y", "-d")
-    assert (result.exit_code, result.stderr) == (
-        0,
+    warning = (
         "warning: the servers did not say which nodes are down, and nothing was stopped on those: "
-        "see `orbctl get nodes`\n",
+        "see `orbctl get nodes`\n"
     )
+    assert (result.exit_code, result.stderr) == (0, warning)

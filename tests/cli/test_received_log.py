@@ -94,7 +94,7 @@ def test_a_task_that_has_long_been_silent_goes_on_too(seconds: tuple[int, ...]) 
 
 
 @pytest.mark.parametrize("is_older_server", [False, True])
-def test_each_line_comes_once_whatever_the_clocks_of_nodes_say(is_older_server: bool) -> None:
+def test_each_line_comes_once_whatever_the_clocks_of_nodes_say(*, is_older_server: bool) -> None:
     for behind_s, cut in product((0, 1, 119, 600), range(2, 8)):
         clocks = {"a": 1_000, "b": 1_000 - behind_s}
         lines = [of_task(task, clocks[task] + second) for second in range(4) for task in "ab"]
