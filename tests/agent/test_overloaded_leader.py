@@ -109,3 +109,30 @@ def test_agents_that_are_told_together_spread_over_all_seconds():
             agent.ask(every)
     counts = [sum(agent.is_due() for agent in agents) for _ in range(8)]
     assert (sum(counts), max(counts) < 130) == (800, True)
+
+
+@pytest.mark.parametrize("outage_s", range(60, 300, 20))
+def test_a_former_leader_that_hangs_does_not_keep_agents_from_a_new_one(outage_s):
+    """The second server is off for a while, so the third knows no leader."""
+
+    async def story(bench):
+        answers = bench.servers.answers
+        answers |= dict.fromkeys(FOLLOWERS, LinkBroken("not I", leader=LEADER))
+        await asyncio.sleep(25)
+        answers |= {"b:1": LinkBroken("off", refused=True), "c:1": LinkBroken("no leader")}
+        await asyncio.sleep(outage_s)
+        answers |= {"b:1": whole(), "c:1": LinkBroken("not I", leader="b:1")}
+        await asyncio.sleep(15)
+        assert bench.session.server == "b:1"
+
+    with_bench(story, LEADER, *FOLLOWERS)
+
+
+def test_the_leader_gets_more_time_only_while_it_is_still_named():
+    patience, limits = Patience(), []
+    for named in ((LEADER,), (LEADER, ""), ("",), (LEADER,)):
+        for leader in named:
+            patience.failed(leader)
+        limits.append(patience.seconds_for(LEADER))
+        patience.timed_out(LEADER)
+    assert limits == [5, 10, 5, 20]
