@@ -15,8 +15,9 @@ from agent.network.store import KnownAddresses, MeshStore, OwnAddresses
 from agent.runtime.blocks import Blocks
 from orb.clock import Clock
 
-NOTICED_SECONDS: Final = 30.0
-"""The servers name a silent agent within this time. It may have missed removals meanwhile."""
+NOTICED_SECONDS: Final = 150.0
+"""Even an overloaded leader names a silent agent within this time. That agent may have missed
+removals meanwhile."""
 
 
 class SilentPeers:

@@ -12,6 +12,8 @@ from agent.network.silent_peers import NOTICED_SECONDS
 from agent.network.store import MeshStore
 from agent.runtime.blocks import Blocks
 from agent.runtime.zones import LABEL_ZONE
+from controlplane.pace import FACTOR_MAX
+from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
 from orb.v1 import agent_pb2 as pb
 from tests.agent.network.test_meshing import OnPaper, play, said
 
@@ -52,7 +54,14 @@ def test_a_node_knows_the_addresses_from_before_its_silence_until_it_returns(sta
     play(story)
 
 
-@pytest.mark.parametrize(("after", "held"), [(15, {SHOP}), (NOTICED_SECONDS + LOOK_SECONDS, set())])
+@pytest.mark.parametrize(
+    ("after", "held"),
+    [
+        (15, {SHOP}),
+        (DOWN_AFTER_MS * FACTOR_MAX / 1000, {SHOP}),  # under an overloaded leader
+        (NOTICED_SECONDS + LOOK_SECONDS, set()),
+    ],
+)
 def test_a_subnet_is_held_if_it_was_freed_just_before_the_silence_is_noticed(after, held) -> None:
     async def story(meshing: NodeMeshing, blocks: Blocks, _: OnPaper) -> None:
         await start_shop(meshing, blocks)
