@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from controlplane.entries import in_entries, packed
+from controlplane.heard_nodes import HeardNodes
 from controlplane.leadership import Leadership
 from controlplane.metrics.advice import Advice
 from controlplane.metrics.latest import Latest, Totals
@@ -27,7 +28,6 @@ from controlplane.state.vocabulary import Speaker, Words, agreed, lacking
 from orb.clock import Clock
 from orb.errors import OrbError, Unavailable, Unknown
 from orb.ids import Millis, NodeName, ServiceKey, TaskId
-from orb.lifecycle import NodeStatus
 from orb.logs import Logger
 from orb.metrics import MetricsReport
 from orb.routes import Traffic
@@ -41,8 +41,9 @@ PAUSE_PER_PASS: Final = 2
 """The minimum pause as a multiple of the last pass's duration, which leaves time for other work."""
 STALL_MS: Final = 1_000
 """If the process stood still for this much longer than a tick, silent nodes are not to blame."""
-HEARTBEATS_MAX: Final = 25_000
-"""Nodes whose heartbeat is kept; at the limit, those that are not in the state are dropped."""
+SHORT_STALL_MS: Final = 3_000
+"""Sessions outlast such a stall. A slowed leader only leaves out its time: if it measured silence
+anew after each one, its long waits might never end."""
 
 _log = Logger("leader")
 _decide_seconds = Histogram("orb.leader.decide", "s", "What the reconcilers took", SECONDS)
@@ -106,8 +107,7 @@ class Leader:
         self._why_data_waits, self._data_waited_at = why_data_waits, Millis(0)
         self._isolation = Isolation(_tell)
         self._gains: Mapping[TaskId, Gain] = {}
-        self._heard: dict[NodeName, Millis] = {}
-        self._arrived_at = Millis(0)
+        self._heard = HeardNodes(state)
         self._window = Window()
         self._steps = StepCounts(state)
         self._baselines = Baselines(state)
@@ -116,6 +116,7 @@ class Leader:
         self._asked = Waiting()
         self._leadership: Leadership | None = None
         self._status: LogStatus | None = None
+        self._paced_term = -1
         self._waiting: set[str] = set()
         """Features of newer releases that commands have waited for; each is logged once."""
         self._wake = asyncio.Event()
@@ -134,8 +135,8 @@ class Leader:
             self._data_waited_at = self._clock.now()
         return View(
             state=self._state,
-            heard=self._heard,
-            arrived_at=self._arrived_at,
+            heard=self._heard.at,
+            arrived_at=self._heard.arrived_at,
             patience=self.pace.patience,
             reached=self.reached(),
             leading_since=term.since,
@@ -160,14 +161,7 @@ class Leader:
 
     def heard(self, node: NodeName, now: Millis) -> None:
         """Record a heartbeat of a node."""
-        if node not in self._heard and self.pace.patience > 1:
-            known = self._state.nodes.get(node)
-            if known is not None and known.status is NodeStatus.READY:
-                self._arrived_at = now
-        self._heard[node] = now
-        if len(self._heard) > HEARTBEATS_MAX:
-            nodes = self._state.nodes
-            self._heard = {name: at for name, at in self._heard.items() if name in nodes}
+        self._heard.note(node, now, is_slowed=self.pace.patience > 1)
 
     def measured(
         self, traffic: Sequence[Traffic], now: Millis, node: NodeName = NodeName("")
@@ -256,6 +250,8 @@ class Leader:
         status = self._status
         if status is None or status.role is not Role.LEADER or not status.quorum:
             self._step_down("another server leads, or none can")
+            if status is None or status.role is not Role.LEADER:
+                self.pace.begin(0)
             return
         if self._leadership is None or self._leadership.term != status.term:
             await self._begin(status.term)
@@ -282,15 +278,16 @@ class Leader:
         await self._agreement.barrier()
         now = self._clock.now()
         self._leadership = Leadership(term, now, now)
-        self.pace.begin(len(self._state.nodes))
+        if term != self._paced_term:  # else the sessions, and their slow heartbeats, have gone on
+            self._paced_term = term
+            self.pace.begin(len(self._state.nodes))
         _log.info("this server leads", term=term)
 
     def _step_down(self, why: str) -> None:
         if self._leadership is not None:
             _log.info("this server is no longer the leader", term=self._leadership.term, why=why)
         self._leadership = None
-        self.pace.begin(0)
-        self._forget_heartbeats()
+        self._heard.clear()
         for counts in (self._window, self._steps, self._baselines, self._outages):
             counts.clear()
         self._workloads.clear()
@@ -329,12 +326,12 @@ class Leader:
                 _log.warning("this server did not run for a while", milliseconds=int(ran_ms))
             else:
                 _log.warning("the clock of this server jumped", milliseconds=jump_ms)
-            self._forget_heartbeats()
-            self._leadership = self._leadership.after_gap(ran_ms + abs(jump_ms), now[0])
-
-    def _forget_heartbeats(self) -> None:
-        self._heard.clear()
-        self._arrived_at = Millis(0)
+            if self.pace.patience > 1 and ran_ms <= SHORT_STALL_MS and abs(jump_ms) <= STALL_MS:
+                self._heard.leave_out(int(ran_ms), now[0])
+                self._leadership = self._leadership.without(int(ran_ms), now[0])
+            else:
+                self._heard.clear()
+                self._leadership = self._leadership.after_gap(ran_ms + abs(jump_ms), now[0])
 
     async def _propose(self, commands: Sequence[Single]) -> None:
         """Propose the commands in order. Refusals are ignored: the next pass decides again."""

@@ -24,3 +24,7 @@ class Leadership:
     def after_gap(self, gap_ms: float, now: Millis) -> Self:
         """The term after a pause or jump of that length."""
         return type(self)(self.term, now, now if gap_ms > GAP_MS_MAX else self.watching_since)
+
+    def without(self, gap_ms: int, now: Millis) -> Self:
+        """The term as if a pause of that length had taken no time."""
+        return type(self)(self.term, Millis(min(self.since + gap_ms, now)), self.watching_since)

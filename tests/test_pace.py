@@ -1,12 +1,16 @@
 """An overloaded leader of a large cluster slows down, and does not blame its nodes."""
 
+from dataclasses import replace
 from itertools import groupby
 
 import pytest
 
 from controlplane.leader import TICK_MS
 from controlplane.pace import Pace
+from controlplane.raft.log import Role
+from controlplane.state import indexes
 from controlplane.state.apply import apply
+from orb.errors import Unknown
 from orb.ids import NodeName
 from orb.lifecycle import NodeStatus
 from tests.test_leader import Stage, an_app, play
@@ -125,5 +129,77 @@ def test_a_new_leader_judges_no_node_while_the_others_still_arrive():
         for _ in range(15):
             await beat(stage, nodes[:290], 1)
         assert unready(stage) == nodes[290:]
+
+    play(scene, nodes=nodes)
+
+
+def test_a_busy_leader_that_stalls_now_and_then_finds_a_lost_node():
+    nodes = names(250)
+
+    async def scene(stage: Stage):
+        await beat(stage, nodes, 1)
+        for _ in range(8):
+            for _ in range(3):
+                await beat(stage, nodes[1:], 4, late_s=0.25)
+            await beat(stage, (), 2, late_s=2)
+        found = unready(stage), stage.state.nodes[nodes[0]].status
+        assert (found, stage.kinds()) == ((nodes[:1], NodeStatus.DOWN), ["SetNodeStatus"] * 2)
+
+    play(scene, nodes=nodes)
+
+
+@pytest.mark.parametrize("stall_s", [2, 5])
+def test_no_node_is_blamed_for_the_time_of_stalls(stall_s):
+    nodes = names(300)
+
+    async def scene(stage: Stage):
+        await beat(stage, nodes[:200], 1)
+        await beat(stage, (), 100, late_s=stall_s)
+        assert stage.kinds() == []
+
+    play(scene, nodes=nodes)
+
+
+def test_after_a_stall_that_ends_sessions_the_nodes_get_all_their_time_again():
+    nodes = names(300)
+
+    async def scene(stage: Stage):
+        await beat(stage, nodes, 4)
+        await beat(stage, (), 5, late_s=5)
+        await beat(stage, (), 7)
+        assert stage.kinds() == []
+
+    play(scene, nodes=nodes)
+
+
+def test_the_pace_lasts_as_long_as_the_sessions():
+    """They outlast a proposal that has failed, but not the term."""
+    nodes = names(250)
+
+    async def scene(stage: Stage):
+        pace, seen = stage.leader.pace, []
+        await beat(stage, nodes, 5, late_s=0.25)
+        apply(stage.state, an_app(), stage.state.index + 1)
+        stage.log.failing.append(Unknown("no answer in time"))
+        for _ in range(2):
+            await beat(stage, nodes, TICK_S)
+            seen.append((stage.leader.leads, pace.factor, pace.patience))
+        stage.log.become(Role.FOLLOWER, 2)
+        await beat(stage, nodes, 1)
+        seen.append((stage.leader.leads, pace.factor, pace.patience))
+        assert seen == [(False, 4, 4), (True, 4, 4), (False, 1, 1)]
+
+    play(scene, nodes=nodes)
+
+
+def test_nodes_that_return_or_join_do_not_delay_the_verdict_on_an_unheard_one():
+    nodes = names(300)
+
+    async def scene(stage: Stage):
+        for node in nodes[290:]:
+            indexes.put_node(stage.state, replace(stage.state.nodes[node], status=NodeStatus.DOWN))
+        for count in range(291, 301):
+            await beat(stage, [*nodes[1:count], NodeName(f"new{count}")], 1)
+        assert unready(stage) == nodes[:1]
 
     play(scene, nodes=nodes)
