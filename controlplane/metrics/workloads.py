@@ -23,6 +23,7 @@ from orb.autoscale import Autoscale, Lag
 from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import NodeStatus
 from orb.routes import NO_REVISION, Traffic
+from orb.work import HEARTBEAT_EVERY_MS
 
 MINUTE_MS: Final = 60_000
 USAGE_MS: Final = 10_000
@@ -229,10 +230,11 @@ def _able_to_run(state: State, service: Service) -> int:
 
 
 def _are_proxies_heard(view: View, now: Millis) -> bool:
-    """Whether every proxy that may receive requests has reported recently."""
+    """Whether every proxy that may receive requests has reported recently. Only heartbeats may be
+    further apart under overload: counts expire as usual, and missing ones look like no load."""
     nodes = view.state.nodes.values()
     proxies = [one for one in nodes if one.facts.proxy and one.status is not NodeStatus.DOWN]
-    silent_ms = SILENT_MS * view.patience
+    silent_ms = SILENT_MS + HEARTBEAT_EVERY_MS * (view.patience - 1)
     return bool(proxies) and all(
         node.status is NodeStatus.READY and now - view.heard.get(node.name, Millis(0)) < silent_ms
         for node in proxies
