@@ -49,6 +49,9 @@ class Look:
     heard: Mapping[NodeName, Millis] = field(default_factory=dict)
     watching_since: Millis = Millis(0)
     """Since when this leader has watched releases itself."""
+    arrived_at: Millis = Millis(0)
+    patience: int = 1
+    """This and `arrived_at` are as in the leader's `View`."""
     follows_outage: bool = False
     """Whether this server leads, and has known no leader for some time before: tasks may have
     ended meanwhile. Not after an ordinary change of leader."""

@@ -130,6 +130,8 @@ class Reading:
             clocks=parts.dispatcher.clocks,
             heard=view.heard,
             watching_since=view.watching_since,
+            arrived_at=view.arrived_at,
+            patience=view.patience,
             follows_outage=self._follows_outage and agreement.role is Role.LEADER,
             metrics=parts.leader.metrics,
             advice=parts.leader.advice,

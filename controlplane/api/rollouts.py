@@ -81,8 +81,14 @@ def rollouts(look: Look, wanted: Filter) -> Iterator[RolloutView]:
 
 
 def _survey(look: Look) -> Survey:
-    why, since = look.why_data_waits, look.watching_since
-    return survey_of(View(state=look.state, why_data_waits=why, watching_since=since), look.now)
+    view = View(
+        state=look.state,
+        why_data_waits=look.why_data_waits,
+        watching_since=look.watching_since,
+        arrived_at=look.arrived_at,
+        patience=look.patience,
+    )
+    return survey_of(view, look.now)
 
 
 def _held_by_brake(survey: Survey, service: Service, release: Release) -> str:

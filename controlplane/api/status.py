@@ -226,9 +226,8 @@ def _of_brake(look: Look) -> str:
     states = Counter(node.status for node in look.state.nodes.values())
     if states[NodeStatus.SUSPECT] > states[NodeStatus.READY]:
         return "more than half of the nodes are unreachable: evictions are paused"
-    return (
-        f"evictions are paused until half of the nodes have answered for {DOWN_AFTER_MS // 1000} s"
-    )
+    seconds = DOWN_AFTER_MS * look.patience // 1000
+    return f"evictions are paused until half of the nodes have answered for {seconds} s"
 
 
 def _of_service(look: Look, survey: Survey, view: ServiceView) -> Iterator[str]:

@@ -13,7 +13,7 @@ from orb.lifecycle import NodeStatus
 from orb.logs import Logger
 
 ALIVE_S: Final = 2.5
-"""An agent heard within this time, in seconds, is alive: it reports every second."""
+"""An agent heard within this time, in seconds, is alive: it usually reports every second."""
 GONE_S: Final = 5.0
 """After this silence, in seconds, another machine may take the name."""
 CLONE_WAITS_S: Final = 600.0
@@ -68,8 +68,12 @@ class NodeNames:
             for node, one in self._refused.items()
             if one.at_s >= since
             and node in self._holders
-            and (one.waits or self._holders[node].heard_s > one.at_s)
+            and (one.waits or self._holders[node].heard_s > self._refused_since(one))
         )
+
+    def _refused_since(self, twins: Twins) -> float:
+        """Its first refusal: it may call more often than slow heartbeats of the other arrive."""
+        return self._first_refused_s.get((twins.node, twins.refused.machine), twins.at_s)
 
     def take(self, session: Session, *, is_connected: bool, patience: int = 1) -> None:
         """Claim the node's name for the machine of *session*. *is_connected* tells whether the node

@@ -66,8 +66,8 @@ class Dispatcher:
         self.belonging: Final = Belonging(state, clock)
         self.lost: Final = LostChanges(state, clock)
         self.names: Final = NodeNames(state, clock)
-        self.unknown: Final = UnknownTasks(state, clock)
-        self.witnesses: Final = Witnesses(state, self.sessions, clock)
+        self.unknown: Final = UnknownTasks(state, clock, self.pace)
+        self.witnesses: Final = Witnesses(state, self.sessions, clock, self.pace)
         self.usage: dict[NodeName, Usage] = {}
         """The current usage of the machines of connected agents."""
         self.clocks: dict[NodeName, int] = {}

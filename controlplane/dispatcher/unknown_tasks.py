@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from controlplane.dispatcher.sessions import Session
+from controlplane.pace import Pace
 from controlplane.raft.founding import RECOVERED
 from controlplane.scheduler.shared_data import writes_shared_data
 from controlplane.state.tables import State, Task
@@ -34,9 +35,10 @@ have not ended by then hang, and nodes that have not connected are lost."""
 class UnknownTasks:
     """Compares what agents report at the start of their sessions with the state."""
 
-    def __init__(self, state: State, clock: Clock) -> None:
+    def __init__(self, state: State, clock: Clock, pace: Pace) -> None:
         self._state = state
         self._clock = clock
+        self._pace = pace
         self._is_recovered = False
         self._has_begun = False
         self._is_found = asyncio.Event()
@@ -99,8 +101,8 @@ class UnknownTasks:
             if node is None or node.status is not NodeStatus.DOWN:
                 return f"waits until {name} has stopped unknown tasks, which may have its data"
         late = [self._state.nodes[name] for name in self._awaited if name in self._state.nodes]
-        patience = KNOWN_CONNECT_S if late else CONNECT_S
-        if not self._has_begun or self._clock.monotonic() - self._began_s < patience:
+        wait_s = (KNOWN_CONNECT_S if late else CONNECT_S) * self._pace.patience
+        if not self._has_begun or self._clock.monotonic() - self._began_s < wait_s:
             return "waits for all nodes to connect: one may still use its data"
         active = (node.name for node in late if node.availability is Availability.ACTIVE)
         if (first := min(active, default=None)) is None:

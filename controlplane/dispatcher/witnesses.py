@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Final
 
 from controlplane.dispatcher.sessions import Sessions
+from controlplane.pace import Pace
 from controlplane.state.kept_databases import endpoints, may_be_kept
 from controlplane.state.tables import State, Task
 from orb.clock import Clock
@@ -20,7 +21,8 @@ from orb.work import TRIED_ENDPOINTS_MAX
 EVERY_S: Final = 2.0
 """The time between two questions about a task, in seconds."""
 COUNTS_S: Final = 15.0
-"""For so many seconds after its last connection a task counts as running."""
+"""For so many seconds after its last connection a task counts as running. An overloaded leader
+reads answers late, and multiplies this by its patience."""
 WITNESSES: Final = 3
 """The nodes that are asked about a task in turn, beside the last one that has reached it."""
 
@@ -28,8 +30,8 @@ WITNESSES: Final = 3
 class Witnesses:
     """What other nodes have seen of the databases on silent nodes."""
 
-    def __init__(self, state: State, sessions: Sessions, clock: Clock) -> None:
-        self._state, self._sessions, self._clock = state, sessions, clock
+    def __init__(self, state: State, sessions: Sessions, clock: Clock, pace: Pace) -> None:
+        self._state, self._sessions, self._clock, self._pace = state, sessions, clock, pace
         self._reached: dict[TaskId, tuple[float, NodeName]] = {}
         """When each task last accepted a connection, and from which node."""
         self._asked: dict[TaskId, int] = {}
@@ -44,7 +46,7 @@ class Witnesses:
 
     def reached(self) -> Collection[TaskId]:
         """The tasks that have lately accepted a connection."""
-        oldest = self._clock.monotonic() - COUNTS_S
+        oldest = self._clock.monotonic() - COUNTS_S * self._pace.patience
         return {task for task, (at, _) in self._reached.items() if at >= oldest}
 
     def heard(self, node: NodeName, tasks: Iterable[int]) -> None:

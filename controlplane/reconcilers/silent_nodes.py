@@ -29,6 +29,7 @@ from controlplane.state.last_tasks import runs_once
 from controlplane.state.own_commands import SetBrake
 from controlplane.state.records import Cause
 from controlplane.state.tables import Node, Service, Task
+from controlplane.state.view import View
 from orb.ids import Millis, NodeName, TaskId
 from orb.lifecycle import Availability, NodeStatus, TaskState
 from orb.work import HEARTBEAT_EVERY_MS
@@ -42,8 +43,6 @@ BRAKE_AFTER_MS: Final = Millis(SUSPECT_AFTER_MS - HEARTBEAT_EVERY_MS)
 apart: when the first is suspect, the last one has been silent for this long."""
 RECONNECT_MS: Final = Millis(2_000)
 """The time for agents to find a new leader, before silence counts."""
-REPORTED_AFTER_MS: Final = Millis(RECONNECT_MS + SUSPECT_AFTER_MS)
-"""After this time under a new leader, each node has reported or is suspect."""
 
 UNACKNOWLEDGED_AFTER_MS: Final = Millis(10_000)
 """How long a node that answers may leave an assignment unacknowledged."""
@@ -89,7 +88,7 @@ def _are_most_silent(survey: Survey, without: Collection[NodeName] = ()) -> bool
     answering = sum(
         node.status is NodeStatus.READY
         and node.name not in gone
-        and survey.now - node.status_since >= DOWN_AFTER_MS
+        and survey.now - node.status_since >= DOWN_AFTER_MS * survey.view.patience
         and silence_of(survey, node) <= BRAKE_AFTER_MS
         for node in nodes
     )
@@ -123,13 +122,18 @@ def _silent_for(survey: Survey, node: Node) -> Millis:
     view = survey.view
     heard = view.heard.get(node.name)
     if heard is None:
-        heard = max(Millis(view.leading_since + RECONNECT_MS), view.arrived_at)
+        heard = _all_connected_at(view, view.leading_since)
     newest = max(heard, view.leading_since)
     if node.status is NodeStatus.READY:
         newest = max(newest, view.arrived_at)  # its first call may have timed out
     if node.status is NodeStatus.READY and node.status_since <= survey.now:
         newest = max(newest, node.status_since)  # else it is from a leader with another clock
     return Millis(max(0, survey.now - newest))
+
+
+def _all_connected_at(view: View, since: Millis) -> Millis:
+    """When every agent has had its turn at a leader that has listened *since* that time."""
+    return max(Millis(since + RECONNECT_MS), view.arrived_at)
 
 
 def _verdict(survey: Survey, node: Node, *, brake: bool) -> NodeStatus:
@@ -278,8 +282,9 @@ def may_have_stand_in(service: Service) -> bool:
 
 def informed_at(survey: Survey, wait_ms: int | None = None) -> Millis:
     """The earliest end of a wait of that length: it may have passed without a leader, and tasks may
-    have ended meanwhile."""
-    reported_ms = RECONNECT_MS + SUSPECT_AFTER_MS * survey.view.patience
-    return Millis(
-        survey.view.watching_since + min(reported_ms if wait_ms is None else wait_ms, reported_ms)
-    )
+    have ended meanwhile. At the latest, it ends when each node has reported or is suspect."""
+    view = survey.view
+    end = _all_connected_at(view, view.watching_since) + SUSPECT_AFTER_MS * view.patience
+    if wait_ms is not None:
+        end = min(end, view.watching_since + wait_ms * view.patience)
+    return Millis(end)

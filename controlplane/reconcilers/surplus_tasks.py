@@ -366,7 +366,7 @@ def _is_settled(survey: Survey, task: Task) -> bool:
     if node is None:
         return True
     answers = node.status is NodeStatus.READY
-    return answers and survey.now - node.status_since >= RETURN_SETTLE_MS
+    return answers and survey.now - node.status_since >= RETURN_SETTLE_MS * survey.view.patience
 
 
 _GOOD_OR_REPLACED: Final = frozenset({ReleaseStatus.DONE, ReleaseStatus.SUPERSEDED})

@@ -6,14 +6,17 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from controlplane.dispatcher import mesh_sender, traffic
+from controlplane.dispatcher.service import _SessionStream
 from controlplane.dispatcher.spare_time import until_spare_time
 from controlplane.dispatcher.turns import Turns
-from orb.errors import Denied
+from orb.errors import Denied, Unavailable
 from tests.dispatcher.test_dispatcher import Scene
 from tests.dispatcher.test_mesh_sender import Fleet
 from tests.dispatcher.test_route_pauses import SlowSessions, a_scene
 from tests.dispatcher.test_twins import CLONE, FIRST, connect
+from tests.dispatcher.test_unknown_tasks import CONNECTS, started
 from tests.factories import some_facts
+from tests.reconcilers.test_kept_databases import a_database, without_agent
 from tests.virtual_time import run
 
 
@@ -116,3 +119,67 @@ def test_few_sessions_send_in_each_turn_and_a_cancelled_one_takes_no_place():
         return sent, sorted(set(counts))
 
     assert run(story()) == ([*range(50), *range(51, 100)], [40, 80, 99])
+
+
+def test_a_clone_is_listed_although_it_calls_more_often_than_the_first_machine_is_heard():
+    async def story():
+        scene, listed = Scene(), []
+        scene.dispatcher.pace.begin(5_000)
+        first = await connect(scene, FIRST)
+        for second in range(1, 25):
+            await asyncio.sleep(1)
+            if second % 8 == 0:
+                scene.dispatcher.heard(first, None)
+            if second % 4 == 1:
+                with pytest.raises(Denied):
+                    await connect(scene, CLONE)
+            listed.append(bool(scene.dispatcher.names.twins))
+        return listed
+
+    assert run(story()) == [False] * 7 + [True] * 17
+
+
+def test_a_database_counts_as_running_while_the_answers_of_witnesses_wait_to_be_read():
+    """The brake, which also keeps it, comes only after 24 s."""
+    cluster = without_agent(a_database())
+    tasks = set(cluster.state.tasks_on_node["n1"])
+
+    async def story():
+        dispatcher, found = Scene(cluster.state).dispatcher, []
+        dispatcher.pace.begin(5_000)
+        await dispatcher.enter(some_facts("n2"), [], "")
+        dispatcher.witnesses.ask()
+        dispatcher.witnesses.heard("n2", tasks)
+        for seconds in (119, 2):
+            await asyncio.sleep(seconds)
+            found.append(dispatcher.witnesses.reached())
+        return found
+
+    assert run(story()) == [tasks, set()]
+
+
+def test_after_a_recovery_data_waits_longer_for_agents_that_queue(tmp_path):
+    async def story():
+        async with started(tmp_path) as dispatcher:
+            dispatcher.pace.begin(1_000)
+            for node in ("n1", "n2"):
+                await dispatcher.enter(some_facts(node), [], "")
+            found = []
+            for seconds in (59, 2):
+                await asyncio.sleep(seconds)
+                found.append(dispatcher.unknown.why_data_waits())
+            return found
+
+    assert run(story()) == [CONNECTS, ""]
+
+
+@pytest.mark.parametrize(("nodes", "waited_s"), [(3, 10), (1_000, 40)])
+def test_a_slow_leader_waits_longer_until_a_message_is_taken(nodes, waited_s):
+    async def story():
+        dispatcher = Scene().dispatcher
+        dispatcher.pace.begin(nodes)
+        stream = _SessionStream(dispatcher, await dispatcher.enter(some_facts("n1"), [], ""))
+        await stream.speak(Mock(write=lambda _: asyncio.Event().wait()))
+
+    with pytest.raises(Unavailable, match=f"the agent took no message for {waited_s} s"):
+        run(story())

@@ -39,8 +39,8 @@ async def live(scene: Scene, session: Session, seconds: float) -> None:
 def test_a_clone_is_refused_and_both_are_named() -> None:
     async def story(scene: Scene) -> None:
         first = await connect(scene, FIRST)
+        await live(scene, first, 2)
         for _ in range(3):
-            await live(scene, first, 2)
             with pytest.raises(Denied, match=r"another machine is n1: 10\.0\.0\.5 \(machine aaaa"):
                 await connect(scene, CLONE)
         assert first.ended is None

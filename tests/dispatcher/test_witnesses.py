@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 from controlplane.dispatcher.sessions import Session, Sessions
 from controlplane.dispatcher.witnesses import COUNTS_S, Witnesses
+from controlplane.pace import Pace
 from controlplane.state.kept_databases import PORTS_MAX
 from orb.work import TRIED_ENDPOINTS_MAX
 from tests.reconcilers.test_kept_databases import PORT, a_database, without_agent
@@ -17,7 +18,7 @@ class Scene(Sessions):
         self.tasks = list(self.cluster.state.tasks_on_node["n1"])
         self.seconds, self.told = 0.0, {}
         clock = SimpleNamespace(monotonic=lambda: self.seconds)
-        self.witnesses = Witnesses(self.cluster.state, self, clock)
+        self.witnesses = Witnesses(self.cluster.state, self, clock, Pace())
         for name in self.cluster.state.nodes:
             self.enter(Session(name, ()))
 

@@ -50,6 +50,8 @@ class Toy:
     heard: dict[NodeName, Millis] = field(default_factory=dict)
     reached: Collection[TaskId] = ()
     leading_since: Millis = NOW
+    patience: int = 1
+    arrived_at: Millis = Millis(0)
     why_data_waits: str = ""
     data_waited_at: Millis = Millis(0)
     traffic: dict[SpecKey, Measured] = field(default_factory=dict)
@@ -95,6 +97,8 @@ class Toy:
             view = View(
                 state=self.state,
                 heard=self.heard,
+                patience=self.patience,
+                arrived_at=self.arrived_at,
                 reached=self.reached,
                 leading_since=self.leading_since,
                 watching_since=self.leading_since,

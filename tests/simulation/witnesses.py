@@ -5,6 +5,7 @@ from typing import Final
 
 from controlplane.dispatcher.sessions import Session, Sessions
 from controlplane.dispatcher.witnesses import EVERY_S, Witnesses
+from controlplane.pace import Pace
 from orb.clock import SystemClock
 from orb.ids import NodeName, TaskId
 from orb.v1 import agent_pb2 as pb
@@ -69,7 +70,7 @@ class Network(Sessions):
         control = self._world.control
         if control.reigns not in self._of_reign:
             clock = _Clock(self._world.clockwork)
-            self._of_reign = {control.reigns: Witnesses(control.state, self, clock)}
+            self._of_reign = {control.reigns: Witnesses(control.state, self, clock, Pace())}
         return self._of_reign[control.reigns]
 
     def _reached(self) -> Collection[TaskId]:
