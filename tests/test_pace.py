@@ -203,3 +203,51 @@ def test_nodes_that_return_or_join_do_not_delay_the_verdict_on_an_unheard_one():
         assert unready(stage) == nodes[:1]
 
     play(scene, nodes=nodes)
+
+
+@pytest.mark.parametrize("is_new_term", [False, True])
+def test_the_wait_for_a_calm_time_is_short_again_after_a_success_or_in_a_new_term(is_new_term):
+    pace = Pace()
+    pace.begin(5_000)
+    assert (lived(pace, 15, 0)[-1], lived(pace, 2.5, 0.1)[-1]) == ((4, 8), (8, 8))
+    if is_new_term:
+        pace.begin(1_000)
+    else:
+        assert lived(pace, 62, 0) == [(8, 8), (4, 8), (2, 4)]
+    assert len(lived(pace, 15, 0)) == 2
+
+
+def test_a_busy_follower_does_not_slow_down(caplog):
+    async def scene(stage: Stage):
+        await beat(stage, (), 10, late_s=0.25)
+        assert (stage.leader.pace.factor, caplog.messages) == (1, [])
+
+    play(scene, nodes=names(250), role=Role.FOLLOWER)
+
+
+def test_a_leader_at_full_pace_judges_an_unheard_node_while_others_arrive():
+    nodes = names(9)
+
+    async def scene(stage: Stage):
+        for count in range(5, 8):
+            await beat(stage, nodes[:count], 2)
+        assert unready(stage) == nodes[7:]
+
+    play(scene, nodes=nodes)
+
+
+@pytest.mark.parametrize("arrived", [0, 200])
+def test_nodes_that_queue_during_short_stalls_keep_the_rest_of_their_time(arrived):
+    nodes = names(300)
+
+    async def scene(stage: Stage):
+        await beat(stage, (), 5)
+        await beat(stage, nodes[:arrived], 1)
+        await beat(stage, (), 20, late_s=2)
+        await beat(stage, nodes[:arrived], 1)
+        waited_ms = stage.clock.now() - stage.leader.view.leading_since
+        since_arrival_ms = stage.clock.now() - stage.leader.view.arrived_at if arrived else None
+        assert (waited_ms, since_arrival_ms) == (7_100, 2_000 if arrived else None)
+        assert stage.kinds() == []
+
+    play(scene, nodes=nodes)

@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from agent.cluster import accept
 from agent.heartbeats import Heartbeats
 from agent.link import LinkBroken
 from agent.patience import Patience
@@ -136,3 +137,17 @@ def test_the_leader_gets_more_time_only_while_it_is_still_named():
         limits.append(patience.seconds_for(LEADER))
         patience.timed_out(LEADER)
     assert limits == [5, 10, 5, 20]
+
+
+@pytest.mark.parametrize("cluster", ["own", "other"])
+def test_the_first_timeout_is_short_again_after_any_answer(cluster):
+    async def story(bench):
+        patience = bench.session._patience
+        accept(bench.cluster, "own", [])
+        await asyncio.sleep(8)
+        limits = [patience.seconds_for(LEADER)]
+        bench.link.say(pb.ServerMessage(welcome=pb.Welcome(cluster=cluster)))
+        await asyncio.sleep(0.01)
+        assert [*limits, patience.seconds_for(LEADER)] == [10, 5]
+
+    with_bench(story)

@@ -397,3 +397,15 @@ def test_a_download_has_the_grace_period_if_nobody_takes_its_place_or_its_room_i
     scene = replaced(waiting)
     download(scene)
     assert (scene.released(), scene.released(GRACE_MS)) == ([], [1])
+
+
+@pytest.mark.parametrize("has_left", [False, True])
+def test_an_overloaded_leader_waits_longer_for_a_proxy(has_left) -> None:
+    scene = all_seeing()
+    scene.handover.patience = 4
+    if has_left:
+        scene.handover.disconnected(NodeName("n2"), scene.now)
+        fall_silent(scene.state, "n2", NodeStatus.SUSPECT)
+    scene.stop(1)
+    scene.say("n1", scene.routes.version)
+    assert (scene.released(4 * ACKNOWLEDGE_MS_MAX - 1), scene.released(1)) == ([], [1])

@@ -46,6 +46,7 @@ class Cluster:
     def __init__(self, folder: Path) -> None:
         self.state, self.clock, self.folder = a_state_with(a_node("n1")), LoopClock(), folder
         self.leader, self.term, self.since = "s1", 1, self.clock.now()
+        self.patience = 1
         self.silent: set[str] = set()
         self.unreachable: set[str] = set()
         """They work, but no other server can ask them."""
@@ -102,7 +103,8 @@ class Peer:
 
     @property
     def view(self) -> View:
-        return View(state=self._cluster.state, leading_since=self._cluster.since)
+        cluster = self._cluster
+        return View(state=cluster.state, leading_since=cluster.since, patience=cluster.patience)
 
     def counted(self, slices: int) -> list[Slice]:
         return self.window.slices_before(self._cluster.clock.now(), slices)
@@ -272,3 +274,15 @@ def test_a_leader_does_not_average_a_step_that_it_has_copied_in_part(tmp_path: P
 
     mine, of_others = run(story())
     assert mine == of_others
+
+
+def test_a_slowed_leader_waits_longer_for_all_nodes_before_it_records(tmp_path: Path) -> None:
+    async def story() -> list[bool]:
+        cluster, found = Cluster(tmp_path), []
+        cluster.patience = 4
+        for seconds in (39, 21):
+            await cluster.run_for(seconds)
+            found.append(bool(await cluster.moments("s1")))
+        return found
+
+    assert run(story()) == [False, True]
