@@ -136,7 +136,7 @@ def test_the_leader_gets_more_time_only_while_it_is_still_named():
             patience.failed(leader)
         limits.append(patience.seconds_for(LEADER))
         patience.timed_out(LEADER)
-    assert limits == [5, 10, 5, 20]
+    assert limits == [5, 20, 5, 160]
 
 
 @pytest.mark.parametrize("cluster", ["own", "other"])

@@ -183,3 +183,25 @@ def test_a_slow_leader_waits_longer_until_a_message_is_taken(nodes, waited_s):
 
     with pytest.raises(Unavailable, match=f"the agent took no message for {waited_s} s"):
         run(story())
+
+
+def test_sessions_that_are_woken_together_take_turns():
+    async def story():
+        dispatcher, written, counts = Scene().dispatcher, [], set()
+        context = Mock(write=AsyncMock(side_effect=written.append))
+        sessions = [await dispatcher.enter(some_facts(f"n{at}"), [], "") for at in range(100)]
+        speakers = [
+            asyncio.ensure_future(_SessionStream(dispatcher, one).speak(context))
+            for one in sessions
+        ]
+        await asyncio.sleep(1)
+        written.clear()
+        dispatcher.sessions.ask_for_heartbeats(2_000)
+        for _ in range(8):
+            await asyncio.sleep(0)
+            counts.add(len(written))
+        for one in speakers:
+            one.cancel()
+        return counts
+
+    assert run(story()) == {40, 80, 100}
