@@ -39,7 +39,7 @@ class Witness:
         self._probe = probe
         self._waiting: Sequence[pb.TaskEndpoint] = ()
         self._is_asked = asyncio.Event()
-        self._reached: set[int] = set()
+        self._reached: set[tuple[int, str, int]] = set()
 
     def take(self, question: pb.TryTasks) -> None:
         """Accept a question."""
@@ -47,9 +47,11 @@ class Witness:
         self._is_asked.set()
 
     def news(self) -> pb.ReachedTasks | None:
-        """The tasks that have accepted a connection since the last call, if any."""
-        reached, self._reached = self._reached, set()
-        return pb.ReachedTasks(tasks=sorted(reached)) if reached else None
+        """The tasks that have accepted a connection since the last call, and where, if any."""
+        reached, self._reached = sorted(self._reached), set()
+        found = [pb.TaskEndpoint(task=task, address=at, port=port) for task, at, port in reached]
+        tasks = sorted({one.task for one in found})
+        return pb.ReachedTasks(tasks=tasks, endpoints=found) if found else None
 
     async def run(self) -> None:
         """Try the endpoints of each question, until cancelled."""
@@ -60,4 +62,4 @@ class Witness:
 
     async def _try(self, endpoint: pb.TaskEndpoint) -> None:
         if await self._probe(endpoint.address, endpoint.port):
-            self._reached.add(endpoint.task)
+            self._reached.add((endpoint.task, endpoint.address, endpoint.port))

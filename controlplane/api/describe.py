@@ -6,6 +6,7 @@ from itertools import islice
 from typing import assert_never
 
 from controlplane.api import certificates
+from controlplane.api.closed_databases import kept_on
 from controlplane.api.look import Filter, Look
 from controlplane.api.names import Asked, resolve
 from controlplane.api.nodes import awaited_jobs, node_view
@@ -25,7 +26,6 @@ from controlplane.reconcilers.dependencies import awaited
 from controlplane.scheduler import explain_task
 from controlplane.state import scaling
 from controlplane.state.agent_versions import has_first_agent
-from controlplane.state.kept_databases import kept_on
 from controlplane.state.records import Cause
 from controlplane.state.tables import RELEASES_PER_APP_MAX, Service, Task
 from orb.cluster import EventView, NodeView, ReleaseView, ReplicaView, ServiceView, TaskView
@@ -213,7 +213,7 @@ def _of_node(look: Look, name: NodeName) -> Iterator[str]:
         )
         yield f"it has missed its heartbeats: it gets no new tasks, and its replicas {what}"
     elif node.status is NodeStatus.DOWN:
-        yield from (kept := list(kept_on(look.state, name, look.now)))
+        yield from (kept := list(kept_on(look, name)))
         yield f"it has been silent for so long that its {'other ' * bool(kept)}tasks count as lost"
     if node.availability is Availability.CORDONED:
         yield "it gets no new tasks: it is cordoned"

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from controlplane.api.traffic import Proxies
 from controlplane.certificates.renewals import Renewals
+from controlplane.dispatcher.answering_ports import Ports
 from controlplane.dispatcher.cloned_machines import Twins
 from controlplane.dispatcher.mesh import Mesh
 from controlplane.dispatcher.registries import Refusal
@@ -47,6 +48,8 @@ class Look:
     """What agents measured recently."""
     advice: Advice = field(default_factory=Advice)
     heard: Mapping[NodeName, Millis] = field(default_factory=dict)
+    ports: Mapping[TaskId, Ports] = field(default_factory=dict)
+    """Which ports of the databases on silent nodes answer; only the leader knows."""
     watching_since: Millis = Millis(0)
     """Since when this leader has watched releases itself."""
     arrived_at: Millis = Millis(0)

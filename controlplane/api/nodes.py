@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from controlplane.api.closed_databases import kept_on
 from controlplane.api.idle_data import with_databases, with_former_data, with_idle_data
 from controlplane.api.look import Filter, Look, amounts, option_for
 from controlplane.api.mesh import mesh_of, why_without_blocks
@@ -15,7 +16,7 @@ from controlplane.reconcilers.drain import is_awaited, why_it_is_kept
 from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.scheduler.process_nodes import PROCESSES
 from controlplane.state import colocation, homes
-from controlplane.state.kept_databases import kept_on, kept_replicas
+from controlplane.state.kept_databases import kept_replicas
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.tables import Node, State, Task
 from orb.cluster import Amounts, NodeView
@@ -224,7 +225,7 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
             f"{_scaling(look, dict.fromkeys(idle, 1))} copies it"
         )
     yield from _held_by_brake(look, node)
-    yield from kept_on(look.state, node.name, look.now)
+    yield from kept_on(look, node.name)
     yield from _held_by_engine(look, node, tied)
     if movable and not any(other.schedulable for other in look.state.nodes.values()):
         yield f"no node takes {_names(movable)}"

@@ -129,6 +129,7 @@ class Reading:
             usage=parts.dispatcher.usage,
             clocks=parts.dispatcher.clocks,
             heard=view.heard,
+            ports=parts.dispatcher.witnesses.ports.known(),
             watching_since=view.watching_since,
             arrived_at=view.arrived_at,
             patience=view.patience,

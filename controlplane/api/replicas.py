@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
+from controlplane.api.closed_databases import doubt_about, shows_ready
 from controlplane.api.look import Filter, Look, reported
 from controlplane.reconcilers.next_steps import Next, next_step
 from controlplane.scheduler.preempt import why_displaced
@@ -88,7 +89,7 @@ def replica_view(look: Look, key: ReplicaKey) -> ReplicaView:
         replica=key.number,
         name=key.name,
         state=state_word(task),
-        ready=task.ready and task.wanted,
+        ready=shows_ready(look, task) and task.wanted,
         node=task.node or "",
         task=str(task.id),
         container_id=task.container_id,
@@ -138,6 +139,8 @@ def _note_on_silent_node(look: Look, task: Task) -> StateReason:
         return NO_REASON
     ago = max(0, look.now - look.heard.get(node.name, node.status_since)) // 1000
     silent = f"node {node.name} is {node.status.name.lower()}"
+    if doubt := doubt_about(look, task):
+        return StateReason(f"it {doubt}", f"it {doubt}")
     return StateReason(f"as last heard {ago} s ago, {silent}", silent)
 
 
@@ -182,7 +185,7 @@ def _task_view(look: Look, task: Task) -> TaskView:
         task=str(task.id),
         state=state_word(task),
         desired=task.desired.name.lower(),
-        ready=task.ready,
+        ready=shows_ready(look, task),
         node=task.node or "",
         release=task.revision,
         image=look.state.spec_of(task).container.image,

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from controlplane.api.closed_databases import shows_ready
 from controlplane.api.look import Filter, Look, option_for, reported
 from controlplane.api.paused_services import why_down_in_pause
 from controlplane.api.replicas import message_of
@@ -161,7 +162,8 @@ def counting(look: Look, service: Service) -> Iterator[Count | None]:
         is_surplus = not is_global and number > service.spec.replicas
         if is_surplus and not any(state.tasks[task].wanted for task in tasks):
             continue  # it is only kept for its data or output
-        if not (len(tasks) == 1 and _is_at_rest(state.tasks[next(iter(tasks))], service, count)):
+        is_usual = len(tasks) == 1 and next(iter(tasks)) not in look.ports
+        if not (is_usual and _is_at_rest(state.tasks[next(iter(tasks))], service, count)):
             _add(look, service, [state.tasks[task] for task in tasks], count)
     yield count
 
@@ -241,7 +243,7 @@ def _add(look: Look, service: Service, tasks: list[Task], count: Count) -> None:
     for task in tasks:
         if task.wanted:
             is_running = is_running or task.state is TaskState.RUNNING
-            is_ready = is_ready or task.ready
+            is_ready = is_ready or shows_ready(look, task)
             is_updated = is_updated or (task.ready and task.revision == service.revision)
     count.running += is_running
     count.ready += is_ready

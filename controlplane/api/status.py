@@ -15,6 +15,7 @@ from controlplane.api import (
     registries,
     unconnected_networks,
 )
+from controlplane.api.closed_databases import kept_on
 from controlplane.api.look import Filter, Look, amounts, reported
 from controlplane.api.majorities import majority_problems
 from controlplane.api.misplaced_replicas import why_misplaced
@@ -30,7 +31,6 @@ from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.forgotten import how_to_return
 from controlplane.state.former_revisions import is_outgoing
-from controlplane.state.kept_databases import kept_on
 from orb.cluster import ServerView, ServiceView, StatusView
 from orb.ids import AppKey, Millis, NodeName, ServiceKey
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
@@ -335,7 +335,7 @@ def _of_nodes(look: Look) -> Iterator[str]:
             since = _utc(min(node.status_since for node in silent))
             yield f"{what} {names} {verb} {verdict.name.lower()} since {since}"
     for node in nodes:
-        yield from kept_on(look.state, node.name, look.now)
+        yield from kept_on(look, node.name)
         usage = look.usage.get(node.name)
         if usage is not None and usage.trouble and node.status is NodeStatus.READY:
             yield f"node {node.name}: {usage.trouble}"

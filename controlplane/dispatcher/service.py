@@ -230,7 +230,9 @@ class _SessionStream:
         elif kind == "mesh":
             dispatcher.mesh.heard(session.node, message.mesh)
         elif kind == "reached":
-            dispatcher.witnesses.heard(session.node, message.reached.tasks)
+            dispatcher.witnesses.heard(
+                session.node, message.reached.tasks, message.reached.endpoints
+            )
         elif kind == "metrics":
             self._take_metrics(message.metrics)
         else:

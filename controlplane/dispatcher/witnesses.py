@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
+from controlplane.dispatcher.answering_ports import AnsweringPorts
 from controlplane.dispatcher.sessions import Sessions
 from controlplane.pace import Pace
 from controlplane.state.kept_databases import endpoints, may_be_kept
@@ -37,6 +38,8 @@ class Witnesses:
         self._asked: dict[TaskId, int] = {}
         """The last round in which each task was asked for."""
         self._round = 0
+        self.ports: Final = AnsweringPorts(state)
+        """Only for people: a task counts as running whichever of its ports answers."""
 
     async def run(self) -> None:
         """Ask until cancelled. Only a leader has sessions."""
@@ -49,11 +52,14 @@ class Witnesses:
         oldest = self._clock.monotonic() - COUNTS_S * self._pace.patience
         return {task for task, (at, _) in self._reached.items() if at >= oldest}
 
-    def heard(self, node: NodeName, tasks: Iterable[int]) -> None:
+    def heard(
+        self, node: NodeName, tasks: Iterable[int], where: Iterable[pb.TaskEndpoint] = ()
+    ) -> None:
         """Process the answer of a node; skips tasks for which nobody has asked."""
         for task in map(TaskId, tasks):
             if task in self._asked:
                 self._reached[task] = (self._clock.monotonic(), node)
+        self.ports.heard(where, self._round)
 
     def ask(self) -> None:
         """Send one round of questions. Tasks that do not fit in come first in the next one."""
@@ -61,6 +67,8 @@ class Witnesses:
         self._round += 1
         self._asked = {task.id: self._asked.get(task.id, 0) for task in tasks}
         self._reached = {task: self._reached[task] for task in self.reached()}
+        if len(self._sessions) or not self._reached:  # else the agents may just reconnect
+            self.ports.follow(tasks)
         nodes = list(self._able()) if tasks else []
         questions: dict[NodeName, list[pb.TaskEndpoint]] = {node: [] for node in nodes}
         for task in sorted(tasks, key=lambda one: self._asked[one.id]):

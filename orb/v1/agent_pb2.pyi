@@ -170,10 +170,12 @@ class TaskEndpoint(_message.Message):
     def __init__(self, task: _Optional[int] = ..., address: _Optional[str] = ..., port: _Optional[int] = ...) -> None: ...
 
 class ReachedTasks(_message.Message):
-    __slots__ = ("tasks",)
+    __slots__ = ("tasks", "endpoints")
     TASKS_FIELD_NUMBER: _ClassVar[int]
+    ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
     tasks: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, tasks: _Optional[_Iterable[int]] = ...) -> None: ...
+    endpoints: _containers.RepeatedCompositeFieldContainer[TaskEndpoint]
+    def __init__(self, tasks: _Optional[_Iterable[int]] = ..., endpoints: _Optional[_Iterable[_Union[TaskEndpoint, _Mapping]]] = ...) -> None: ...
 
 class MeshPart(_message.Message):
     __slots__ = ("endpoint", "port", "key", "machine", "networks", "version", "mtu", "trouble", "peers", "same", "number")

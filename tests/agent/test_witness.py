@@ -32,4 +32,5 @@ async def test_an_endpoint_that_hangs_does_not_delay_the_answer_for_others():
     witness = Witness(probe)
     witness.take(pb.TryTasks(endpoints=[pb.TaskEndpoint(task=at, port=at) for at in (1, 2, 3)]))
     await run_until_set(tried, witness.run())
-    assert [witness.news(), witness.news()] == [pb.ReachedTasks(tasks=[2]), None]
+    reached = pb.ReachedTasks(tasks=[2], endpoints=[pb.TaskEndpoint(task=2, port=2)])
+    assert [witness.news(), witness.news()] == [reached, None]

@@ -13,6 +13,7 @@ from controlplane.dispatcher.foreign_agents import Belonging
 from controlplane.dispatcher.lost_changes import LostChanges
 from controlplane.dispatcher.sessions import Sessions
 from controlplane.dispatcher.traffic import Traffic
+from controlplane.dispatcher.witnesses import Witnesses
 from controlplane.metrics.advice import Advice
 from controlplane.metrics.latest import Latest
 from controlplane.raft.log import Member, Role
@@ -56,6 +57,7 @@ class NoDispatcher:
         self.belonging = Belonging(State(), LoopClock())
         self.lost = LostChanges(State(), LoopClock())
         self.names = NodeNames(State(), LoopClock())
+        self.witnesses = Witnesses(State(), Sessions(lambda _: None), LoopClock())
 
     def withheld(self) -> dict[Any, str]:
         return {}

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cli.queries import Query
 from tests.cluster.harness import patiently
 from tests.docker.conftest import saved
 from tests.docker.machines import fleet
@@ -51,3 +52,53 @@ async def test_it_is_replaced_only_once_its_machine_is_off(tmp_path, mesh):
         assert not await has_started_twice()
         home.lose_power()
         await patiently(has_started_twice, 120, 1)
+
+
+BEHIND_A_VPN = """
+name: shop
+services:
+  db:
+    image: orb-example:1
+    init: true
+    restart: always
+    command: [sh, -c, "echo >>/var/lib/postgresql/data/starts; exec httpd -f -p 5432"]
+    volumes: ["{folder}:/var/lib/postgresql/data"]
+    network_mode: service:vpn
+  vpn:
+    image: orb-example:1
+    init: true
+    restart: always
+    command: [httpd, -f, -p, "9187"]
+    expose: [5432, 9187]
+"""
+
+
+@pytest.mark.soak
+@pytest.mark.usefixtures("engine")
+async def test_it_is_kept_but_not_ready_if_only_its_sidecar_answers(tmp_path):
+    folder, manifest = tmp_path / "shared", tmp_path / "compose.yaml"
+    folder.mkdir()
+    manifest.write_text(BEHIND_A_VPN.format(folder=folder))
+    images = saved(tmp_path / "images.tar")
+    with fleet(tmp_path, images, mesh="vxlan", names=("n1", "n2")) as (cluster, found):
+
+        async def says(words):
+            return words in (await cluster.orbctl("status"))[1]
+
+        async def have_joined():
+            async with cluster.client() as client:
+                return len(await client.nodes()) == len(found)
+
+        await cluster.leader()
+        await patiently(have_joined, 120, 0.5)
+        code, said = await cluster.orbctl("apply", "-f", str(manifest))
+        assert code == 0, said
+        (home,) = (one for one in found.values() if one.run("docker", "ps", "--quiet"))
+        cluster.kill(home.name)
+        await patiently(lambda: says("db/1 still accepts connections"), 120, 2)
+        home.run("docker", "kill", home.run("docker", "ps", "-q", "-f", "name=db").strip())
+        await patiently(lambda: says("db/1 no longer accepts connections"), 120, 2)
+        async with cluster.client() as client:
+            ready = {one.name: one.ready for one in await client.replicas(Query(kind="replicas"))}
+        assert ready == {"db/1": False, "vpn/1": True}
+        assert (folder / "starts").read_text() == "\n"
