@@ -10,33 +10,14 @@ from typing import Final
 
 from controlplane.api.look import Look
 from controlplane.dispatcher.answering_ports import Ports
+from controlplane.state.database_ports import default_ports
 from controlplane.state.kept_databases import is_kept, why_kept
 from controlplane.state.tables import State, Task
 from orb.colocation import service_in
-from orb.data_folders import database_mounts
 from orb.ids import NodeName
-from orb.images import repository_of
 from orb.lifecycle import NodeStatus
 from orb.spec import TaskSpec
 
-_USUAL: Final = {
-    "postgres|postgis|pgvector|timescale|pgsql|pgdata": 5432,
-    "mysql|mariadb|percona(?!.*(mongo|postgres))": 3306,
-    "mssql": 1433,
-    "mongo": 27017,
-    "redis|valkey": 6379,
-    "etcd": 2379,
-    "elasticsearch|opensearch": 9200,
-    "clickhouse": 8123,
-    "cassandra": 9042,
-    "cockroach": 26257,
-    "couchdb": 5984,
-    "influxdb": 8086,
-    "neo4j": 7687,
-    "rabbitmq|mnesia": 5672,
-    "kafka": 9092,
-}
-"""The default ports of databases, by parts of the names of their images and folders."""
 _NUMBER: Final = re.compile(r"(?<![\d.])\d{2,5}(?![\d.])", re.ASCII)
 
 
@@ -85,7 +66,7 @@ def _own_closed(state: State, task: Task, ports: Ports) -> Collection[int]:
     """The ports that may be its own, if all are closed. An image names its default port also if
     the database uses another, so without sidecars only one that has answered before counts."""
     spec = state.spec_of(task)
-    usual = _usual(spec)
+    usual = default_ports(spec)
     if ports.open & usual:
         return set()
     if stopped := ports.former & usual:
@@ -99,21 +80,11 @@ def _own_closed(state: State, task: Task, ports: Ports) -> Collection[int]:
 def _may_be_another_program(state: State, task: Task, ports: Ports) -> bool:
     """Whether the answers may not be its own. A sidecar that was removed still runs there."""
     spec = state.spec_of(task)
-    usual = _usual(spec)
+    usual = default_ports(spec)
     if ports.open & usual:
         return False
     is_unexplained = bool(ports.closed & usual) and not ports.open & _mentioned(spec)
     return is_unexplained or _shares_network(state, task)
-
-
-def _usual(spec: TaskSpec) -> set[int]:
-    """The default port of the database, by its image or else by its folders."""
-    image = repository_of(spec.container.image).rpartition("/")[2]
-    folders = " ".join(one.target for one in database_mounts(spec))
-    for text in (image, folders, "pgdata" if "PGDATA" in spec.container.environment else ""):
-        if found := {port for name, port in _USUAL.items() if re.search(name, text)}:
-            return found
-    return set()
 
 
 def _mentioned(spec: TaskSpec) -> set[int]:

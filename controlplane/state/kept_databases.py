@@ -10,6 +10,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 
 from controlplane.state import colocation
+from controlplane.state.database_ports import default_ports
 from controlplane.state.lone_databases import is_lone
 from controlplane.state.tables import State, Task
 from orb.colocation import service_in
@@ -19,7 +20,7 @@ from orb.lifecycle import NodeStatus, TaskState
 from orb.work import BoundPort
 
 PORTS_MAX: Final = 8
-"""Ports of one task that are tried; higher ones are not. An image may name some that are closed."""
+"""Ports of one task that are tried: its default port and the lowest. Some may be closed."""
 LOST_WITHIN_MS: Final = Millis(2_000)
 """The time that the leader may need to give up the tasks of a node that it has found down."""
 
@@ -115,8 +116,9 @@ def endpoints(state: State, task: Task) -> list[Endpoint]:
     node = None if task.node is None else state.nodes.get(task.node)
     if node is None:
         return []
-    tcp = (one for one in _ports(state, task) if one.protocol == "tcp")
-    ports = sorted(tcp, key=lambda one: one.container)
+    tcp = [one for one in _ports(state, task) if one.protocol == "tcp"]
+    first = default_ports(state.spec_of(task)) if len(tcp) > PORTS_MAX else ()
+    ports = sorted(tcp, key=lambda one: (one.container not in first, one.container))
     found: dict[Endpoint, None] = {}
     for port in ports[:PORTS_MAX]:
         if port.direct:
@@ -132,7 +134,8 @@ def _ports(state: State, task: Task) -> tuple[BoundPort, ...]:
         return task.ports
     owner = service_in(state.spec_of(task).container.networking.mode)
     joined = (state.tasks.get(one) for one in task.beside)
-    return next((one.ports for one in joined if one and one.replica.service == owner), ())
+    found = next((one for one in joined if one and one.replica.service == owner), None)
+    return () if found is None else _ports(state, found)
 
 
 def _from_outside(bound: str, of_node: str) -> str:

@@ -11,6 +11,7 @@ from controlplane.api.status import status
 from controlplane.dispatcher.answering_ports import MISSES
 from controlplane.dispatcher.sessions import Session, Sessions
 from controlplane.dispatcher.witnesses import EVERY_S, Witnesses
+from controlplane.pace import Pace
 from orb.lifecycle import TaskState
 from orb.v1 import agent_pb2 as pb
 from orb.work import Report
@@ -54,7 +55,7 @@ class Scene(Sessions):
         cluster.run(30, 2_000)
         cluster.silent, self.listening, self.names_ports = ["n1"], (), True
         clock = SimpleNamespace(monotonic=lambda: cluster.now / 1_000)
-        self.witnesses = Witnesses(cluster.state, self, clock)
+        self.witnesses = Witnesses(cluster.state, self, clock, Pace())
         for name in cluster.state.nodes:
             self.enter(Session(name, ()))
 
@@ -179,3 +180,15 @@ def test_its_image_or_its_folder_tells_its_port(image, folder, port):
     db = a_database(replace(NFS, target=folder), image=image)
     scene = Scene(db, EXPORTER, ports=(port, 9187)).answer(9187)
     assert scene.shown() == (False, f"shop.db/1 {CLOSED.replace('5432', str(port))}")
+
+
+def test_it_is_kept_if_it_has_joined_a_container_that_has_joined_another():
+    db, pause = behind_a_vpn()[0], replace(behind_a_vpn()[1], name="pause")
+    scene = Scene(db, joining("vpn", "pause", replicas=1), pause)
+    assert scene.answer(5432, 9187).shown() == AS_BEFORE
+    assert scene.answer(9187).shown() == (False, f"shop.db/1 {CLOSED}")
+
+
+def test_its_default_port_is_tried_although_sidecars_have_eight_lower_ones():
+    scene = Scene(a_database(), EXPORTER, ports=(*range(1_000, 1_020, 2), 5432))
+    assert scene.answer(5432).shown() == AS_BEFORE
