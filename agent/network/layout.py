@@ -77,7 +77,7 @@ def layout_of(table: Table, machine: Machine) -> Layout:
     used = [name for frontend in frontends for name in (frontend.http, frontend.tcp) if name]
     used += [choice.backend for entrance in entrances for choice in entrance.choices]
     backends = {}
-    for name in used:
+    for name in dict.fromkeys(used):  # a thousand hosts may lead to one
         service = service_of(name)
         backends[name] = _backend(name, table.routes[service], known[service], machine)
     return Layout(tuple(frontends), entrances, backends, network=machine.network, pool=machine.pool)

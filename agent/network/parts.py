@@ -4,6 +4,7 @@ on."""
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
+from functools import cached_property
 from itertools import chain
 from typing import Final
 
@@ -139,7 +140,7 @@ class Entrance:
         return self.name == ENTRANCE_HTTPS
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Layout:
     """The complete configuration of the proxy."""
 
@@ -162,9 +163,9 @@ class Layout:
         servers = chain.from_iterable(backend.servers for backend in self.backends.values())
         return frozenset(task_of(server) for server in servers)
 
-    @property
+    @cached_property
     def check_every_ms(self) -> int:
-        """The interval between health checks of a server."""
+        """The interval between health checks of a server. Each of thousands of backends asks."""
         count = sum(len(backend.servers) for backend in self.backends.values())
         return max(CHECK_EVERY_MS_MIN, count * 1_000 // CHECKS_PER_SECOND_MAX)
 
