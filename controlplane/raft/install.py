@@ -140,10 +140,15 @@ class Install(Membership):
         needed = [
             one.sent_snapshot if one.phase is Phase.SNAPSHOT else one.match
             for name, one in self.progress.items()
-            if one.answered and self.around.connected(name)
+            if one.answered and (self.around.connected(name) or self._may_resume(one))
             if name not in self.config or not self.has_lost_folder(name)
         ]
         return max(min((at for at in needed if at), default=index), self.journal.first_index)
+
+    def _may_resume(self, progress: Progress) -> bool:
+        """Whether a snapshot is in transfer, which a short break of the connection must not end."""
+        is_recent = self.around.clock() - progress.heard_at <= SILENT_S_MAX
+        return progress.phase is Phase.SNAPSHOT and is_recent
 
     def _dropped(self, result: Exception | None) -> None:
         """Files that could not be deleted are deleted after the next snapshot."""

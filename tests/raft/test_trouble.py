@@ -180,6 +180,21 @@ def test_a_snapshot_arrives_though_newer_ones_are_made_all_the_while() -> None:
     assert caught_up(world, away, 20.0, lambda: world.propose(leader_of(world)))
 
 
+def test_a_snapshot_arrives_though_its_connection_breaks_again_and_again() -> None:
+    world = World(3, 3)
+    world.run(5.0)
+    away, leader = written_meanwhile(world), leader_of(world)
+    away.slow = 10.0
+    away.start()
+
+    def write() -> None:
+        is_broken = world.now % 3 > 2
+        world.blocked = {(leader.name, away.name), (away.name, leader.name)} if is_broken else set()
+        world.propose(leader)
+
+    assert caught_up(world, away, 30.0, write)
+
+
 def test_a_server_without_room_for_its_snapshot_says_so_and_gets_it_later() -> None:
     class Cramped(SimDisk):
         cramped = True
