@@ -1,11 +1,13 @@
 """Changes the machine's firewall through `iptables`, which the Docker Engine uses too."""
 
+import asyncio
 import os
 import re
 import shutil
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Final
+from weakref import WeakValueDictionary
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.programs import run_program
@@ -28,6 +30,9 @@ Rule = tuple[str, str, tuple[str, ...]]
 Place = tuple[str, str, int]
 """An address of the machine (empty: all), a protocol, and a port."""
 _REDIRECTION: Final = r"(?:-d (\S+)/32 )?.*-p (\w+) .*--dport (\d+) -j DNAT --to-destination (\S+)$"
+_BEING_ADDED: Final = WeakValueDictionary[Rule, asyncio.Lock]()
+"""Parts of the agent that check a rule at the same time would all miss it, and add it. A removal
+would then leave a copy."""
 
 
 class Firewall:
@@ -47,9 +52,10 @@ class Firewall:
     async def have(self, table: str, chain: str, *rule: str) -> None:
         """Ensure that the rule is in the chain, before all others. Raises RuntimeFailure."""
         start = ("iptables", PATIENCE, "-t", table)
-        code, said = await _run(*start, "-C", chain, *rule)
-        if code == NOT_THERE:
-            code, said = await _run(*start, "-I", chain, *rule)
+        async with _BEING_ADDED.setdefault((table, chain, rule), asyncio.Lock()):
+            code, said = await _run(*start, "-C", chain, *rule)
+            if code == NOT_THERE:
+                code, said = await _run(*start, "-I", chain, *rule)
         if code:
             raise RuntimeFailure(f"the firewall rejected a rule: {said}", temporary=True)
 

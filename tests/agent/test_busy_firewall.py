@@ -39,6 +39,22 @@ def test_a_rule_is_not_added_twice(
     assert (asked.read_text().split(), temporary) == (commands, [True] * is_tried_again)
 
 
+def test_a_rule_that_several_parts_want_at_once_is_added_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program, added = tmp_path / "iptables", tmp_path / "added"
+    program.write_text(f'#!/bin/sh\n[ "$4" = -C ] && exec test -e {added}\necho "$5" >>{added}\n')
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+
+    async def together() -> None:
+        await asyncio.gather(*(Firewall().have("filter", "INPUT", "-j", "DROP") for _ in range(3)))
+
+    asyncio.run(together())
+
+    assert added.read_text().split() == ["INPUT"]
+
+
 @pytest.mark.parametrize("rule", [("-d", "192.0.2.0/24", "-j", "ACCEPT"), ("-j", "ORB-1")])
 def test_a_jump_that_the_engine_deletes_at_the_same_moment_is_still_moved(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, rule: tuple[str, ...]
