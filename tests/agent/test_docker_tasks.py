@@ -2,14 +2,16 @@
 
 import asyncio
 import contextlib
+import socket
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Any
 
 import docker
 import docker.errors
 import pytest
 
-from agent.runtime.base import RuntimeFailure
+from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.body import (
     LABEL_DNS,
     LABEL_OWNER,
@@ -23,6 +25,7 @@ from agent.runtime.containers.body import (
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.events import Events
 from agent.runtime.containers.images import Images
+from agent.runtime.containers.observed import with_cause
 from agent.runtime.containers.runtime import DockerRuntime
 from agent.runtime.containers.tasks import TaskContainers
 from orb.ids import Millis, TaskId
@@ -326,6 +329,23 @@ def test_events_of_a_broken_connection_end_without_an_error(error: OSError) -> N
         return await Events(Engine("unix:///nowhere"), OWNER, bool, lambda: None)._hears(reader)
 
     assert not run(hears())
+
+
+def test_a_connection_that_is_reset_among_past_events_says_nothing_about_the_task() -> None:
+    class Resetting(Engine):
+        async def open(self, *_: Any, **__: Any) -> Any:
+            reader, writer = await asyncio.open_connection(sock=ours)
+            reader.set_exception(ConnectionResetError())
+            return reader, writer
+
+    seen = Running(task=TaskId(1), container_id="task", started=True, running=False)
+    ended = replace(seen, exit_code=0, finished_at=Millis(1_000))
+    ours, theirs = socket.socketpair()
+
+    with ours, theirs, pytest.raises(RuntimeFailure) as caught:
+        asyncio.run(with_cause(Resetting("unix:///nowhere"), ended))
+
+    assert caught.value.temporary
 
 
 def test_the_slice_is_defined_before_a_container_of_an_earlier_boot_starts(

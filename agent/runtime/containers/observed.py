@@ -338,10 +338,14 @@ async def _read_events(engine: Engine, query: Mapping[str, str], ends_with: byte
     async with asyncio.timeout(READ_S):
         reader, writer = await engine.open("GET", "/events", query, None)
         async with closing(writer):
-            while more := await reader.read(EVENTS_BYTES_MAX - len(told)):
-                told += more
-                if ends_with and ends_with in told:
-                    break
+            try:
+                while more := await reader.read(EVENTS_BYTES_MAX - len(told)):
+                    told += more
+                    if ends_with and ends_with in told:
+                        break
+            except OSError as error:
+                why = f"the Docker Engine closed the connection: {error}"
+                raise RuntimeFailure(why, temporary=True) from error
     return told
 
 
