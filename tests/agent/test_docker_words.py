@@ -19,6 +19,11 @@ def test_why_a_process_does_not_start_is_told_without_who_passed_it_on(passed_on
     assert in_short(f"{passed_on}: {WHY}: unknown") == f"cannot start it: {WHY}"
 
 
+def test_a_host_name_that_is_too_long_for_the_kernel_is_named() -> None:
+    said = f"{RUNC}: error during container init: sethostname: invalid argument: unknown"
+    assert in_short(said) == "cannot start it: its `hostname` has more than 64 characters"
+
+
 @pytest.mark.parametrize(
     "why",
     [

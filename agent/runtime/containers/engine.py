@@ -77,6 +77,7 @@ _SOME_PORT_TAKEN: Final = re.compile(r"(?:socket|bind host port for \S+): addres
 """The same without a number. Docker 28 names none if it has chosen the port itself."""
 
 _DISK_FULL: Final = "no space left on device"
+_LONG_HOST_NAME: Final = "sethostname: invalid argument"
 
 MAKES_PATHS: Final = "1.45"
 """The API version since which a mount can create a missing path. Docker 23 to 25.0.3 know the
@@ -94,6 +95,8 @@ def in_short(explanation: str) -> str:
     """The engine's error message without the names of the programs that passed it on."""
     if taken := _PORT_TAKEN.search(explanation):
         return f"port {taken[1] or taken[2]} is taken on this machine"
+    if _LONG_HOST_NAME in explanation:
+        return "cannot start it: its `hostname` has more than 64 characters"
     found = _NOT_STARTED.fullmatch(explanation.strip())
     return f"cannot start it: {found['why']}" if found else explanation
 
