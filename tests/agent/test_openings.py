@@ -9,7 +9,7 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from agent.runtime.base import Running
+from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.body import Owner
 from agent.runtime.containers.host_config import (
     ENGINE_MAX,
@@ -202,6 +202,34 @@ def test_rules_are_put_again_if_they_are_behind_those_of_the_engine_or_outdated(
         ]
 
     assert asyncio.run(story()) == [1, 2, 3]
+
+
+def test_a_port_that_returns_after_a_half_done_change_is_opened_again() -> None:
+    class Busy(Firewall):
+        is_busy, text = False, ""
+
+        async def put(self, text: str) -> None:
+            self.text = text
+
+        async def have(self, table: str, chain: str, *rule: str) -> None:
+            if self.is_busy:
+                raise RuntimeFailure("another program holds the lock", temporary=True)
+
+        async def have_forwarding(self, *rule: str) -> None: ...
+
+    firewall, kernel = Busy(), FakeKernel()
+    here = Openings(Owner("feed", "n1"), "10.0.0.1", firewall, kernel)
+
+    def rules_for(*ports: int, is_busy: bool = False) -> str:
+        kernel.ports, firewall.is_busy = ports, is_busy
+        here.look(INSPECTED, a_running())
+        asyncio.run(here.open())
+        return firewall.text
+
+    first = rules_for(5000)
+    rules_for(is_busy=True)
+
+    assert rules_for(5000) == first
 
 
 def test_a_port_in_host_mode_is_published_at_all_addresses_of_the_node() -> None:

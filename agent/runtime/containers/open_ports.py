@@ -148,6 +148,7 @@ class Openings:
             return
         try:
             await self._firewall.put(text)
+            self._in_force = PUT_AGAIN  # the former rules are gone, also if the rest fails
             chain = self._chain
             await self._firewall.have("nat", "PREROUTING", *_LOCAL, "-j", chain)
             await self._firewall.have("nat", "OUTPUT", *_LOCAL, "-j", chain)
