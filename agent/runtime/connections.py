@@ -9,7 +9,7 @@ import errno
 import re
 import socket
 from collections.abc import Iterator
-from ipaddress import IPv4Address, IPv6Address
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Final
 
@@ -56,10 +56,11 @@ def is_heard(network: Path | None, port: int, container: str) -> bool:
     return any(at == port and not address.is_loopback for address, at in listeners)
 
 
-def has_listener(network: Path, port: int) -> bool:
-    """Whether a program listens at the port, at any address."""
-    listeners = (words for words in _sockets(network) if words[3] == _LISTENS)
-    return any(_place(words[1])[1] == port for words in listeners)
+def ports_heard_at(network: Path, address: str) -> set[int]:
+    """The ports at which programs listen at that address, or at all addresses."""
+    own = ip_address(address)
+    listeners = (_place(words[1]) for words in _sockets(network) if words[3] == _LISTENS)
+    return {port for at, port in listeners if at == own or at.is_unspecified}
 
 
 def where_it_listens(network: Path, port: int) -> str:

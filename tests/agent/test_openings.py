@@ -1,11 +1,14 @@
 """Ports that nobody has named: found by looking, and where the node leads to them."""
 
 import asyncio
+import cProfile
 import socket
 import struct
 from collections.abc import Iterator
+from contextlib import ExitStack
 from dataclasses import replace
 from ipaddress import IPv4Address
+from pathlib import Path
 
 import pytest
 
@@ -124,13 +127,32 @@ def test_a_port_of_the_node_at_which_a_program_listens_is_not_redirected() -> No
     """Some brokers publish port 61616."""
     here = openings("10.0.0.1", FakeKernel(80))
     (before,) = here.look(INSPECTED, a_running()).ports
-    with socket.create_server(("127.0.0.1", before.host)):
+    with socket.create_server(("", before.host)):
         (now,) = here.look(INSPECTED, a_running()).ports
     with socket.socket() as calling:  # without a listener
         calling.bind(("127.0.0.1", before.host))
         assert here.look(INSPECTED, a_running()).ports == (before,)
     assert (now.host != before.host, now.host in PORTS) == (True, True)
     assert here.look(INSPECTED, a_running()).ports == (before,)
+
+
+def test_a_listener_at_another_address_leaves_the_port_of_the_node_free() -> None:
+    """For published ports from 28232 on, the proxy listens in this range at service addresses."""
+    here = openings("10.0.0.1", FakeKernel(80))
+    (before,) = here.look(INSPECTED, a_running()).ports
+    with socket.create_server(("127.0.0.2", before.host)):
+        assert here.look(INSPECTED, a_running()).ports == (before,)
+
+
+def test_the_sockets_of_the_machine_are_read_once_for_all_ports_of_a_container() -> None:
+    here = openings("10.0.0.1", FakeKernel(*range(80, 90)))
+    used = [port.host for port in here.look(INSPECTED, a_running()).ports]
+    with ExitStack() as stack, cProfile.Profile() as profile:
+        for port in used:
+            stack.enter_context(socket.create_server(("", port)))
+        now = [port.host for port in here.look(INSPECTED, a_running()).ports]
+    reads = [one.callcount for one in profile.getstats() if one.code is Path.read_text.__code__]
+    assert (len({*used, *now}), reads) == (20, [2])  # the tables of IPv4 and IPv6
 
 
 def test_ports_at_an_address_that_the_machine_has_lost_are_led_to_anew() -> None:

@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from agent.runtime.base import Running, RuntimeFailure
-from agent.runtime.connections import has_listener, is_here
+from agent.runtime.connections import is_here, ports_heard_at
 from agent.runtime.containers.body import Owner
 from agent.runtime.containers.host_config import exposed_ports
 from agent.runtime.containers.ingress_ports import IngressPorts, Routes, is_on_node
@@ -203,15 +203,22 @@ class Openings:
 
     def _openings(self, identity: str, address: str, ports: Iterable[int]) -> Iterator[Opening]:
         """Assign ports of the node. The same container port always gets the same one, also after a
-        restart."""
+        restart. Ports at which programs listen at the node's address, such as published ones, are
+        left out: a redirection would take their connections."""
         taken = {each.host for one in self._containers.values() for each in one.openings}
+        knows_listeners = False
         for port in sorted(ports):
             first = zlib.crc32(f"{identity}:{port}".encode())
             places = (PORTS[(first + step) % len(PORTS)] for step in range(len(PORTS)))
-            host = next((place for place in places if place not in taken and _is_free(place)), 0)
-            if host:
-                taken.add(host)
-                yield Opening(address, port, host)
+            for host in (place for place in places if place not in taken):
+                if not knows_listeners and _is_in_use(host):
+                    # Only once: the proxy may have thousands of sockets.
+                    taken |= ports_heard_at(Path("/proc/net"), self._address)
+                    knows_listeners = True
+                if host not in taken:
+                    taken.add(host)
+                    yield Opening(address, port, host)
+                    break
 
     def _bound(self, opening: Opening) -> BoundPort:
         if self._is_local:
@@ -219,17 +226,16 @@ class Openings:
         return BoundPort(container=opening.port, host=opening.host, address=self._address)
 
 
-def _is_free(port: int) -> bool:
-    """Whether no program of this machine listens at the port, such as a published one: a
-    redirection would take its connections."""
+def _is_in_use(port: int) -> bool:
+    """Whether a socket has the port at some address. It may be an outgoing connection, which ends
+    soon."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind(("", port))
         except OSError as error:
-            # An outgoing connection may have it too, and ends soon.
-            return error.errno != errno.EADDRINUSE or not has_listener(Path("/proc/net"), port)
-    return True
+            return error.errno == errno.EADDRINUSE
+    return False
 
 
 def chain_of(owner: Owner) -> str:
