@@ -101,6 +101,7 @@ class Filter:
             if not chain.startswith(_JAIL) and _OF_TASKS not in text:
                 name = CHECKED if CHECKED in text else chain
                 self._chains.setdefault(name, []).append(_parsed(text))
+        self._chains = _followed(self._chains)
         found = (one for rules in self._chains.values() for r in rules for one in r.conditions)
         self._lists = {one.value: _ranges(one.value) for one in found if one.option in _PORTS}
         self._known: dict[_Packet, bool] = {}
@@ -165,6 +166,18 @@ class Filter:
             if not is_for_all and UNKNOWN_CLIENTS in inner:
                 stopped.add(clients)
         return False
+
+
+def _followed(chains: Mapping[str, list[_Rule]]) -> dict[str, list[_Rule]]:
+    """The chains that a packet is followed through. Those of the agent and of the engine are not
+    among them, and may name thousands of ports."""
+    found: dict[str, list[_Rule]] = {}
+    waiting = [FORWARDING, "INPUT", CHECKED]
+    while waiting:
+        if (name := waiting.pop()) in chains and name not in found:
+            found[name] = chains[name]
+            waiting += [rule.target for rule in chains[name]]
+    return found
 
 
 def _first_sources(table: str) -> set[str]:

@@ -222,3 +222,15 @@ def test_no_rules_make_the_comparison_fail(
     )
 
     assert set(told(*lines)) <= {warning("tcp", 80), warning("tcp", 5433)}
+
+
+def test_ports_of_chains_that_nothing_here_leads_to_cost_no_comparisons() -> None:
+    """The agent's own chain has a rule for each port. Ports that it tells apart would be followed
+    one by one, until the limit of steps."""
+    ports = range(1_000, 2_000)
+    own = [f"-A ORB-1 -p tcp -m tcp --dport {port} -j ACCEPT" for port in ports]
+    others = [f"-A {USER} -i eth{number} -j DROP" for number in range(200, -1, -1)]
+    rules = skipped_rules.Filter("\n".join([*own, "-A FORWARD -j ORB-1", *others]))
+    listens = [Listen(target=port, published=port) for port in ports]
+
+    assert {rules.is_skipped("eth0", ANYWHERE, one) for one in listens} == {True}
