@@ -233,7 +233,7 @@ def test_a_port_that_returns_after_a_half_done_change_is_opened_again() -> None:
         async def put(self, text: str) -> None:
             self.text = text
 
-        async def have(self, table: str, chain: str, *rule: str) -> None:
+        async def have(self, *_: str, **__: str) -> None:
             if self.is_busy:
                 raise RuntimeFailure("another program holds the lock", temporary=True)
 
