@@ -88,10 +88,14 @@ def _nodes_without(survey: Survey, service: Service) -> Iterator[CreateTasks]:
     homes = {each.home: each for each in known if each.home is not None}
     taken = {each.key.number for each in known}
     free = _free_numbers(survey, service, taken)
+    held_up = [one for one in _joined(survey, service) if starts_no_tasks(survey, one)]
+    homes_of_joined = [{each.home for each in survey.state.replicas_in(one.key)} for one in held_up]
     for node in survey.state.nodes.values():
         replica = homes.get(node.name)
         if replica is not None and survey.state.tasks_of_replica.get(replica.key):
             continue
+        if any(node.name not in one for one in homes_of_joined):
+            continue  # it would start without the container that it joins
         if node.schedulable and survey.belongs_on(service, node.name):
             number = former_number(node, service.key) if replica is None else replica.key.number
             if number is None or (replica is None and number in taken):
@@ -104,13 +108,18 @@ def _nodes_without(survey: Survey, service: Service) -> Iterator[CreateTasks]:
 def _comes_next_pass(survey: Survey, service: Service) -> bool:
     """Whether the service, or one that it joins, is opened in this pass. A global sidecar fails on
     a node where the other one has no replica yet."""
+    return any(is_opening(survey, one) for one in (service, *_joined(survey, service)))
+
+
+def _joined(survey: Survey, service: Service) -> list[Service]:
+    """The services whose containers it joins, also through others."""
     app, services = service.key.owner, survey.state.services
     ties = survey.state.ties.get(app)
     follows = {} if ties is None else ties.follows
     names = [service.key.service]
     for name in names:
         names += [other for other in follows.get(name, ()) if other not in names]
-    return any(is_opening(survey, services[ServiceKey(*app, name)]) for name in names)
+    return [services[ServiceKey(*app, name)] for name in names[1:]]
 
 
 def _at_home(service: Service, revision: int, number: int, home: NodeName) -> CreateTasks:
