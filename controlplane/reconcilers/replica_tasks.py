@@ -25,6 +25,7 @@ from controlplane.state.last_tasks import (
 )
 from controlplane.state.records import Cause
 from controlplane.state.tables import Replica, Service, State, Task
+from orb.data_folders import runs_database
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import RUN
 from orb.spec import PublishMode, TaskSpec
@@ -120,7 +121,8 @@ def stops_first(state: State, place: Place) -> bool:
     if service.stops_first or spec is None:
         return service.stops_first
     is_old = place.revision != service.revision
-    return bool(spec.named_volumes) or (is_old and _may_have_unnamed(state, service, spec))
+    has_data = is_old and (runs_database(spec) or _may_have_unnamed(state, service, spec))
+    return bool(spec.named_volumes) or has_data
 
 
 def _may_have_unnamed(state: State, service: Service, spec: TaskSpec) -> bool:
