@@ -166,7 +166,8 @@ def _waits_for_brake(survey: Survey, service: Service) -> bool:
     if survey.state.brake_since is None:
         return False
     holders = holders_of_data(survey, service) if service.opened != service.revision else ()
-    if any(task.node in survey.silent and not task.wanted for task in holders):
+    leaving = (task for task in holders if not task.wanted or task.replica.owner == service.key)
+    if any(task.node in survey.silent for task in leaving):
         return True
     wanted = (task for task in _tasks(survey, service) if task.wanted)
     new = [task for task in wanted if task.revision == service.revision]

@@ -27,7 +27,7 @@ from controlplane.reconcilers.indirect_dependencies import (
     takes_turns,
     updates_ahead,
 )
-from controlplane.reconcilers.moving_databases import predecessors
+from controlplane.reconcilers.moving_databases import predecessors, serves_alone
 from controlplane.reconcilers.replica_tasks import Place, place_of, repeats_work, stopped
 from controlplane.reconcilers.restarting_givers import why_giver_returns
 from controlplane.reconcilers.survey import Survey
@@ -337,7 +337,7 @@ def _is_met(survey: Survey, other: Service, condition: Condition) -> bool:
     if condition is Condition.COMPLETED:
         return all(place is not None and _has_completed(place) for place in places)
     left = [place for place in places if not (place and _meets(place, condition))]
-    if not left:
+    if not left or serves_alone(survey, other):
         return True
     is_any_met = len(left) < len(places)
     return is_any_met and (

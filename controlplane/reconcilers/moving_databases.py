@@ -25,6 +25,14 @@ def predecessors(survey: Survey, service: Service) -> Iterator[Task]:
             yield from (task for task in tasks if is_predecessor(survey, place, task))
 
 
+def serves_alone(survey: Survey, service: Service) -> bool:
+    """Whether the newest revision of a global database is ready on a silent node, for which the
+    other nodes wait. That holds up no release: the service is as it was without those nodes."""
+    tasks = predecessors(survey, service) if service.spec.is_global and survey.silent else ()
+    serving = (task for task in tasks if task.wanted and task.ready and task.node in survey.silent)
+    return any(task.revision == service.revision for task in serving)
+
+
 def is_predecessor(survey: Survey, place: Place, task: Task) -> bool:
     """Whether a task of a global service, or a surplus one, is among the `predecessors`."""
     state, service, node = survey.state, place.service, survey.node_of(task)

@@ -27,6 +27,7 @@ from controlplane.reconcilers.failing import (
 )
 from controlplane.reconcilers.fitting import finds_data
 from controlplane.reconcilers.gate import judge_view
+from controlplane.reconcilers.moving_databases import serves_alone
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.replica_tasks import Place, has_completed, is_over
 from controlplane.reconcilers.silent_nodes import informed_at
@@ -247,6 +248,8 @@ def has_converged(survey: Survey, service: Service) -> bool:
     does, those are excluded that lack a node for another reason than the release."""
     if not service.is_open or survey.untried.get(service.key):
         return False
+    if serves_alone(survey, service):
+        return True
     if service.spec.is_global and (
         survey.old_homes(service) or not _is_everywhere(survey, service)
     ):
