@@ -5,11 +5,18 @@ once has its own files on each, or is beyond help. Any other one may find the sa
 """
 
 from collections.abc import Iterable, Iterator
+from typing import Final
 
+from controlplane.state import indexes
+from controlplane.state.drafts import changed
 from controlplane.state.tables import State, Task
 from orb.data_folders import database_mounts, may_be_shared
 from orb.ids import ReplicaKey, ServiceKey
+from orb.lifecycle import Availability
 from orb.spec import Mount, TaskSpec
+
+PEERS_RULES: Final = 3
+"""Since these rules, a task remembers peers whose nodes are drained or forgotten."""
 
 
 def shared_mounts(spec: TaskSpec) -> list[Mount]:
@@ -30,6 +37,26 @@ def has_peers(state: State, task: Task, others: Iterable[Task]) -> bool:
     elsewhere = (one for one in others if one.node not in {None, task.node})
     meanwhile = (one for one in elsewhere if not one.ended or one.since > task.created_at)
     return bool(own) and any(own & _sources(state, one) for one in meanwhile)
+
+
+def remember_peers(state: State, deleted: Iterable[ReplicaKey]) -> None:
+    """Mark the tasks whose peers are about to be *deleted* because of a drained or forgotten node.
+    A peer that a constraint has removed may have been a mistake, and have failed at the lock."""
+    peers: dict[ServiceKey, list[Task]] = {}
+    for key in deleted if state.rules >= PEERS_RULES else ():
+        service = state.services.get(key.owner)
+        for task in state.tasks_in(key) if service and service.spec.is_global else ():
+            if task.served_since and _has_left_with_node(state, task) and _sources(state, task):
+                peers.setdefault(key.owner, []).append(task)
+    for owner, gone in peers.items():
+        for task in [*_tasks_of(state, owner)]:
+            if task.node and not task.ended and not task.had_peers and has_peers(state, task, gone):
+                indexes.put_task(state, changed(task, had_peers=True))
+
+
+def _has_left_with_node(state: State, task: Task) -> bool:
+    node = None if task.node is None else state.nodes.get(task.node)
+    return node is None or node.availability is Availability.DRAINING
 
 
 def _sources(state: State, task: Task) -> set[str]:

@@ -94,7 +94,7 @@ class Task:
     was_global: bool = False
     """Its removed service was global, and has not returned as a replicated one."""
     had_peers: bool = False
-    """That service also ran its database on other nodes (controlplane.state.lone_databases)."""
+    """Its database has run on other nodes too (controlplane.state.lone_databases)."""
 
     @property
     def ended(self) -> bool:

@@ -10,6 +10,7 @@ from controlplane.state import (
     indexes,
     last_uses,
     left_folders,
+    lone_databases,
     own_copies,
     taken_over,
 )
@@ -322,6 +323,7 @@ def reap(state: State, command: ReapReplicas) -> Answer:
     unwanted = (key for key in known if not _is_wanted(state, key))
     gone = [key for key in unwanted if all(task.ended for task in state.tasks_in(key))]
     left_folders.remember_removed(state, [state.replicas[key] for key in gone])
+    lone_databases.remember_peers(state, gone)
     for key in gone:
         for task in state.tasks_in(key):
             indexes.drop_task(state, task)
