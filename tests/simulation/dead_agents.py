@@ -19,6 +19,7 @@ from orb.spec import (
     Mode,
     Mount,
     MountKind,
+    Placement,
     Port,
     PublishMode,
     ServiceSpec,
@@ -49,6 +50,10 @@ SHARED: Final = (
 """Data on a file server."""
 JOINING: Final = 0.5
 """The share of new services that join the network of another one."""
+GLOBAL_EVERY: Final = 6
+"""With each such seed, the database is global, has shared data, and names one node."""
+MOVING: Final = 0.3
+"""The share of their manifests that name a random node."""
 DEATHS: Final = 3
 ALIVE_MS: Final = (8_000, 25_000)
 """The time before each death."""
@@ -68,6 +73,9 @@ def simulate_dead_agents(seed: int, nodes: int = 0, seconds: int = 40) -> Outcom
     chance = world.chance("dead agents")
     world.people = Owners(world.control, world.chance("owners"), list(world.agents), ties=chance)
     world.people.data = chance.choice((LOCAL, *SHARED))
+    if seed % GLOBAL_EVERY == 0:
+        world.people.moves = world.chance("global databases")
+        world.people.data = world.people.moves.choice(SHARED)
     world.faults.every_ms = faults.every_ms = chance.choice(FAULTS_EVERY_MS)
     world.watchers.append(Databases(world, Network(world)).after)
 
@@ -124,6 +132,8 @@ class Owners(Combining):
     """Users of an app with one database. They never ask for two servers on its files."""
 
     data: Mount = LOCAL
+    moves: Random | None = None
+    """Selects the node of a global database; None: it is replicated."""
 
     def begin(self, replicas: int) -> None:
         """Declare the database and up to two other services."""
@@ -160,7 +170,21 @@ class Owners(Combining):
         db = with_kind(db, "app") if kind_of(db) in ENDING else db
         joined = service_in(db.task.container.networking.mode)
         others = [_listening(one) if one.name == joined else one for one in others]
-        Combining._put(self, name, [_listening(with_container(db, mounts=(self.data,))), *others])
+        app = [_listening(with_container(db, mounts=(self.data,))), *others]
+        Combining._put(self, name, self._made_global(app, self.moves) if self.moves else app)
+
+    def _made_global(self, app: Sequence[ServiceSpec], rng: Random) -> Iterator[ServiceSpec]:
+        """The database, which is the first, on one node, and all services that join others too."""
+        placement = app[0].task.placement
+        if not _names_a_node(placement) or rng.random() < MOVING:
+            placement = Placement(constraints=(f"node.name == {rng.choice(self.nodes)}",))
+        joins = {one.name: service_in(one.task.container.networking.mode) for one in app}
+        for one in app:
+            if one is app[0] or joins[one.name] or one.name in joins.values():
+                task = replace(one.task, placement=placement)
+                yield replace(one, mode=Mode.GLOBAL, replicas=1, autoscale=None, task=task)
+            else:
+                yield one
 
     def _scale_service(self, key: ServiceKey, count: int) -> None:
         releases = self.control.state.releases.get(key.owner, {}).values()
@@ -247,3 +271,7 @@ def _data_of(spec: TaskSpec) -> Mount | None:
 
 def _listening(spec: ServiceSpec) -> ServiceSpec:
     return replace(spec, task=replace(spec.task, ports=spec.task.ports or (Port(target=80),)))
+
+
+def _names_a_node(placement: Placement) -> bool:
+    return any(one.startswith("node.name == ") for one in placement.constraints)
