@@ -12,7 +12,7 @@ from controlplane.scheduler.named_homes import NamedHomes
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.preempt import room_being_made
 from controlplane.scheduler.split_volumes import why_it_waits
-from controlplane.scheduler.waiting_joiners import why_global_waits
+from controlplane.scheduler.waiting_joiners import replicas_by_home, why_global_waits
 from controlplane.state import bound_paths, database_copies, homes, last_uses
 from controlplane.state.cordons import cordoned_home
 from controlplane.state.former_revisions import is_outgoing
@@ -37,6 +37,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
     absent, anonymous, copies = AbsentGlobals(state), AnonymousData(state), dict[ReplicaKey, int]()
     users = cache(partial(bound_paths.nodes_using, state))
     folders = cache(partial(database_copies.nodes_with_copies, state))
+    by_home = cache(partial(replicas_by_home, state))
     named = NamedHomes(state, Suitability(state.nodes))
     for name in sorted(state.unplaced):
         task = state.tasks[name]
@@ -49,11 +50,9 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             home, stays = _home(state, task, named), cordoned_home(state, task.replica)
             gives_way = absent.why_it_waits(task, home) if home else ""
             is_split = why_it_waits(state, task, home, named.other_apps)
-            if why := is_split or why_global_waits(state, task) or gives_way:
+            if why := is_split or why_global_waits(state, task, by_home) or gives_way:
                 siblings = siblings[0], why
-            left = returns and _has_left_room(state, task.replica)
-            smaller = left and not siblings[0] and _may_return_smaller(state, task)
-            is_out = returns and not left and affinity.was_preempted(state, task.replica)
+            left, smaller, is_out = _way_back(state, task, siblings) if returns else (False,) * 3
             claims = (returns, left, is_out, smaller, reserved_node and name, stays)
             volume = "" if home else anonymous.volume_of(task)
             own, awaited = _paths(state, task, home, users)
@@ -88,6 +87,13 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             request.tasks.append(name)
     _find_new_services(state, found.values(), copies)
     return [*found.values(), *(_units(state, demands, named, tied) if tied else ())]
+
+
+def _way_back(state: State, task: Task, siblings: Siblings) -> tuple[bool, bool, bool]:
+    """Whether a replica that has served has left its room, may return smaller, or was preempted."""
+    left = _has_left_room(state, task.replica)
+    smaller = left and not siblings[0] and _may_return_smaller(state, task)
+    return left, smaller, not left and affinity.was_preempted(state, task.replica)
 
 
 def _home(state: State, task: Task, named: NamedHomes) -> NodeName | None:

@@ -1,11 +1,16 @@
 """Explains why a task cannot be placed beside the container that it joins."""
 
+from collections.abc import Callable, Mapping
+
 from controlplane.scheduler.amounts import listed
 from controlplane.scheduler.data_nodes import data_node, data_nodes
 from controlplane.state import colocation, last_uses
 from controlplane.state.tables import State, Task
 from orb.colocation import joined_by
 from orb.ids import NodeName, ReplicaKey, ServiceKey
+
+ByHome = Callable[[ServiceKey], Mapping[NodeName | None, ReplicaKey]]
+"""`replicas_by_home`, cached for one pass: thousands of tasks may ask."""
 
 
 def display_name(key: ReplicaKey) -> str:
@@ -26,15 +31,26 @@ def why_not_there(state: State, key: ReplicaKey, node: NodeName | None) -> str:
     )
 
 
-def why_global_waits(state: State, task: Task) -> str:
+def replicas_by_home(state: State, key: ServiceKey) -> dict[NodeName | None, ReplicaKey]:
+    """The replica of a global service on each node."""
+    return {one.home: one.key for one in state.replicas_in(key)}
+
+
+def why_global_waits(state: State, task: Task, by_home: ByHome) -> str:
     """Why a global task has nothing to join; empty if it may have. Without replicas, the other
-    service gives it no leader to wait for."""
+    service gives it no leader to wait for; and the one on its node may have completed."""
     key = task.replica.owner
     if not state.services[key].spec.is_global:
         return ""
+    home = state.replicas[task.replica].home
     for name in joined_by(state.spec_of(task).container):
-        if not state.replicas_of_service.get(ServiceKey(*key.owner, name)):
+        if not (replicas := by_home(ServiceKey(*key.owner, name))):
             return f"waits until {key.app}.{name} runs, whose container it joins"
+        if home is None or (leader := replicas.get(home)) is None:
+            continue
+        has_one = colocation.leading(state, leader, task, home.__eq__) is not None
+        if has_one and colocation.joinable(state, leader, task, home.__eq__) is None:
+            return why_it_waits(state, task.replica, home, leader)
     return ""
 
 
