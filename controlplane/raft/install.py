@@ -146,9 +146,10 @@ class Install(Membership):
         return max(min((at for at in needed if at), default=index), self.journal.first_index)
 
     def _may_resume(self, progress: Progress) -> bool:
-        """Whether a snapshot is in transfer, which a short break of the connection must not end."""
+        """Whether it was sent a snapshot. A short break of the connection must not cost it the log
+        behind that one, neither in the transfer nor while it catches up afterwards."""
         is_recent = self.around.clock() - progress.heard_at <= SILENT_S_MAX
-        return progress.phase is Phase.SNAPSHOT and is_recent
+        return progress.sent_snapshot > 0 and is_recent
 
     def _dropped(self, result: Exception | None) -> None:
         """Files that could not be deleted are deleted after the next snapshot."""

@@ -180,7 +180,8 @@ def test_a_snapshot_arrives_though_newer_ones_are_made_all_the_while() -> None:
     assert caught_up(world, away, 20.0, lambda: world.propose(leader_of(world)))
 
 
-def test_a_snapshot_arrives_though_its_connection_breaks_again_and_again() -> None:
+@pytest.mark.parametrize("up_s", [2, 1.5], ids=["in the transfer", "also in the log behind it"])
+def test_a_snapshot_arrives_though_its_connection_breaks_again_and_again(up_s: float) -> None:
     world = World(3, 3)
     world.run(5.0)
     away, leader = written_meanwhile(world), leader_of(world)
@@ -188,7 +189,7 @@ def test_a_snapshot_arrives_though_its_connection_breaks_again_and_again() -> No
     away.start()
 
     def write() -> None:
-        is_broken = world.now % 3 > 2
+        is_broken = world.now % 3 > up_s
         world.blocked = {(leader.name, away.name), (away.name, leader.name)} if is_broken else set()
         world.propose(leader)
 
