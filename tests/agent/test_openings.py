@@ -226,12 +226,15 @@ def test_rules_are_put_again_if_they_are_behind_those_of_the_engine_or_outdated(
     assert asyncio.run(story()) == [1, 2, 3]
 
 
-def test_a_port_that_returns_after_a_half_done_change_is_opened_again() -> None:
+@pytest.mark.parametrize("in_put", [False, True])
+def test_a_port_that_returns_after_a_half_done_change_is_opened_again(*, in_put: bool) -> None:
     class Busy(Firewall):
         is_busy, text = False, ""
 
         async def put(self, text: str) -> None:
             self.text = text
+            if self.is_busy and in_put:  # each table is committed by itself
+                raise RuntimeFailure("the second table was not changed", temporary=True)
 
         async def have(self, *_: str, **__: str) -> None:
             if self.is_busy:

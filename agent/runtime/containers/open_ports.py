@@ -146,6 +146,7 @@ class Openings:
         text = rules(self._chain, self._address, sorted(found, key=lambda each: each.host))
         if self._is_local or text == self._in_force or not (found or self._in_force):
             return
+        self._in_force = self._in_force and PUT_AGAIN  # a failed `put` may have changed one table
         try:
             await self._firewall.put(text)
             self._in_force = PUT_AGAIN  # the former rules are gone, also if the rest fails
