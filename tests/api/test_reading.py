@@ -16,6 +16,7 @@ from controlplane.dispatcher.traffic import Traffic
 from controlplane.dispatcher.witnesses import Witnesses
 from controlplane.metrics.advice import Advice
 from controlplane.metrics.latest import Latest
+from controlplane.pace import Pace
 from controlplane.raft.log import Member, Role
 from controlplane.state.tables import State
 from controlplane.state.view import View
@@ -57,7 +58,7 @@ class NoDispatcher:
         self.belonging = Belonging(State(), LoopClock())
         self.lost = LostChanges(State(), LoopClock())
         self.names = NodeNames(State(), LoopClock())
-        self.witnesses = Witnesses(State(), Sessions(lambda _: None), LoopClock())
+        self.witnesses = Witnesses(State(), Sessions(lambda _: None), LoopClock(), Pace())
 
     def withheld(self) -> dict[Any, str]:
         return {}
