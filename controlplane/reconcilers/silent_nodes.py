@@ -113,8 +113,11 @@ def _doubtful(survey: Survey) -> list[Node]:
 
 
 def silence_of(survey: Survey, node: Node) -> Millis:
-    """The silence of a node that counts for verdicts: time passes more slowly under overload."""
-    return Millis(_silent_for(survey, node) // survey.view.patience)
+    """The silence of a node that counts for verdicts: time passes more slowly under overload. It
+    begins after the last arrival for suspect nodes too, or they would be down before other nodes
+    have tried their databases."""
+    since_arrival = max(0, survey.now - survey.view.arrived_at)
+    return Millis(min(_silent_for(survey, node), since_arrival) // survey.view.patience)
 
 
 def _silent_for(survey: Survey, node: Node) -> Millis:
