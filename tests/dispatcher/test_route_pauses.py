@@ -48,3 +48,25 @@ def test_the_pause_follows_the_time_that_sending_took(nodes, takes, pause):
         return found
 
     assert asyncio.run(story()) == pytest.approx(pause)
+
+
+def test_the_pause_counts_the_sessions_of_all_turns():
+    async def story():
+        sessions = SlowSessions(1_000, 0.002)
+        traffic = Traffic(a_scene(), sessions, sessions, lambda _: None)
+        traffic.state_changed()
+
+        async def send():
+            await sessions.wake.wait()
+            await traffic.turns.take()
+            await sessions.send()
+
+        async with asyncio.TaskGroup() as group:
+            for _ in range(200):
+                group.create_task(send())
+            following = group.create_task(traffic._follow())
+            found = await sessions.pauses.get()
+            following.cancel()
+        return found
+
+    assert asyncio.run(story()) == pytest.approx(2.0)

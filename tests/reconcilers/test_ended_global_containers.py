@@ -44,3 +44,19 @@ def test_it_waits_on_that_node_and_starts_when_the_container_runs_again():
         (one.replica.service, one.node) for one in cluster.state.tasks.values() if one.ready
     )
     assert ready == [("side", "n1"), ("side", "n2"), ("vpn", "n1"), ("vpn", "n2")]
+
+
+def test_the_volumes_of_a_completed_container_can_still_be_joined():
+    side = a_service_spec(name="side")
+    container = replace(side.task.container, volumes_from=("vpn",))
+    side = replace(side, task=replace(side.task, container=container))
+    cluster = Cluster(nodes=2)
+    cluster.apply_app(made_global(VPN))
+    cluster.run(60, 2_000)
+    cluster.behaviour = completes_on_n1
+    cluster.run(10, 2_000)
+    cluster.apply_app(made_global(VPN), made_global(side))
+    cluster.run(60, 2_000)
+    ready = [one for one in cluster.state.tasks.values() if one.ready]
+    found = sorted((one.replica.service, one.node) for one in ready)
+    assert found == [("side", "n1"), ("side", "n2"), ("vpn", "n2")]
