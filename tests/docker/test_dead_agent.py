@@ -22,6 +22,22 @@ services:
 """
 
 
+async def run_without_agent(cluster, found, manifest):
+    """Apply the manifest, kill the agent of the machine that runs it, and return that machine."""
+
+    async def have_joined():
+        async with cluster.client() as client:
+            return len(await client.nodes()) == len(found)
+
+    await cluster.leader()
+    await patiently(have_joined, 120, 0.5)
+    code, said = await cluster.orbctl("apply", "-f", str(manifest))
+    assert code == 0, said
+    (home,) = (one for one in found.values() if one.run("docker", "ps", "--quiet"))
+    cluster.kill(home.name)
+    return home
+
+
 @pytest.mark.usefixtures("engine")
 @pytest.mark.parametrize("mesh", ["vxlan", pytest.param("off", marks=pytest.mark.soak)])
 async def test_it_is_replaced_only_once_its_machine_is_off(tmp_path, mesh):
@@ -38,16 +54,7 @@ async def test_it_is_replaced_only_once_its_machine_is_off(tmp_path, mesh):
             said = (await cluster.orbctl("status"))[1]
             return "db/1 still accepts connections" in said or await has_started_twice()
 
-        async def have_joined():
-            async with cluster.client() as client:
-                return len(await client.nodes()) == len(found)
-
-        await cluster.leader()
-        await patiently(have_joined, 120, 0.5)
-        code, said = await cluster.orbctl("apply", "-f", str(manifest))
-        assert code == 0, said
-        (home,) = (one for one in found.values() if one.run("docker", "ps", "--quiet"))
-        cluster.kill(home.name)
+        home = await run_without_agent(cluster, found, manifest)
         await patiently(is_decided, 120, 2)
         assert not await has_started_twice()
         home.lose_power()
@@ -85,16 +92,7 @@ async def test_it_is_kept_but_not_ready_if_only_its_sidecar_answers(tmp_path):
         async def says(words):
             return words in (await cluster.orbctl("status"))[1]
 
-        async def have_joined():
-            async with cluster.client() as client:
-                return len(await client.nodes()) == len(found)
-
-        await cluster.leader()
-        await patiently(have_joined, 120, 0.5)
-        code, said = await cluster.orbctl("apply", "-f", str(manifest))
-        assert code == 0, said
-        (home,) = (one for one in found.values() if one.run("docker", "ps", "--quiet"))
-        cluster.kill(home.name)
+        home = await run_without_agent(cluster, found, manifest)
         await patiently(lambda: says("db/1 still accepts connections"), 120, 2)
         home.run("docker", "kill", home.run("docker", "ps", "-q", "-f", "name=db").strip())
         await patiently(lambda: says("db/1 no longer accepts connections"), 120, 2)
