@@ -36,6 +36,8 @@ class TaskRecord:
         if self.report.state in TERMINAL:
             return
         report = fitting(report, self.assignment.spec.ports)
+        if report.ports_unused and self.assignment.spec.ports:
+            report = replace(report, ports_unused=False)  # a server that starts: spare a log entry
         if report.state < self.report.state:
             report = replace(report, state=self.report.state)
         if report != self.report:

@@ -135,6 +135,7 @@ def with_facts(report: Report, seen: Running | None) -> Report:
         image_id=seen.image_id,
         keeps=seen.keeps,
         ports=seen.ports,
+        ports_unused=seen.ports_unused,
         started_at=seen.started_at,
         finished_at=seen.finished_at,
         exit_code=seen.exit_code,

@@ -192,6 +192,8 @@ class Report:
     container_id: str = ""
     image_id: str = ""
     ports: tuple[BoundPort, ...] = ()
+    ports_unused: bool = False
+    """Only its image names its *ports*, and it listens at none. False also if that is unknown."""
     started_at: Millis | None = None
     finished_at: Millis | None = None
 

@@ -34,6 +34,8 @@ class Running:
     finished_at: Millis | None = None
     image_id: str = ""
     ports: tuple[BoundPort, ...] = ()
+    ports_unused: bool = False
+    """It has *ports*, but is known to listen at none, and runs another program than its image."""
     remark: str = ""
     """What users should know about the way it runs."""
     image_healthcheck: Healthcheck | None = None

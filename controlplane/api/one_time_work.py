@@ -1,18 +1,28 @@
 """Guards work that ends, such as a migration, against being stopped halfway and repeated."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
+from typing import Final
 
 from controlplane.api.nodes import listed
-from controlplane.reconcilers.replica_tasks import is_asked_for_health
 from controlplane.state import diffs, externals, release_tasks
 from controlplane.state.commands import SetSecret
+from controlplane.state.lost_work import ABANDONS_RULES
+from controlplane.state.one_time_tasks import awaited, is_tied, looks_like_work
 from controlplane.state.tables import State
 from orb.contents import digest_of
-from orb.data_folders import has_database
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import TaskState
-from orb.spec import AppSpec, Condition, RestartCondition, ServiceSpec
+from orb.spec import AppSpec, Condition, ServiceSpec
+
+_ENDS_WITH_NODE: Final = (
+    'with `restart: "no"`, a task that listens at no port is not replaced if its node is lost. '
+    "Give a worker `restart: always`"
+)
+_STARTS_AGAIN: Final = (
+    'despite `restart: "no"`, a task starts again if its node is lost while it runs. '
+    "Add `deploy.mode: replicated-job` to work that must not run twice"
+)
 
 
 def check_no_work_stops(state: State, command: SetSecret) -> None:
@@ -28,7 +38,7 @@ def check_no_work_stops(state: State, command: SetSecret) -> None:
 def warnings_of_stopped_work(state: State, command: SetSecret) -> tuple[str, ...]:
     """A warning if it replaces tasks that only look like such work. A refusal would never end for
     a worker."""
-    names = _interrupted(state, command, _looks_like_work)
+    names = _interrupted(state, command, looks_like_work)
     warning = (
         f'warning: {listed(names)}: despite `restart: "no"`, the release stops a running task and '
         "starts it again. Add `deploy.mode: replicated-job` to work that must not be interrupted"
@@ -37,7 +47,7 @@ def warnings_of_stopped_work(state: State, command: SetSecret) -> tuple[str, ...
 
 
 def _interrupted(
-    state: State, command: SetSecret, counts: Callable[[AppSpec, ServiceSpec], bool]
+    state: State, command: SetSecret, counts: Callable[[Collection[ServiceSpec], ServiceSpec], bool]
 ) -> list[str]:
     """The running services that the new content replaces, of those that *counts* selects."""
     digest = digest_of(command.content)
@@ -53,7 +63,7 @@ def _interrupted(
         f"{key.app}.{one.name}"
         for key in sorted(specs)
         for one in _renewed(specs[key], command.name, digest)
-        if counts(specs[key], one) and _runs(state, ServiceKey(*key, one.name))
+        if counts(specs[key].services, one) and _runs(state, ServiceKey(*key, one.name))
     ]
 
 
@@ -68,8 +78,8 @@ def _renewed(spec: AppSpec, secret: str, digest: str) -> Iterator[ServiceSpec]:
             yield one
 
 
-def _is_known_work(app: AppSpec, spec: ServiceSpec) -> bool:
-    return spec.is_job or spec.name in _awaited(app, Condition.COMPLETED)
+def _is_known_work(app: Collection[ServiceSpec], spec: ServiceSpec) -> bool:
+    return spec.is_job or spec.name in awaited(app, Condition.COMPLETED)
 
 
 def _runs(state: State, key: ServiceKey) -> bool:
@@ -77,30 +87,14 @@ def _runs(state: State, key: ServiceKey) -> bool:
     return any(t.wanted and t.state in {TaskState.STARTING, TaskState.RUNNING} for t in tasks)
 
 
-def _awaited(spec: AppSpec, until: Condition) -> set[str]:
-    needs = (each for one in spec.services for each in one.depends_on)
-    return {each.service for each in needs if each.condition is until}
-
-
-def _looks_like_work(app: AppSpec, spec: ServiceSpec) -> bool:
-    """Whether it is never restarted, and nothing shows that it is a server."""
-    task = spec.task
-    if spec.restart.condition is not RestartCondition.NONE or task.ports or spec.ingress:
-        return False
-    is_database = any(has_database(task, one.source, one.target) for one in task.container.mounts)
-    is_checked = is_asked_for_health(task) or spec.name in _awaited(app, Condition.HEALTHY)
-    return not (is_database or is_checked)
-
-
 def notes_on_repeated_work(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
-    """A note about new services that may be meant to run at most once. Nothing tells them from
-    workers, which must come back after the loss of their node."""
-    awaited = _awaited(spec, Condition.COMPLETED)
-    new = (one for one in spec.services if ServiceKey(*app, one.name) not in state.services)
-    unknown = (one for one in new if not (one.is_job or one.is_global or one.name in awaited))
-    names = [one.name for one in unknown if _looks_like_work(spec, one)]
-    note = (
-        f'{listed(names)}: despite `restart: "no"`, a task starts again if its node is lost while '
-        "it runs. Add `deploy.mode: replicated-job` to work that must not run twice"
-    )
-    return (note,) if names else ()
+    """What the loss of a node means for new services that may be one-time tasks or workers."""
+    services = spec.services
+    new = (one for one in services if ServiceKey(*app, one.name) not in state.services)
+    work = (one for one in new if not one.is_global and looks_like_work(services, one))
+    unknown = [one for one in work if not _is_known_work(services, one)]
+    is_upgraded = state.rules >= ABANDONS_RULES
+    once = [one.name for one in unknown if is_upgraded and not is_tied(services, one)]
+    again = [one.name for one in unknown if one.name not in once]
+    notes = ((once, _ENDS_WITH_NODE), (again, _STARTS_AGAIN))
+    return tuple(f"{listed(names)}: {note}" for names, note in notes if names)

@@ -5,7 +5,6 @@ from typing import Final, NamedTuple
 from controlplane.reconcilers.replica_tasks import (
     Place,
     has_failed,
-    is_asked_for_health,
     is_over,
     place_of,
 )
@@ -17,6 +16,7 @@ from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import has_been_good, last_done
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.lost_work import is_awaited
+from controlplane.state.one_time_tasks import is_asked_for_health
 from controlplane.state.shares import steps_of
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Release, Service, State, Task
 from orb.colocation import service_in

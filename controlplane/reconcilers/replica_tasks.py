@@ -29,7 +29,6 @@ from orb.data_folders import runs_database
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import RUN
 from orb.spec import PublishMode, TaskSpec
-from orb.work import first_tcp_port
 
 BACKOFF_DOUBLINGS_MAX: Final = 16
 """After this many doublings, the back-off does not grow any more."""
@@ -131,15 +130,6 @@ def _may_have_unnamed(state: State, service: Service, spec: TaskSpec) -> bool:
     written = {text for text in spec.container.volumes_from if not text.endswith(":ro")}
     is_dropped = not written <= {*service.spec.task.container.volumes_from}
     return is_dropped or bool(service.kept and service.kept.get(contents_of(spec, state.rules)))
-
-
-def is_asked_for_health(spec: TaskSpec) -> bool:
-    """Whether readiness means more than a running process: a health check or a TCP port."""
-    if spec.healthcheck_disabled:
-        return False
-    if spec.healthcheck is not None:
-        return spec.healthcheck.test[:1] != ("NONE",)
-    return first_tcp_port(spec.ports) is not None
 
 
 def needs_no_more(new: TaskSpec, old: TaskSpec) -> bool:

@@ -6,13 +6,13 @@ from functools import cached_property
 from itertools import chain
 
 from controlplane.reconcilers.data_moves import DataMoves
-from controlplane.reconcilers.replica_tasks import is_asked_for_health
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.scheduler.data_nodes import home_of_group
 from controlplane.scheduler.spread import Crowd, Spread, Where, spread_over, where
 from controlplane.state.former_revisions import (
     data_of,
 )
+from controlplane.state.one_time_tasks import is_asked_for_health
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
 from controlplane.state.view import View

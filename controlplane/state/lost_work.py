@@ -1,17 +1,18 @@
 """Decides which lost tasks count as failed, so that their work is not repeated.
 
 Behind a partition such a task may still run, or have finished: a migration would run twice at once.
-Only work that is known to end counts. Databases and workers with `restart: "no"` must come back.
+Servers with `restart: "no"` must come back (controlplane.state.one_time_tasks).
 """
 
 from typing import Final
 
 from controlplane.state.drafts import changed
 from controlplane.state.former_revisions import earlier_spec
+from controlplane.state.one_time_tasks import is_tied, looks_like_work, may_listen
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey
 from orb.lifecycle import NodeStatus, TaskState
-from orb.spec import Condition, RestartCondition
+from orb.spec import Condition, RestartCondition, ServiceSpec
 
 ABANDONS_RULES: Final = 3
 """Since these rules, work that must not be repeated fails when it is lost."""
@@ -27,7 +28,14 @@ def must_not_be_repeated(state: State, task: Task) -> bool:
     spec = (earlier_spec(state, service, task.revision) if is_old else None) or service.spec
     if spec.restart.condition is not RestartCondition.NONE and not spec.restart.ends_if_lost:
         return False
-    return _may_have_started(state, task) and (spec.is_job or is_awaited(state, service))
+    is_work = spec.is_job or is_awaited(state, service) or _is_one_time(state, spec, task)
+    return is_work and _may_have_started(state, task)
+
+
+def _is_one_time(state: State, spec: ServiceSpec, task: Task) -> bool:
+    key = task.replica.owner.owner
+    app = [state.services[ServiceKey(*key, name)].spec for name in state.services_of_app[key]]
+    return not may_listen(task) and looks_like_work(app, spec) and not is_tied(app, spec)
 
 
 def _may_have_started(state: State, task: Task) -> bool:

@@ -95,6 +95,8 @@ class Task:
     """Its removed service was global, and has not returned as a replicated one."""
     had_peers: bool = False
     """Its database has run on other nodes too (controlplane.state.lone_databases)."""
+    ports_unused: bool = False
+    """Only its image names its ports, and it listens at none."""
 
     @property
     def ended(self) -> bool:

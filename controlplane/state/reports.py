@@ -105,6 +105,7 @@ def _seen(task: Task, seen: Report, stamp: Stamp) -> Task:
         container_id=seen.container_id or task.container_id,
         image_id=seen.image_id or task.image_id,
         ports=task.ports if ended and not seen.ports else seen.ports,
+        ports_unused=seen.ports_unused,
         started_at=task.started_at if seen.started_at is None else seen.started_at,
         finished_at=finished,
     )

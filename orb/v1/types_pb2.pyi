@@ -1023,7 +1023,7 @@ class BoundPort(_message.Message):
     def __init__(self, container: _Optional[int] = ..., host: _Optional[int] = ..., address: _Optional[str] = ..., protocol: _Optional[str] = ..., direct: _Optional[str] = ...) -> None: ...
 
 class Report(_message.Message):
-    __slots__ = ("task", "state", "ready", "message", "exit_code", "oom_killed", "image_missing", "container_id", "image_id", "ports", "started_at", "finished_at", "path_missing", "unseen", "keeps", "unhealthy", "has_paths", "gone", "told_to_stop", "made_paths", "missing_paths", "found_paths", "starts_empty")
+    __slots__ = ("task", "state", "ready", "message", "exit_code", "oom_killed", "image_missing", "container_id", "image_id", "ports", "started_at", "finished_at", "path_missing", "unseen", "keeps", "unhealthy", "has_paths", "gone", "told_to_stop", "made_paths", "missing_paths", "found_paths", "starts_empty", "ports_unused")
     TASK_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
@@ -1047,6 +1047,7 @@ class Report(_message.Message):
     MISSING_PATHS_FIELD_NUMBER: _ClassVar[int]
     FOUND_PATHS_FIELD_NUMBER: _ClassVar[int]
     STARTS_EMPTY_FIELD_NUMBER: _ClassVar[int]
+    PORTS_UNUSED_FIELD_NUMBER: _ClassVar[int]
     task: int
     state: TaskState
     ready: bool
@@ -1070,7 +1071,8 @@ class Report(_message.Message):
     missing_paths: _containers.RepeatedScalarFieldContainer[str]
     found_paths: _containers.RepeatedScalarFieldContainer[str]
     starts_empty: bool
-    def __init__(self, task: _Optional[int] = ..., state: _Optional[_Union[TaskState, str]] = ..., ready: _Optional[bool] = ..., message: _Optional[str] = ..., exit_code: _Optional[int] = ..., oom_killed: _Optional[bool] = ..., image_missing: _Optional[bool] = ..., container_id: _Optional[str] = ..., image_id: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[BoundPort, _Mapping]]] = ..., started_at: _Optional[int] = ..., finished_at: _Optional[int] = ..., path_missing: _Optional[bool] = ..., unseen: _Optional[bool] = ..., keeps: _Optional[_Union[Words, _Mapping]] = ..., unhealthy: _Optional[bool] = ..., has_paths: _Optional[bool] = ..., gone: _Optional[bool] = ..., told_to_stop: _Optional[bool] = ..., made_paths: _Optional[_Iterable[str]] = ..., missing_paths: _Optional[_Iterable[str]] = ..., found_paths: _Optional[_Iterable[str]] = ..., starts_empty: _Optional[bool] = ...) -> None: ...
+    ports_unused: bool
+    def __init__(self, task: _Optional[int] = ..., state: _Optional[_Union[TaskState, str]] = ..., ready: _Optional[bool] = ..., message: _Optional[str] = ..., exit_code: _Optional[int] = ..., oom_killed: _Optional[bool] = ..., image_missing: _Optional[bool] = ..., container_id: _Optional[str] = ..., image_id: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[BoundPort, _Mapping]]] = ..., started_at: _Optional[int] = ..., finished_at: _Optional[int] = ..., path_missing: _Optional[bool] = ..., unseen: _Optional[bool] = ..., keeps: _Optional[_Union[Words, _Mapping]] = ..., unhealthy: _Optional[bool] = ..., has_paths: _Optional[bool] = ..., gone: _Optional[bool] = ..., told_to_stop: _Optional[bool] = ..., made_paths: _Optional[_Iterable[str]] = ..., missing_paths: _Optional[_Iterable[str]] = ..., found_paths: _Optional[_Iterable[str]] = ..., starts_empty: _Optional[bool] = ..., ports_unused: _Optional[bool] = ...) -> None: ...
 
 class NodeFacts(_message.Message):
     __slots__ = ("name", "address", "os", "arch", "capacity", "disk_bytes", "labels", "runtime", "runtime_version", "agent_version", "kernel", "volumes", "trouble", "proxy", "machine", "can_hold", "blocks", "routed", "disk_full", "container_network", "disk_read_only", "outside_volumes")

@@ -72,7 +72,10 @@ class FakeKernel:
     """What the containers listen at."""
 
     def __init__(self, *ports: int) -> None:
-        self.ports = ports
+        self.ports, self.is_readable = ports, True
+
+    def sees(self, _container: str) -> bool:
+        return self.is_readable
 
     def listening(self, pid: int, container: str) -> tuple[int, ...]:
         assert (pid, container) == (77, "c0ffee")
@@ -374,3 +377,20 @@ def test_a_port_that_the_engine_has_not_published_for_ipv6_is_remarked_on() -> N
         "the port 8080 does not answer on IPv6: set `userland-proxy` to `true` in daemon.json, or "
         "remove `mode: host`"
     )
+
+
+def test_ports_of_an_image_are_unused_only_if_that_is_sure() -> None:
+    kernel, web = FakeKernel(), BoundPort(container=80, host=40_000, address="127.0.0.1")
+    here = openings("127.0.0.1", kernel)
+
+    def are_unused(running: Running) -> bool:
+        return here.look(INSPECTED, running).ports_unused
+
+    assert are_unused(a_running(web))
+    assert not are_unused(replace(a_running(web), image_port=80))  # its server still starts
+    assert not are_unused(a_running(web, replace(web, protocol="udp")))
+    assert not are_unused(a_running(web, replace(web, container=50_051)))
+    kernel.ports = (80,)
+    assert not are_unused(a_running(web))
+    kernel.ports, kernel.is_readable = (), False
+    assert not are_unused(a_running(web))

@@ -16,7 +16,14 @@ from orb.v1 import control_pb2 as pb
 from orb.work import Report
 from tests.api.test_data_at_zero import NAMED, db
 from tests.api.test_service import apply_request, told
-from tests.factories import a_grant, a_service_spec, an_app_spec, an_app_with_files, with_files
+from tests.factories import (
+    a_grant,
+    a_service_spec,
+    an_app_spec,
+    an_app_with_files,
+    joining,
+    with_files,
+)
 from tests.reconcilers.settling import Toy
 from tests.reconcilers.test_one_time import ONCE
 from tests.serving import Agent, Serving, serve, until
@@ -116,25 +123,32 @@ def test_a_server_refuses_only_for_a_job_and_warns_of_what_may_be_a_worker(
     assert serve(tmp_path, story) == answer
 
 
+ENDS = (
+    'work: with `restart: "no"`, a task that listens at no port is not replaced if its node is '
+    "lost. Give a worker `restart: always`"
+)
+AGAIN = (
+    'work: despite `restart: "no"`, a task starts again if its node is lost while it runs. '
+    "Add `deploy.mode: replicated-job` to work that must not run twice"
+)
+
+
 @pytest.mark.parametrize(
-    ("services", "is_told"),
+    ("services", "notes"),
     [
-        ((TASK,), True),
-        ((TASK, WAITING), False),
-        ((replace(JOB, restart=ONCE),), False),
-        ((SERVER,), False),
+        ((TASK,), [ENDS]),
+        ((TASK, joining(leader="work", replicas=1)), [AGAIN]),
+        ((TASK, WAITING), []),
+        ((replace(JOB, restart=ONCE),), []),
+        ((SERVER,), []),
     ],
 )
-def test_the_first_apply_says_that_a_lost_task_would_run_again(
-    tmp_path: Path, services: tuple[ServiceSpec, ...], *, is_told: bool
+def test_the_first_apply_says_whether_a_lost_task_would_run_again(
+    tmp_path: Path, services: tuple[ServiceSpec, ...], notes: list[str]
 ) -> None:
     async def story(served: Serving) -> list[list[str]]:
         request = apply_request(an_app_spec(*services))
         replies = [await served.control().Apply(request, timeout=10) for _ in range(2)]
-        return [[line for line in reply.changes if "despite" in line] for reply in replies]
+        return [[line for line in reply.changes if "is lost" in line] for reply in replies]
 
-    note = (
-        'work: despite `restart: "no"`, a task starts again if its node is lost while it runs. '
-        "Add `deploy.mode: replicated-job` to work that must not run twice"
-    )
-    assert serve(tmp_path, story) == [[note] if is_told else [], []]
+    assert serve(tmp_path, story) == [notes, []]

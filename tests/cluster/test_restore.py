@@ -140,10 +140,11 @@ async def test_a_migration_that_ran_during_the_copy_is_not_repeated(tmp_path: Pa
         assert "so it may or may not have finished" in said
 
 
-async def test_a_service_that_is_never_restarted_comes_back_too(tmp_path: Path) -> None:
+async def test_a_server_that_is_never_restarted_comes_back_too(tmp_path: Path) -> None:
     """Its task in the copy was stopped since, and has not completed."""
     log, manifest = tmp_path / "log", tmp_path / "shop.yaml"
-    manifest.write_text(MIGRATION.format(log=log).replace("{mode: replicated-job}", "{}"))
+    check = 'healthcheck: {test: "true", interval: 1s}'
+    manifest.write_text(MIGRATION.format(log=log).replace("deploy: {mode: replicated-job}", check))
     with a_cluster(tmp_path, ("s1",)) as cluster:
         await patiently(cluster.leader)
         add_node(cluster, "n1")

@@ -1,5 +1,7 @@
 """A database on a folder that machines share does not run twice when only its agent has failed."""
 
+import re
+
 import pytest
 
 from cli.queries import Query
@@ -100,3 +102,32 @@ async def test_it_is_kept_but_not_ready_if_only_its_sidecar_answers(tmp_path):
             ready = {one.name: one.ready for one in await client.replicas(Query(kind="replicas"))}
         assert ready == {"db/1": False, "vpn/1": True}
         assert (folder / "starts").read_text() == "\n"
+
+
+WITHOUT_RESTARTS = """
+name: shop
+x-all: &all
+  image: orb-example:1
+  init: true
+  restart: "no"
+  deploy: {placement: {constraints: [node.hostname == n1]}}
+services:
+  import: {<<: *all, command: [sleep, "600"]}
+  api: {<<: *all, command: [sh, -c, "sleep 1; exec httpd -f -p 8080"]}
+  web: {<<: *all}
+"""
+
+
+@pytest.mark.usefixtures("engine")
+async def test_of_tasks_without_restarts_only_those_that_listen_are_replaced(tmp_path):
+    """All have the same image, which exposes a port."""
+    manifest = tmp_path / "compose.yaml"
+    manifest.write_text(WITHOUT_RESTARTS)
+    images = saved(tmp_path / "images.tar")
+    with fleet(tmp_path, images, mesh="vxlan", names=("n1", "n2")) as (cluster, found):
+
+        async def ends():
+            return dict(re.findall(r"(\w+)/1 (failed|lost)", (await cluster.orbctl("events"))[1]))
+
+        await run_without_agent(cluster, found, manifest)
+        assert await patiently(ends, 120, 2) == {"import": "failed", "api": "lost", "web": "lost"}

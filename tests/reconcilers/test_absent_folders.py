@@ -8,9 +8,9 @@ from controlplane.state.last_tasks import gets_no_next_task
 from controlplane.state.tables import Task
 from orb.ids import Millis, NodeName, TaskId
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import FailureAction, RestartPolicy, UpdateConfig
+from orb.spec import FailureAction, Port, RestartPolicy, UpdateConfig
 from orb.work import Report
-from tests.factories import a_service_spec
+from tests.factories import a_service_spec, a_task_spec
 from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_shared_folders import DATA, NEVER, without_paths
@@ -19,10 +19,10 @@ ONCE = RestartPolicy(attempts_max=1)
 
 
 def without_its_node(toy: Toy, policy: RestartPolicy) -> str:
-    """Run a replica with a bound folder, and switch its node off for a while; return that."""
+    """Run a server with a bound folder, and switch its node off for a while; return that."""
     without_paths(toy)
-    spec = a_service_spec(replicas=1, mounts=(DATA,))
-    toy.apply_app(replace(spec, restart=policy))
+    server = a_task_spec(mounts=(DATA,), ports=(Port(target=80),))
+    toy.apply_app(a_service_spec(replicas=1, task=server, restart=policy))
     toy.run(30)
     (node,) = toy.where("web/1")
     toy.silent.append(NodeName(node))

@@ -112,7 +112,11 @@ def test_its_release_is_rolled_back(policy: RestartPolicy) -> None:
 
 @pytest.mark.parametrize(
     "services",
-    [(migrate(ONCE),), (migrate(ON_FAILURE), WEB), (migrate(ON_FAILURE, Mode.REPLICATED_JOB),)],
+    [
+        (migrate(ON_FAILURE),),
+        (migrate(ON_FAILURE), WEB),
+        (migrate(ON_FAILURE, Mode.REPLICATED_JOB),),
+    ],
 )
 def test_everything_else_is_replaced(services: tuple[ServiceSpec, ...]) -> None:
     toy = Toy()

@@ -10,6 +10,7 @@ from typing import Final
 from controlplane.reconcilers.replica_tasks import came_since, repeats_work
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.lost_work import ABANDONS_RULES
+from controlplane.state.one_time_tasks import is_tied, looks_like_work
 from controlplane.state.records import Cause
 from controlplane.state.release_tasks import STAYS_FINISHED_RULES
 from controlplane.state.tables import Service, State, Task
@@ -236,10 +237,13 @@ def _is_unique(state: State, task: Task) -> bool:
     is_once = policy.condition is RestartCondition.NONE or policy.ends_if_lost
     if not is_once or task.revision != service.revision:
         return False
+    specs = [state.services[ServiceKey(*app, name)].spec for name in state.services_of_app[app]]
+    if not task.ports and looks_like_work(specs, service.spec) and not is_tied(specs, service.spec):
+        return True
     return service.spec.is_job or any(
         (each.service, each.condition) == (service.key.service, Condition.COMPLETED)
-        for name in state.services_of_app[app]
-        for each in state.services[ServiceKey(*app, name)].spec.depends_on
+        for one in specs
+        for each in one.depends_on
     )
 
 

@@ -138,7 +138,10 @@ class Openings:
         others = sorted(known - bound)[:NAMED_MAX]
         openings = tuple(self._openings(identity, address, {*listens, *others, *ruled} - bound))
         self._containers[identity] = _Container(pid, listens, openings)
-        return replace(running, ports=(*running.ports, *map(self._bound, openings)))
+        ports = (*running.ports, *map(self._bound, openings))
+        is_quiet = not listens and running.image_port is None and self._kernel.sees(identity)
+        are_watched = all(one.protocol == "tcp" and one.container < EPHEMERAL for one in ports)
+        return replace(running, ports=ports, ports_unused=bool(ports) and is_quiet and are_watched)
 
     async def open(self) -> None:
         """Redirect all found ports, and remove outdated redirections."""
@@ -291,6 +294,10 @@ class Sockets:
     def listening(self, pid: int, container: str) -> tuple[int, ...]:
         """The open ports that were not assigned at random."""
         return tuple(sorted({*ports_in(self._answer(pid, container))}))[:PORTS_MAX]
+
+    def sees(self, container: str) -> bool:
+        """Whether the sockets of the container could be read at the last check."""
+        return container in self._by
 
     def all_listening(self, pid: int, container: str) -> frozenset[int]:
         """The TCP ports at which others can reach the network of a container."""

@@ -26,6 +26,10 @@ class Found(Protocol):
         """The listening ports of the container whose first process is *pid*."""
         ...
 
+    def sees(self, container: str) -> bool:
+        """Whether the sockets of the container could be read at the last check."""
+        ...
+
     def forget(self, container: str) -> None:
         """Release the resources for a container."""
         ...
@@ -68,6 +72,10 @@ class SteadyPorts:
             shown |= {port}
         known.shown = shown
         return tuple(port for port in ports if port in shown)
+
+    def sees(self, container: str) -> bool:
+        """Whether the sockets of the container could be read at the last check."""
+        return self._found.sees(container)
 
     def forget(self, container: str) -> None:
         """Drop an ended container."""
