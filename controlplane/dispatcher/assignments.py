@@ -174,7 +174,7 @@ def is_news(state: State, node: NodeName, report: Report) -> bool:
         task.state is report.state
         and task.ready == (report.ready and report.state is TaskState.RUNNING)
         and task.message == report.message
-        and task.ports == report.ports
+        and (task.ports, task.ports_unused) == (report.ports, report.ports_unused)
         and task.exit_code == report.exit_code
         and task.container_id == (report.container_id or task.container_id)
         and task.image_id == (report.image_id or task.image_id)
