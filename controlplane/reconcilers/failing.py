@@ -91,7 +91,7 @@ def _has_tried_enough(survey: Survey, release: Release, place: Place) -> bool:
     is_old_enough = survey.now - began_at >= FAILED_AFTER_MS
     if tries >= FAILURES_OF_A_RELEASE_MAX and is_old_enough:
         return True
-    is_work = service.spec.is_job or is_awaited(survey.state, service)
+    is_work = service.spec.is_job or bool(last.fails_as) or is_awaited(survey.state, service)
     was_interrupted = is_work and last.created_at >= began_at  # that is not among its failures
     return (tries > 0 or was_interrupted) and is_over(place, survey.now)
 

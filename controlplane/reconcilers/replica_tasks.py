@@ -115,6 +115,8 @@ def repeats_work(service: Service) -> bool:
 def stops_first(state: State, place: Place) -> bool:
     """Whether the tasks of the replica must end before its next one starts. If that has the older
     revision, the data of this revision counts."""
+    if any(task.fails_as for task in place.stopping):
+        return True
     spec = state.specs.get((place.service.key, place.revision))
     service = place.service
     if service.stops_first or spec is None:

@@ -19,6 +19,7 @@ from orb.resources import Resources
 
 NAMES_MAX: Final = 5
 """Replicas that one line names; the rest are counted."""
+_FAILS: Final = 'fails: it has `restart: "no"`'
 _ONE: Final = "with a volume there is only one at a time"
 _NOWHERE: Final = "no node meets its `placement`, so all its replicas stop"
 
@@ -217,7 +218,7 @@ def _displaced(course: Course) -> Iterator[str]:
     for key in course.unserved:
         if _is_displaced(course, key):
             then = "finds no other node" if key in waiting else "moves"
-            fates.setdefault(then, []).append(key.name)
+            fates.setdefault(_FAILS if _fails(course, key) else then, []).append(key.name)
     for then, names in fates.items():
         yield f"{_listed(names)}: makes room for a higher priority, and {then}"
 
@@ -226,6 +227,12 @@ def _is_displaced(course: Course, key: ReplicaKey) -> bool:
     """Whether a task that the replica has now would be preempted."""
     now = (course.after.tasks.get(task.id) for task in course.before.tasks_in(key) if task.wanted)
     return any(task is not None and task.makes_room_for for task in now)
+
+
+def _fails(course: Course, key: ReplicaKey) -> bool:
+    """Whether preemption would end work of the replica that is not repeated."""
+    now = (course.after.tasks.get(task.id) for task in course.before.tasks_in(key) if task.wanted)
+    return any(task is not None and task.fails_as and task.abandoned for task in now)
 
 
 def _successors(course: Course, gone: ServiceKey) -> str:
@@ -266,7 +273,9 @@ def _others(course: Course) -> Iterator[str]:
         after = course.after.tasks.get(task.id)
         if after is not None and after.wanted:
             continue
-        if key in waits and key not in waited:
+        if _fails(course, key):
+            yield f"{key.app}.{key.name} makes room on {task.node}, and {_FAILS}"
+        elif key in waits and key not in waited:
             yield f"{key.app}.{key.name} makes room on {task.node}, and finds no other node"
         elif after is not None and after.makes_room_for:
             yield f"{key.app}.{key.name} makes room on {task.node}, and moves"

@@ -1,4 +1,4 @@
-"""Decides which lost tasks count as failed, so that their work is not repeated.
+"""Decides which lost or preempted tasks count as failed, so that their work is not repeated.
 
 Behind a partition such a task may still run, or have finished: a migration would run twice at once.
 Servers with `restart: "no"` must come back (controlplane.state.one_time_tasks).
@@ -10,8 +10,8 @@ from controlplane.state.drafts import changed
 from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.one_time_tasks import is_tied, looks_like_work, may_listen
 from controlplane.state.tables import Service, State, Task
-from orb.ids import ServiceKey
-from orb.lifecycle import NodeStatus, TaskState
+from orb.ids import ServiceKey, TaskId
+from orb.lifecycle import Desired, NodeStatus, TaskState
 from orb.spec import Condition, RestartCondition, ServiceSpec
 
 ABANDONS_RULES: Final = 3
@@ -19,17 +19,40 @@ ABANDONS_RULES: Final = 3
 
 
 def must_not_be_repeated(state: State, task: Task) -> bool:
-    """Whether a task that is being lost may have begun work that runs at most once. The policy of
-    its own revision applies."""
+    """Whether a task that is being lost may have begun work that runs at most once."""
+    is_once = bool(task.fails_as) or _has_one_run(state, task, is_lost=True)
+    return is_once and _may_have_started(state, task)
+
+
+def preempted(state: State, task: Task, by: TaskId) -> Task:
+    """The task that is about to be stopped *by* another, marked if its work must not be repeated.
+    Later, a server could not be told from such work: it closes its ports when it stops."""
+    if task.node is None or not _has_one_run(state, task, is_lost=False):
+        return task
+    other = state.tasks.get(by)
+    name = "another replica" if other is None else f"{other.replica.app}.{other.replica.name}"
+    return changed(task, fails_as=f"the higher priority of {name} has stopped it")
+
+
+def after_preemption(before: Task, after: Task) -> Task:
+    """The task *after* a report; it fails if it was marked, had begun and has ended now."""
+    if not (after.fails_as and after.ended):
+        return after
+    has_begun = before.served_since is not None or after.started_at is not None
+    return abandoned(changed(after, message=after.fails_as)) if has_begun else after
+
+
+def _has_one_run(state: State, task: Task, *, is_lost: bool) -> bool:
+    """The policy of its own revision applies. Work without one may be retried after its end."""
     service = state.services.get(task.replica.owner)
     if state.rules < ABANDONS_RULES or service is None or not task.wanted:
         return False
     is_old = task.revision != service.revision
     spec = (earlier_spec(state, service, task.revision) if is_old else None) or service.spec
-    if spec.restart.condition is not RestartCondition.NONE and not spec.restart.ends_if_lost:
+    policy = spec.restart
+    if policy.condition is not RestartCondition.NONE and not (is_lost and policy.ends_if_lost):
         return False
-    is_work = spec.is_job or is_awaited(state, service) or _is_one_time(state, spec, task)
-    return is_work and _may_have_started(state, task)
+    return spec.is_job or is_awaited(state, service) or _is_one_time(state, spec, task)
 
 
 def _is_one_time(state: State, spec: ServiceSpec, task: Task) -> bool:
@@ -60,4 +83,5 @@ def abandoned(lost: Task) -> Task:
     that would run the previous version."""
     advice = "check that, then apply again to repeat it"
     message = f"{lost.message}, so it may or may not have finished; {advice}"
-    return changed(lost, state=TaskState.FAILED, exit_code=None, message=message, abandoned=True)
+    failed = changed(lost, state=TaskState.FAILED, exit_code=None, message=message, abandoned=True)
+    return changed(failed, desired=Desired.RUN)  # so that its restart policy applies

@@ -97,6 +97,9 @@ class Task:
     """Its database has run on other nodes too (controlplane.state.lone_databases)."""
     ports_unused: bool = False
     """Only its image names its ports, and it listens at none."""
+    fails_as: str = ""
+    """Why it counts as failed when it ends: it is being preempted, and its work must not be
+    repeated (controlplane.state.lost_work). Empty for all others."""
 
     @property
     def ended(self) -> bool:

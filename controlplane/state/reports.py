@@ -9,6 +9,7 @@ from controlplane.state import (
     former_homes,
     indexes,
     last_uses,
+    lost_work,
     path_reports,
     replicas,
 )
@@ -48,7 +49,7 @@ def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
             taken += lose_these(state, stamp, [before], why)
             continue
         after = finishing.judged(state, stamp, _seen(before, one, stamp), unseen=one.unseen)
-        after = path_reports.explained(state, after, one)
+        after = path_reports.explained(state, lost_work.after_preemption(before, after), one)
         has_folders = last_uses.shows_folders(state, after)
         is_noted = has_folders and borrowed_folders.note(state, after, one.keeps)
         last_uses.note(state, after, borrowed_folders.own(state, after, one.keeps))

@@ -214,6 +214,8 @@ def stop(state: State, stamp: Stamp, command: StopTasks) -> Answer:
         return Refused(f"more than {TASKS_PER_COMMAND_MAX} tasks in one command")
     known = _known(state, command.tasks)
     room_for = command.makes_room_for or first_release.makes_room_for(command.reason)
+    if room_for:
+        known = [lost_work.preempted(state, task, room_for) for task in known]
     if command.never_ready:
         known = [changed(task, never_ready=True) for task in known]
     if command.drained or first_release.is_drain(command.reason):

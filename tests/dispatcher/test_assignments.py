@@ -138,6 +138,7 @@ def test_what_the_state_holds_already_is_no_news() -> None:
     )
     assert not is_news(state, N1, same)
     assert is_news(state, N1, report)  # the port is gone
+    assert is_news(state, N1, replace(same, ports_unused=True))
 
 
 def test_data_without_a_name_is_news_until_the_state_knows_where_it_lies() -> None:
