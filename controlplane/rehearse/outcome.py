@@ -215,12 +215,21 @@ def _displaced(course: Course) -> Iterator[str]:
     """Replicas of the app that a higher priority would stop."""
     waiting = _waiting(course.after, course.app)
     fates: dict[str, list[str]] = {}
-    for key in course.unserved:
+    for key in dict.fromkeys((*course.unserved, *_work_of_app(course))):
         if _is_displaced(course, key):
             then = "finds no other node" if key in waiting else "moves"
             fates.setdefault(_FAILS if _fails(course, key) else then, []).append(key.name)
     for then, names in fates.items():
         yield f"{_listed(names)}: makes room for a higher priority, and {then}"
+
+
+def _work_of_app(course: Course) -> Iterator[ReplicaKey]:
+    """The replicas of its jobs and one-time tasks, which need not be ready to lose their work."""
+    before = course.before
+    for name in before.services_of_app.get(course.app, ()):
+        key = ServiceKey(*course.app, name)
+        if key in course.after.services and runs_once(before.services[key].spec):
+            yield from (replica.key for replica in before.replicas_in(key))
 
 
 def _is_displaced(course: Course, key: ReplicaKey) -> bool:
