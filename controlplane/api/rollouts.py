@@ -17,7 +17,8 @@ from controlplane.api.spared_databases import spared_by
 from controlplane.entries import AUTHOR
 from controlplane.reconcilers.absent_nodes import awaited_nodes, awaited_until
 from controlplane.reconcilers.cluster_members import WAITS_MS_MAX, awaited_members
-from controlplane.reconcilers.deadlines import result_awaited_until, way_out, why_it_stays
+from controlplane.reconcilers.deadlines import result_awaited_until
+from controlplane.reconcilers.delay_reasons import way_out, why_it_stays
 from controlplane.reconcilers.dependencies import awaited, unmet, why_it_cannot_complete
 from controlplane.reconcilers.drain import why_it_does_not_grow
 from controlplane.reconcilers.failing import is_watched

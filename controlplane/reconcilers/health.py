@@ -4,7 +4,8 @@ from collections.abc import Iterator
 from enum import StrEnum
 from typing import Final
 
-from controlplane.reconcilers.deadlines import allowed_ms, awaited_stop, stuck_at
+from controlplane.reconcilers.deadlines import allowed_ms
+from controlplane.reconcilers.delay_reasons import awaited_stop, stuck_at
 from controlplane.reconcilers.fitting import allowed_nodes, finds_node
 from controlplane.reconcilers.releases import has_converged, is_settled
 from controlplane.reconcilers.replica_tasks import Place, is_over

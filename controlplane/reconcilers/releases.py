@@ -4,13 +4,8 @@ from collections.abc import Iterator, Sequence
 
 from controlplane.reconcilers.absent_nodes import awaited_nodes
 from controlplane.reconcilers.awaited_databases import unless_it_loses_one
-from controlplane.reconcilers.deadlines import (
-    is_at_work,
-    may_end,
-    overdue,
-    result_awaited_until,
-    why_late,
-)
+from controlplane.reconcilers.deadlines import is_at_work, overdue, result_awaited_until
+from controlplane.reconcilers.delay_reasons import may_end, why_late
 from controlplane.reconcilers.dependencies import unmet
 from controlplane.reconcilers.failing import (
     NO_FAILURE,

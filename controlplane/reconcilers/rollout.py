@@ -4,7 +4,8 @@ from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 
 from controlplane.reconcilers.braked import cannot_stop, is_braked, keeps_its_turn
-from controlplane.reconcilers.deadlines import allowed_ms, may_end
+from controlplane.reconcilers.deadlines import allowed_ms
+from controlplane.reconcilers.delay_reasons import may_end
 from controlplane.reconcilers.drain import beside_moves, together_beside_moves
 from controlplane.reconcilers.failing import gets_another_try, has_failed_with_newest
 from controlplane.reconcilers.first_data import without_early_sidecars

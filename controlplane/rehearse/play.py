@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, fields, replace
 from typing import Final
 
 from controlplane.reconcilers import RECONCILERS
-from controlplane.reconcilers.deadlines import awaited_engine, why_it_stays
+from controlplane.reconcilers.delay_reasons import awaited_engine, why_it_stays
 from controlplane.reconcilers.reap import reap
 from controlplane.reconcilers.silent_nodes import losses, node_health
 from controlplane.reconcilers.survey import Survey, look

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from controlplane.reconcilers.deadlines import why_it_stays
+from controlplane.reconcilers.delay_reasons import why_it_stays
 from controlplane.state.commands import DeleteApp
 from orb.ids import AppKey
 from orb.lifecycle import Availability, ReleaseStatus

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from controlplane.reconcilers.deadlines import why_it_stays
+from controlplane.reconcilers.delay_reasons import why_it_stays
 from controlplane.scheduler.place import schedule
 from controlplane.state.commands import DeleteApp, RegisterNode
 from controlplane.state.tables import RELEASES_PER_APP_MAX, RULES, Task

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from controlplane.reconcilers.deadlines import why_it_stays
+from controlplane.reconcilers.delay_reasons import why_it_stays
 from controlplane.state.commands import ApplyApp, DeleteApp
 from controlplane.state.tables import Task
 from orb.ids import AppKey
