@@ -20,14 +20,16 @@ from controlplane.reconcilers.split_data import why_it_cannot_join, why_old_task
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unmet_placement import why_no_node
 from controlplane.scheduler.affinity import tasks_joining
+from controlplane.state import colocation
 from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.kept_databases import is_kept, why_kept, with_joined
-from controlplane.state.last_tasks import runs_once
+from controlplane.state.last_tasks import gets_no_next_task, runs_once
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import missing_sidecar
 from controlplane.state.tables import Release, Service, Task
 from orb.ids import ReplicaKey
 from orb.lifecycle import TaskState
+from orb.sidecars import inside_of
 
 
 def why_late(survey: Survey, release: Release, service: Service) -> Failure:
@@ -175,9 +177,20 @@ def _of_place(survey: Survey, place: Place, new: Sequence[Task]) -> Failure:
         return Failure(f"{name} has no task of the new version", name)
     if newest.state is TaskState.NEW:
         apart = why_it_cannot_join(survey.state, place, newest.revision)
+        apart = apart or _why_it_has_no_container(survey, place)
         return Failure(apart or f"no node takes {name}{_beside_old(survey, place)}")
     said = f": {newest.message}" if newest.message else ""
     return Failure(f"{name} is not ready{said}", name)
+
+
+def _why_it_has_no_container(survey: Survey, place: Place) -> str:
+    """Why a waiting task can join nothing, if that replica has ended for good; else empty."""
+    state, key, joined = survey.state, place.replica.key, dict(inside_of(place.service.spec))
+    for leader in colocation.leaders(state, key):
+        service = state.services[leader.owner]
+        if leader.service in joined and gets_no_next_task(state, service, leader):
+            return f"{key.name} joins {leader.name}, which has ended and is not started again"
+    return ""
 
 
 def _beside_old(survey: Survey, place: Place) -> str:

@@ -10,7 +10,7 @@ from controlplane.state.commands import Single
 from controlplane.state.tables import Task
 from orb.ids import TaskId
 from orb.lifecycle import Availability, TaskState
-from orb.spec import Condition, Dependency, ServiceSpec, TaskSpec, UpdateConfig, UpdateOrder
+from orb.spec import Condition, Dependency, Mode, ServiceSpec, TaskSpec, UpdateConfig, UpdateOrder
 from orb.work import Report
 from tests.factories import a_service_spec, a_task_spec, a_volume, joining, some_resources
 from tests.reconcilers.settling import Toy, failed, runs_well
@@ -325,3 +325,17 @@ def test_a_task_makes_room_for_the_one_that_follows_a_container_on_a_full_node()
 
 def database(image: str) -> ServiceSpec:
     return a_service_spec("db", replicas=1, task=a_task_spec(image=image, mounts=(a_volume(),)))
+
+
+def test_a_release_that_adds_a_sidecar_to_a_completed_container_names_that() -> None:
+    job = replace(WEB, mode=Mode.REPLICATED_JOB)
+    cluster = Real(behaviour=lambda one: Report(task=one.id, state=TaskState.STOPPED, exit_code=0))
+    cluster.apply_app(job)
+    cluster.run(10)
+    cluster.apply_app(job, SIDE)
+    cluster.run(700, 5_000)
+    (releases,) = cluster.state.releases.values()
+    assert releases[2].message == (
+        "side/1 joins web/1, which has ended and is not started again: "
+        "no progress within the deadline"
+    )
