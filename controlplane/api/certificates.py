@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from controlplane.api.look import Filter, Look
+from controlplane.routing.host_certificates import shows_secret
 from controlplane.state import certificates as kept
 from controlplane.state.former_revisions import app_spec_of
 from controlplane.state.tables import Service, State
@@ -54,7 +55,7 @@ def _rules(state: State, wanted: Filter) -> Iterator[tuple[str, str, ServiceKey]
 def _sources(state: State, host: str, wanted: Filter) -> list[tuple[str, ServiceKey]]:
     """The sources of a host's certificates, each with a requested service that uses it."""
     found: dict[tuple[str, ...], ServiceKey] = {}
-    is_named = kept.is_named(state, host)
+    is_named = shows_secret(state, host)
     for key in state.hosted.get(host, ()):
         ways = _ways(state.services[key], host, is_named=is_named)
         for tls in ways if wanted.takes(*key) else ():
@@ -87,7 +88,7 @@ def is_missing(look: Look, host: str) -> bool:
 
 def _is_in_use(state: State, one: Certificate) -> bool:
     """Whether nodes show a certificate that the cluster has obtained; a secret takes its place."""
-    return bool(one.digest) and one.unwanted_since is None and not kept.is_named(state, one.host)
+    return bool(one.digest) and one.unwanted_since is None and not shows_secret(state, one.host)
 
 
 def problems(look: Look) -> Iterator[str]:
@@ -178,7 +179,7 @@ def problem_of(now: Millis, view: CertificateView) -> str:
 def of_service(look: Look, service: Service) -> Iterator[str]:
     """The lines about certificates in the description of a service."""
     for host in dict.fromkeys(one.host for one in service.spec.ingress):
-        for tls in _ways(service, host, is_named=kept.is_named(look.state, host)):
+        for tls in _ways(service, host, is_named=shows_secret(look.state, host)):
             view = _view(look, host, tls, service.key)
             if tls == TLS_AUTO and _stays_own(look, host):
                 yield _by_own(look, host)
@@ -201,8 +202,8 @@ def authority(state: State) -> pb.AuthorityReply:
 
 
 def _ways(service: Service, host: str, *, is_named: bool) -> list[str]:
-    """The sources of a host's certificate: TLS_AUTO, or the name of a secret. If any service names
-    one (*is_named*), the cluster requests none."""
+    """The sources of a host's certificate: TLS_AUTO, or the name of a secret. If nodes show a
+    secret (*is_named*), TLS_AUTO does not count."""
     rules = (one.tls for one in service.spec.ingress if one.host == host)
     others = {TLS_OFF, TLS_AUTO} if is_named else {TLS_OFF}
     return [tls for tls in dict.fromkeys(rules) if tls not in others]

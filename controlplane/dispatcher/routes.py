@@ -8,6 +8,7 @@ from typing import Final
 from controlplane.dispatcher.route_messages import OLDER, Receiver, RouteMessages
 from controlplane.dispatcher.stop_order import StopOrder
 from controlplane.routing.derive import route_of, route_of_removed, target_of
+from controlplane.routing.host_certificates import wildcard_of
 from controlplane.routing.moved_entry_points import MovedEntryPoints, is_reached
 from controlplane.state.tables import State, Task
 from orb.ids import ServiceKey, TaskId
@@ -48,6 +49,8 @@ class Routes:
         """Services whose routes could not be derived; the next change tries again."""
         self._same_hosts: dict[ServiceKey, None] = {}
         """Services that share a host with changed rules, which must be derived again."""
+        self._wildcards: set[str] = set()
+        """The `*` hosts of changed rules."""
         self._certificates: dict[ServiceKey, frozenset[str]] = {}
         self._moved = MovedEntryPoints(state)
         self._exchanging: dict[ServiceKey, None] = {}
@@ -82,6 +85,7 @@ class Routes:
                 if state.index != known:
                     self._moved, known = MovedEntryPoints(state), state.index
         self._exchanging = self._found_exchanging((*again, *keys))
+        self._mark_below_wildcards()
         same_hosts, self._same_hosts = {**self._same_hosts, **self._exchanging}, {}
         for key in same_hosts:
             self._renew_safely(key)
@@ -185,6 +189,15 @@ class Routes:
         if rules[0] != rules[1]:
             for rule in (*rules[0], *rules[1]):
                 self._same_hosts.update(self._state.hosted.get(rule.host, {}))
+                if rule.host.startswith("*"):
+                    self._wildcards.add(rule.host)
+
+    def _mark_below_wildcards(self) -> None:
+        """Hosts may show the certificate of their `*` host."""
+        changed, self._wildcards = self._wildcards, set()
+        for host, users in self._state.hosted.items() if changed else ():
+            if wildcard_of(host) in changed:
+                self._same_hosts.update(users)
 
 
 def _left_of(state: State, route: Route) -> Route:

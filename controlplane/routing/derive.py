@@ -8,6 +8,7 @@ from fractions import Fraction
 from typing import Final
 
 from controlplane.routing.detours import Detours, detours_of
+from controlplane.routing.host_certificates import certificate_of
 from controlplane.routing.moved_entry_points import (
     EntryPoints,
     Kept,
@@ -39,7 +40,7 @@ from orb.routes import (
     Target,
 )
 from orb.spec import AppSpec, Port, PublishMode, ServiceSpec
-from orb.traffic import TLS_AUTO, TLS_OFF, Ingress, RolloutSpec
+from orb.traffic import TLS_AUTO, Ingress, RolloutSpec
 from orb.work import BoundPort
 
 TARGETS_MAX: Final = 5_000
@@ -313,7 +314,7 @@ def _rules_of(
     for one in ingress:
         target = one.port or first
         if target:
-            certificate = _certificate(state, spec, one)
+            certificate = certificate_of(state, spec, one)
             yield Rule(
                 host=one.host,
                 path=one.path,
@@ -327,31 +328,6 @@ def _rules_of(
                 awaits_certificate=one.tls == TLS_AUTO and not certificate,
                 detours=detours.get(one.where, ()),
             )
-
-
-def _certificate(state: State, spec: AppSpec | None, ingress: Ingress) -> str:
-    """The digest of the host's certificate; empty if there is none yet."""
-    if ingress.tls == TLS_AUTO:
-        return _named_for(state, ingress.host) or certificates.digest_for(state, ingress.host)
-    if ingress.tls == TLS_OFF or spec is None:
-        return ""
-    digests: Mapping[str, str] = {secret.name: secret.digest for secret in spec.secrets}
-    return digests.get(ingress.tls, "")
-
-
-def _named_for(state: State, host: str) -> str:
-    """The certificate that a service has chosen for the host, which applies to all of the host: the
-    one with the shortest path, then the first by name. Empty if there is none."""
-    named = [
-        (len(one.path), key, one)
-        for key in state.hosted.get(host, ())
-        for one in state.services[key].spec.ingress
-        if one.host == host and one.tls not in {TLS_AUTO, TLS_OFF}
-    ]
-    if not named:
-        return ""
-    _, key, ingress = min(named, key=lambda each: each[:2])
-    return _certificate(state, app_spec_of(state, key), ingress)
 
 
 def target_weights(shares: Mapping[int, int], revisions: Sequence[int]) -> list[int] | None:

@@ -1,0 +1,68 @@
+"""A path that is added to a site of a `*` host leaves the site its certificate."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.dispatcher.routes import Routes
+from controlplane.state.commands import ApplyApp
+from orb import pem
+from orb.certificates import OWN
+from orb.contents import SecretSpec, digest_of
+from orb.traffic import TLS_OFF, Ingress
+from tests.api.test_certificates import (
+    AUTHORITY,
+    DIRECTORY,
+    HOST,
+    PAIR,
+    WEB,
+    a_state,
+    do,
+    had,
+    shop,
+    views,
+)
+from tests.factories import NOW
+
+ALL = "*.example.com"
+API = Ingress(host=HOST, path="/api", port=80)
+
+
+def bought() -> bytes:
+    """Another certificate each time."""
+    return pem.issue(AUTHORITY, ALL, NOW)[0]
+
+
+def site(content: bytes, tls: str = "cert") -> ApplyApp:
+    secret = SecretSpec(name="cert", digest=digest_of(content))
+    spec = shop(Ingress(host=ALL, port=80, tls=tls), secrets=(secret,))
+    return ApplyApp(environment="default", spec=replace(spec, name="site"), contents=(content,))
+
+
+def shown(routes: Routes) -> set[str]:
+    routes.catch_up()
+    return {rule.certificate for rule in routes.of[WEB].rules}
+
+
+def test_a_path_follows_the_secret_of_its_site() -> None:
+    state = do(a_state(shop(API)), had())
+    routes = Routes(state)
+    assert shown(routes) == {digest_of(PAIR)}
+
+    for content in (bought(), bought()):
+        do(state, site(content))
+        assert shown(routes) == {digest_of(content)}
+        assert [one.host for one in views(state)] == [ALL]
+
+    do(state, site(bought(), TLS_OFF))
+    assert shown(routes) == {digest_of(PAIR)}
+    assert [one.host for one in views(state)] == [HOST]
+
+
+@pytest.mark.parametrize(("path", "source"), [("/", OWN), ("/api", DIRECTORY)])
+def test_a_host_with_its_own_site_or_a_public_certificate_keeps_it(path: str, source: str) -> None:
+    state = a_state(shop(replace(API, path=path)))
+    do(state, replace(had(), source=source), site(bought()))
+
+    assert shown(Routes(state)) == {digest_of(PAIR)}
+    assert [one.host for one in views(state)] == [ALL, HOST]
