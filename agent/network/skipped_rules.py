@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 from ipaddress import IPv4Network
 from typing import Final, NamedTuple, Protocol
 
-from agent.network.addresses import client_cards
+from agent.network.addresses import OF_CONTAINERS, client_cards
 from agent.network.layout import HTTP_PORT, HTTPS_PORT, Machine, shown_by
 from agent.network.route_ports import EVERYWHERE
 from agent.network.route_table import Table
@@ -36,16 +36,20 @@ UNKNOWN_CLIENTS: Final = "unknown"
 """Stands for all clients that no rule names."""
 COMPOSE_BRIDGE, COMPOSE_SUBNET = "br-0", "172.18.0.0/16"
 """Where Compose would have a container. Rules for a single container or network do not match."""
+CLIENT_PORT: Final = 50_000
+"""A port from which clients of all common systems may connect."""
 _OF_TASKS: Final = "--ctorigdstport 20000:65535"
 """The manual recommends such a rule for the ports at which tasks answer other nodes."""
 _ALL_OF_IPV4: Final = "0.0.0.0"  # noqa: S104 - compared, nothing is bound
 _JAIL: Final = "f2b-"
 """Chains of fail2ban count also while they are empty."""
-_PORTS: Final = frozenset({"--dport", "--dports", "--ctorigdstport"})
+_PORTS: Final = frozenset({"--dport", "--dports", "--ports", "--ctorigdstport"})
 _SOURCES: Final = frozenset({"-s", "--src-range", "--match-set", "--source-country"})
 _RATES: Final = ("--limit", "--hashlimit", "--connlimit")
 """The start of the options that count packets or connections."""
 _OPTION: Final = re.compile(r'(! )?(--?[a-z][\w-]*)((?: "(?:\\.|[^"\\])*"| [^\s!-]\S*)*)')
+_OF_BRIDGE: Final = re.compile(r"\n-A POSTROUTING -s (\S+) ! -o (\S+) -j MASQUERADE")
+"""The engine has such a rule for the subnet of each bridge that leads outside."""
 
 log = Logger("network")
 
@@ -197,7 +201,7 @@ def _parsed(text: str) -> _Rule:
     for negation, option, value in _OPTION.findall(text):
         if option in {"-j", "-g"}:
             return _Rule(tuple(conditions), value.strip())
-        if option not in {"-m", "--comment", "--ctdir"}:
+        if option not in {"-m", "--comment"}:
             conditions.append(_Condition(bool(negation), option, value.strip()))
     return _Rule(tuple(conditions), "")
 
@@ -235,12 +239,22 @@ def _holds(condition: _Condition, packet: _Packet) -> bool | None:
         "--ctorigdstport": lambda: value in packet.published,
         "--dport": lambda: value in packet.port,
         "--dports": lambda: value in packet.port,
+        "--ports": lambda: value in packet.port or _has_client_port(value),
+        "--sport": lambda: _has_client_port(value),
+        "--sports": lambda: _has_client_port(value),
+        "-f": lambda: False,
+        "--pkt-type": lambda: value == "unicast",
+        "--ctdir": lambda: value == "ORIGINAL",
         "--ctstate": lambda: not states.isdisjoint(value.split(",")),
         "--state": lambda: not states.isdisjoint(value.split(",")),
         "--tcp-flags": lambda: value.endswith(" SYN"),
         "--dst-type": lambda: value == "LOCAL" and not is_forwarded,
     }
     return checks[option]() if option in checks else None
+
+
+def _has_client_port(ports: str) -> bool:
+    return any(CLIENT_PORT in one for one in _ranges(ports))
 
 
 def _is_within(part: str, whole: str) -> bool:
@@ -290,8 +304,13 @@ class SkippedRules:
 
 
 def _filter_in(saved: str) -> str:
-    """The table without its counters; empty if it has no chain `DOCKER-USER`."""
+    """The table without its counters, and without the rules for what the containers of a bridge
+    send; empty if no rule of `DOCKER-USER` is left."""
     table = saved.partition("*filter\n")[2].partition("\nCOMMIT")[0]
+    bridges = _OF_BRIDGE.findall(saved)
+    own = {subnet for subnet, name in bridges if name == "docker0" or OF_CONTAINERS.match(name)}
+    sent = rf"\n-A {FORWARDING} -s (\S+) .*"
+    table = re.sub(sent, lambda rule: "" if rule[1] in own else rule[0], table)
     return re.sub(r"\[\d+:\d+\]", "", table) if f"\n-A {FORWARDING} " in table else ""
 
 

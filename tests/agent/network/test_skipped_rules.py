@@ -52,10 +52,10 @@ ROUTES = (
 )
 
 
-def told(*rules: str, policy: str = "ACCEPT", proxy_address: str = "") -> list[str]:
+def told(*rules: str, policy: str = "ACCEPT", proxy_address: str = "", nat: str = "") -> list[str]:
     lines = ("*filter", f":INPUT {policy} [3:180]", *(f"-A {rule}" for rule in rules), "COMMIT")
     cards = [("eth0", ANYWHERE), ("eth1", "10.0.0.9")]
-    skipped = SkippedRules(Saved("\n".join(lines)), lambda: cards)
+    skipped = SkippedRules(Saved("\n".join((*lines, "*nat", nat, "COMMIT"))), lambda: cards)
 
     async def read() -> None:
         await run_until_first_ends(skipped.run(LoopClock()), asyncio.sleep(1))
@@ -234,3 +234,44 @@ def test_ports_of_chains_that_nothing_here_leads_to_cost_no_comparisons() -> Non
     listens = [Listen(target=port, published=port) for port in ports]
 
     assert {rules.is_skipped("eth0", ANYWHERE, one) for one in listens} == {True}
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "-m conntrack --ctdir REPLY",
+        "-f",
+        "-p tcp -m tcp --sport 25",
+        "-p tcp -m multiport --sports 25,465",
+        "-p tcp -m multiport --ports 25",
+        "-m pkttype --pkt-type multicast",
+    ],
+)
+def test_a_rule_for_other_packets_neither_causes_nor_hides_a_warning(condition: str) -> None:
+    assert told(f"{USER} {condition} -j DROP") == []
+    assert told(f"{USER} {condition} -j ACCEPT", ONLY_OFFICE) == told(ONLY_OFFICE)
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "-m tcp --sport 1024:65535 --dport 5433",
+        "-m multiport --ports 22,5433",
+        "-m pkttype --pkt-type unicast -m tcp --dport 5433",
+        "-m conntrack --ctorigdstport 5433 --ctdir ORIGINAL",
+    ],
+)
+def test_a_condition_that_all_clients_meet_limits_no_port(condition: str) -> None:
+    opened = f"INPUT -p tcp {condition} -j ACCEPT"
+
+    assert told(ONLY_OFFICE, opened, policy="DROP") == [warning("tcp", 5433)]
+
+
+@pytest.mark.parametrize(
+    ("bridge", "ports"), [("docker0", []), ("br-0123456789ab", []), ("br-lan", [5433, 80])]
+)
+def test_containers_of_the_engine_are_no_clients(bridge: str, ports: list[int]) -> None:
+    nat = f"-A POSTROUTING -s 172.17.0.0/16 ! -o {bridge} -j MASQUERADE"
+
+    assert told(f"{USER} -s 172.17.0.0/16 -j DROP", nat=nat) == [warning("tcp", x) for x in ports]
+    assert told(f"{USER} ! -s 172.17.0.0/16 -j DROP", nat=nat) == told(ONLY_OFFICE)
