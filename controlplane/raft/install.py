@@ -1,5 +1,6 @@
 """Snapshots: created off the event loop, sent in pieces, and installed completely or not at all."""
 
+import math
 from typing import Final
 
 from controlplane.raft.core import Phase, Progress, RaftState
@@ -198,9 +199,11 @@ class Install(Membership):
         if info is None or not answers or not self.around.connected(peer):
             return
         progress.sent_snapshot = info.index
+        progress.chunk_after = math.inf  # repeated reads would pile up in front of a slow disk
         term, size = self.term, self.settings.snapshot_chunk_bytes
 
         def done(result: bytes | Exception) -> None:
+            progress.chunk_after = self.around.clock() + self.settings.election_max_s
             if isinstance(result, Exception):
                 if progress.snapshot is info:
                     progress.snapshot = None  # resend_pieces starts with the newest one

@@ -196,6 +196,28 @@ def test_a_snapshot_arrives_though_its_connection_breaks_again_and_again(up_s: f
     assert caught_up(world, away, 30.0, write)
 
 
+def test_a_snapshot_arrives_from_a_leader_that_needs_seconds_to_read_a_piece() -> None:
+    world = World(3, 3)
+    world.run(5.0)
+    away = written_meanwhile(world)
+    leader_of(world).slow = 200.0
+    away.start()
+    assert caught_up(world, away, 90.0, lambda: None)
+
+
+def test_a_piece_that_cannot_be_read_is_read_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail_once(*_arguments: object) -> bytes:
+        monkeypatch.undo()
+        raise OSError(errno.EMFILE, "too many open files")
+
+    world = World(3, 3)
+    world.run(5.0)
+    away = written_meanwhile(world)
+    monkeypatch.setattr(Snapshots, "piece", fail_once)
+    away.start()
+    assert caught_up(world, away, 20.0, lambda: None)
+
+
 def test_a_server_without_room_for_its_snapshot_says_so_and_gets_it_later() -> None:
     class Cramped(SimDisk):
         cramped = True
