@@ -70,7 +70,7 @@ class Session:
         the servers may have been replaced while this agent ran."""
         self._named = NamedServers(parts.addresses, parts.probe)
         self._detours = 0
-        """How often a leader was named that cannot be reached, since the last session."""
+        """How often a leader was named but not tried, since the last session."""
         self._turn = 0
         self._failures = 0
         self._refused = False
@@ -140,11 +140,14 @@ class Session:
             return address
         except LinkBroken as broken:
             self._parts.meshing.end(is_denied=isinstance(broken, LinkDenied))
+            is_after_timeout = self._patience.silences > 0
             self._patience.failed(broken.leader)
             is_hint = broken.leader not in {"", address, self._failed}
             if is_hint or (link is not None and link.fall_back()):
                 return broken.leader if is_hint else address
             self._refused = broken.refused
+            if broken.leader not in {"", address} and not is_after_timeout:
+                self._retry_soon()  # the server that failed last may have been elected since
             self._note_failure(address, str(broken))
         except TimeoutError:
             self._patience.timed_out(address)
@@ -341,9 +344,13 @@ class Session:
         elif taken is not None:
             self._parts.duties.change(taken.assignments, taken.removed)
 
-    def _note_detour(self, address: str, leader: str) -> None:
+    def _retry_soon(self) -> None:
+        """Make the wait short after a redirect that is not followed."""
         self._detours += 1
         self._refused = self._detours <= QUICK_TRIES_MAX
+
+    def _note_detour(self, address: str, leader: str) -> None:
+        self._retry_soon()
         self._note_failure(address, f"it names the leader {leader}, which accepts no connection")
 
     def _note_failure(self, address: str, why: str) -> None:

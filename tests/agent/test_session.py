@@ -313,6 +313,40 @@ def test_servers_are_tried_in_turn_with_growing_pauses() -> None:
     with_bench(story, "a:1", "b:1", "c:1")
 
 
+@pytest.mark.parametrize("outage_s", range(60, 100, 10))
+def test_the_wait_is_short_if_the_server_that_failed_last_has_become_the_leader(outage_s) -> None:
+    async def story(bench: Bench) -> None:
+        servers = bench.servers
+        servers.answers = dict.fromkeys(("a:1", "b:1", "c:1"), LinkBroken("no leader"))
+        await asyncio.sleep(outage_s)
+        leader = servers.dialled[-1]
+        servers.answers = dict.fromkeys(servers.answers, LinkBroken("not me", leader=leader))
+        servers.answers[leader] = whole()
+        for _ in range(100):
+            await asyncio.sleep(0.1)
+            if servers.dialled[-1] != leader:
+                break
+        await asyncio.sleep(0.5)
+        assert bench.session.server == leader
+
+    with_bench(story, "a:1", "b:1", "c:1")
+
+
+@pytest.mark.parametrize("refused", [False, True])
+def test_waits_grow_if_the_leader_that_is_named_keeps_failing(refused) -> None:
+    async def story(bench: Bench) -> None:
+        bench.servers.answers = {
+            "a:1": LinkBroken("not you", refused=refused),
+            "b:1": LinkBroken("not me", leader="a:1"),
+        }
+        await asyncio.sleep(60)
+        before = len(bench.servers.links)
+        await asyncio.sleep(60)
+        assert len(bench.servers.links) - before < 35
+
+    with_bench(story, "a:1", "b:1")
+
+
 UNROUTED = "failed to connect to all addresses; last error: Network is unreachable"
 
 
