@@ -62,7 +62,7 @@ class Member:
     """host:port for orbctl and agents; empty if unknown."""
     behind: int | None = None
     """Entries that it has not made durable yet; None if unknown: only the leader knows, once the
-    server has answered it."""
+    server has answered it. A learner has no small number before it has stored the data."""
     disk_full: bool = False
     """Whether its disk is full; only the leader knows this of others."""
     is_stuck: bool = False

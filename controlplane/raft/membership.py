@@ -1,6 +1,7 @@
 """Changes of the members: through the log, one server at a time (thesis 4.1 and 4.2)."""
 
 from collections.abc import Mapping
+from itertools import takewhile
 
 from controlplane.raft.core import Core, Kind, Phase, Progress, RaftState
 from controlplane.raft.messages import (
@@ -251,10 +252,34 @@ class Membership(Core):
         silent = self.around.clock() - self.settings.election_min_s
         if progress is None or progress.match == 0 or progress.heard_at < silent:
             raise Conflict(f"{name} does not answer", remedy="start it, or wait until it answers")
-        behind = self.journal.last_index - progress.match
+        behind = self.behind(name)
+        if behind is None:
+            raise Conflict(
+                f"{name} has not stored the data yet",
+                remedy="wait; if that lasts, check its free disk space",
+            )
         if behind > LEARNER_LAG_ENTRIES_MAX:
             raise Conflict(f"{name} is {behind} entries behind", remedy="wait until it caught up")
         return {**self.config, name: self.config[name]._replace(votes=True)}
+
+    def behind(self, name: str) -> int | None:
+        """How many entries a member lacks; None if this server does not know.
+
+        Also None for a learner whose small number would pass for having caught up: a few entries
+        can be all the data of a cluster.
+        """
+        progress = self.progress.get(name)
+        if progress is None or not progress.match:
+            return None
+        count = self.journal.last_index - progress.match
+        if self.config[name].votes or count > LEARNER_LAG_ENTRIES_MAX:
+            return count
+        takes_entries = progress.phase is not Phase.SNAPSHOT and not progress.disk_full
+        return count if takes_entries and progress.match >= self._added_at(name) else None
+
+    def _added_at(self, name: str) -> int:
+        """The index since which a member is in all configurations that are still known."""
+        return min(at for at, _ in takewhile(lambda one: name in one[1], reversed(self._configs)))
 
     def without(self, name: str) -> Configuration:
         """The configuration without *name*. Raises NotFound, or Conflict if it is unsafe."""

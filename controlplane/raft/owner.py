@@ -360,9 +360,7 @@ class ClusterLog:
             role,
             self._healthy(name),
             client,
-            behind=server.journal.last_index - progress.match
-            if progress and progress.match
-            else None,
+            behind=server.behind(name),
             disk_full=progress.disk_full
             if progress
             else name == server.name and server.takes_nothing,
