@@ -139,16 +139,7 @@ class Session:
             log.info(f"{reason}: reconnecting")
             return address
         except LinkBroken as broken:
-            self._parts.meshing.end(is_denied=isinstance(broken, LinkDenied))
-            is_after_timeout = self._patience.silences > 0
-            self._patience.failed(broken.leader)
-            is_hint = broken.leader not in {"", address, self._failed}
-            if is_hint or (link is not None and link.fall_back()):
-                return broken.leader if is_hint else address
-            self._refused = broken.refused
-            if broken.leader not in {"", address} and not is_after_timeout:
-                self._retry_soon()  # the server that failed last may have been elected since
-            self._note_failure(address, str(broken))
+            return self._after_break(address, link, broken)
         except TimeoutError:
             self._patience.timed_out(address)
             self._note_failure(address, "it does not answer")
@@ -161,6 +152,20 @@ class Session:
             self.server = ""
             if link is not None:
                 await link.close()
+        return ""
+
+    def _after_break(self, address: str, link: Link | None, broken: LinkBroken) -> str:
+        """Record a broken link. Returns the address to try at once, if there is one."""
+        self._parts.meshing.end(is_denied=isinstance(broken, LinkDenied))
+        is_after_timeout = self._patience.silences > 0
+        self._patience.failed(broken.leader)
+        is_hint = broken.leader not in {"", address, self._failed}
+        if is_hint or (link is not None and link.fall_back()):
+            return broken.leader if is_hint else address
+        self._refused = broken.refused
+        if broken.leader not in {"", address} and not is_after_timeout:
+            self._retry_soon()  # the server that failed last may have been elected since
+        self._note_failure(address, str(broken))
         return ""
 
     async def _exchange(self, link: Link, address: str) -> None:
