@@ -16,8 +16,9 @@ from orb.lifecycle import TaskState
 from orb.spec import AppSpec, Condition, ServiceSpec
 
 _ENDS_WITH_NODE: Final = (
-    'with `restart: "no"`, a task that listens at no port is not replaced if its node is lost. '
-    "Give a worker `restart: always`"
+    'with `restart: "no"`, a task is not replaced after the loss of its node unless Orb finds a '
+    "port in it or its image. Give a server or worker `restart: always`, and work that must not "
+    "run twice `deploy.mode: replicated-job`"
 )
 _STARTS_AGAIN: Final = (
     'despite `restart: "no"`, a task starts again if its node is lost while it runs. '

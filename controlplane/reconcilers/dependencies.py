@@ -5,10 +5,10 @@ them.
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 from functools import partial
 
 from controlplane.reconcilers.cluster_members import awaited_members, leaves_members_short
+from controlplane.reconcilers.conditions import has_completed, meets
 from controlplane.reconcilers.data_in_use import (
     data_in_use,
     has_lost_data,
@@ -33,7 +33,6 @@ from controlplane.reconcilers.restarting_givers import why_giver_returns
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import OpenService, StopTasks
 from controlplane.state.diffs import by_name
-from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import (
     PROVEN_FIRST_RULES,
     data_of,
@@ -46,7 +45,6 @@ from controlplane.state.predecessors import awaited_by
 from controlplane.state.replicas import BEGINS_ANEW_RULES
 from controlplane.state.tables import Service, State
 from orb.ids import ReplicaKey, ServiceKey, TaskId
-from orb.lifecycle import TaskState
 from orb.spec import Condition, Dependency
 
 
@@ -278,7 +276,7 @@ def _is_updating(survey: Survey, other: Service) -> bool:
     if _was_complete(survey.state, other) or _is_met(survey, other, Condition.HEALTHY):
         return False
     places = list(_places(survey, other))
-    left = [one for one in places if not (one and _meets(one, Condition.HEALTHY))]
+    left = [one for one in places if not (one and meets(one, Condition.HEALTHY))]
     goes_on = is_given_up(survey, other, left, of=len(places))
     return not goes_on or leaves_members_short(survey, other)
 
@@ -327,7 +325,7 @@ def _completed_before_off(state: State, job: Service) -> bool:
     if state.rules < BEGINS_ANEW_RULES or _was_complete(state, job):
         return True  # earlier rules keep no completed replicas
     places = [place_of(state, job, replica.key) for replica in state.replicas_in(job.key)]
-    return bool(places) and all(place and _has_completed(place) for place in places)
+    return bool(places) and all(place and has_completed(place) for place in places)
 
 
 def _is_met(survey: Survey, other: Service, condition: Condition) -> bool:
@@ -335,8 +333,8 @@ def _is_met(survey: Survey, other: Service, condition: Condition) -> bool:
         return False
     places = list(_places(survey, other))
     if condition is Condition.COMPLETED:
-        return all(place is not None and _has_completed(place) for place in places)
-    left = [place for place in places if not (place and _meets(place, condition))]
+        return all(place is not None and has_completed(place) for place in places)
+    left = [place for place in places if not (place and meets(place, condition))]
     if not left or serves_alone(survey, other):
         return True
     is_any_met = len(left) < len(places)
@@ -346,35 +344,12 @@ def _is_met(survey: Survey, other: Service, condition: Condition) -> bool:
     )
 
 
-def _meets(place: Place, condition: Condition) -> bool:
-    """A server that has ended with exit code 0 and is started again has shown no health."""
-    if condition is Condition.HEALTHY:
-        done = (task for task in place.ended if is_meant_to_end(place.service.spec, task))
-        place = replace(place, ended=tuple(done))
-    return _has_completed(place) or _runs(place, condition)
-
-
 def _was_complete(state: State, other: Service) -> bool:
     """Whether a good release has included the newest revision. Then one replica is enough: releases
     of other services must not wait for a replica that has failed or lost its node since."""
     app = state.apps.get(other.key.owner)
     good = None if app is None else last_done(state, app.key, app.release)
     return good is not None and other.revision <= good.number
-
-
-def _runs(place: Place, condition: Condition) -> bool:
-    return any(
-        task.revision == place.service.revision
-        and task.state is TaskState.RUNNING
-        and (task.ready or condition is Condition.STARTED)
-        for task in place.wanted
-    )
-
-
-def _has_completed(place: Place) -> bool:
-    return any(
-        has_succeeded(task) and task.revision == place.service.revision for task in place.ended
-    )
 
 
 def _has_failed(survey: Survey, other: Service) -> bool:

@@ -161,6 +161,7 @@ def failed_at_first(survey: Survey, release: Release, place: Place) -> bool:
     is_early = bool(failures) and failures[0] - release.status_since <= watch_ms(place.service)
     return (
         is_early
+        and not (place.last and place.last.abandoned)  # its version is not at fault
         and not was_added(release, place)
         and survey.keeps(place.service, place.replica)
         and _has_tried_enough(survey, release, place)

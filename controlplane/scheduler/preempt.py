@@ -21,7 +21,7 @@ from controlplane.state.last_tasks import last_placed
 from controlplane.state.tables import State, Task
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired
-from orb.spec import Priority
+from orb.spec import Priority, RestartCondition
 
 NODES_WEIGHED_MAX: Final = 8
 """Nodes whose victims are determined exactly for one task; of these, the best is used."""
@@ -32,7 +32,7 @@ class Victim(NamedTuple):
 
     task: TaskId
     level: int
-    """Its place in the order of victims: by priority, and then those that need their node last."""
+    """Its place in the order of victims: by priority, and then those that cannot move last."""
     needs: Needs
     spared_by: AppKey | None
     """Its app, if the other services of that leave it its room."""
@@ -311,9 +311,10 @@ class Preemption:
 
 
 def _ties_of(state: State, key: ServiceKey) -> tuple[bool, AppKey | None]:
-    """Whether the tasks of a service need their node, and the app that spares them."""
-    stays = needs_its_node(state, key)
-    return stays, key.owner if stays and is_spared(state, key, key) else None
+    """Whether the tasks of a service cannot go on elsewhere, and the app that spares them."""
+    stays, service = needs_its_node(state, key), state.services.get(key)
+    has_one_run = service is not None and service.spec.restart.condition is RestartCondition.NONE
+    return stays or has_one_run, key.owner if stays and is_spared(state, key, key) else None
 
 
 def _covers(victims: list[Victim], short: list[tuple[int, int]]) -> bool:

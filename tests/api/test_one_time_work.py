@@ -124,8 +124,10 @@ def test_a_server_refuses_only_for_a_job_and_warns_of_what_may_be_a_worker(
 
 
 ENDS = (
-    'work: with `restart: "no"`, a task that listens at no port is not replaced if its node is '
-    "lost. Give a worker `restart: always`"
+    "work: "
+    'with `restart: "no"`, a task is not replaced after the loss of its node unless Orb finds a '
+    "port in it or its image. Give a server or worker `restart: always`, and work that must not "
+    "run twice `deploy.mode: replicated-job`"
 )
 AGAIN = (
     'work: despite `restart: "no"`, a task starts again if its node is lost while it runs. '
@@ -149,6 +151,6 @@ def test_the_first_apply_says_whether_a_lost_task_would_run_again(
     async def story(served: Serving) -> list[list[str]]:
         request = apply_request(an_app_spec(*services))
         replies = [await served.control().Apply(request, timeout=10) for _ in range(2)]
-        return [[line for line in reply.changes if "is lost" in line] for reply in replies]
+        return [[line for line in reply.changes if "run twice" in line] for reply in replies]
 
     assert serve(tmp_path, story) == [notes, []]

@@ -147,3 +147,18 @@ def test_its_release_fails_at_once():
     displace(toy, large(ONCE))
     toy.run(5)
     assert toy.state.releases[AppKey("default", "shop")][3].restores == 1
+
+
+@pytest.mark.parametrize("first", [0, 1])
+def test_an_equal_replica_that_starts_again_is_displaced_instead(first):
+    third = Resources(memory_bytes=20 << 30)
+    both = (
+        replace(JOB, task=replace(JOB.task, reservations=third)),
+        a_service_spec(replicas=1, needs=third),
+    )
+    toy = Real(nodes=1)
+    toy.apply_app(both[first])
+    toy.run(5)
+    displace(toy, *both)
+    give_room_back(toy)
+    assert states(toy) == [TaskState.RUNNING]

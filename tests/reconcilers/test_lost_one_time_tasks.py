@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import Condition, Dependency, Healthcheck, Mode, Port
+from orb.spec import Condition, Dependency, Healthcheck, Mode, Port, UpdateConfig
 from orb.work import BoundPort, Report
 from tests.api.test_data_at_zero import NAMED, db
 from tests.factories import a_service_spec, a_task_spec, joining
@@ -91,3 +91,31 @@ def test_its_loss_does_not_fail_a_release_of_another_service():
     cut_off(toy)
     toy.run(60)
     assert (states(toy), toy.release()) == (FAILED, (2, ReleaseStatus.DONE, ""))
+
+
+def test_a_service_that_waits_for_its_start_is_still_updated_after_its_loss():
+    toy, web = Toy(), needing(Condition.STARTED)
+    toy.apply_app(TASK, web)
+    cut_off(toy)
+    toy.apply_app(TASK, replace(web, task=a_task_spec(image="app:v2")))
+    toy.run(60)
+    assert (states(toy), toy.release()) == (FAILED, (2, ReleaseStatus.DONE, ""))
+
+
+def test_a_server_is_replaced_again_if_its_next_task_is_lost_before_it_listens():
+    ports = (BoundPort(container=80, host=61_000, address="127.0.0.1"),)
+    toy = Toy(behaviour=lambda one: Report(task=one.id, state=TaskState.RUNNING, ports=ports))
+    toy.apply_app(TASK)
+    toy.run(5)
+    toy.behaviour = lambda task: Report(task=task.id, state=TaskState.PREPARING)
+    cut_off(toy)
+    cut_off(toy)
+    assert states(toy) == [TaskState.LOST, TaskState.LOST, TaskState.PREPARING]
+
+
+def test_its_loss_does_not_fail_a_first_release_that_was_done():
+    """The next `scale` would repeat it."""
+    toy = Toy()
+    toy.apply_app(replace(TASK, update=UpdateConfig(monitor_ms=30_000)))
+    cut_off(toy)
+    assert (states(toy), toy.release()) == (FAILED, (1, ReleaseStatus.DONE, ""))

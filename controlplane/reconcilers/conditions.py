@@ -1,0 +1,44 @@
+"""Whether one replica meets a condition of `depends_on`."""
+
+from dataclasses import replace
+
+from controlplane.reconcilers.replica_tasks import Place
+from controlplane.state.finishing import is_meant_to_end
+from controlplane.state.last_tasks import has_succeeded
+from orb.lifecycle import Desired, TaskState
+from orb.spec import Condition
+
+
+def meets(place: Place, condition: Condition) -> bool:
+    """Whether the replica meets the condition. A server that has ended with exit code 0 and is
+    started again has shown no health."""
+    if condition is Condition.STARTED and _was_abandoned(place):
+        return True
+    if condition is Condition.HEALTHY:
+        done = (task for task in place.ended if is_meant_to_end(place.service.spec, task))
+        place = replace(place, ended=tuple(done))
+    return has_completed(place) or _runs(place, condition)
+
+
+def _was_abandoned(place: Place) -> bool:
+    """Whether its only run had started, and was lost or interrupted: waiting would not end."""
+    last = place.last
+    if last is None or not last.abandoned or last.desired is not Desired.RUN or place.wanted:
+        return False
+    return last.revision == place.service.revision and last.served_since is not None
+
+
+def _runs(place: Place, condition: Condition) -> bool:
+    return any(
+        task.revision == place.service.revision
+        and task.state is TaskState.RUNNING
+        and (task.ready or condition is Condition.STARTED)
+        for task in place.wanted
+    )
+
+
+def has_completed(place: Place) -> bool:
+    """Whether a task of its newest revision has succeeded."""
+    return any(
+        has_succeeded(task) and task.revision == place.service.revision for task in place.ended
+    )
