@@ -70,12 +70,13 @@ def _is_file(word: str, *, alone: bool) -> bool:
     """Whether the word is a manifest or a plan, or with *alone* a folder with a manifest. Services
     often have the name of a folder or program next to the manifest."""
     from cli.planfile import is_plan
-    from orb.manifest.files import manifest_in
+    from orb.manifest.files import is_file, manifest_in
 
     path = Path(word)
     if path.is_file():
         return "." in word or "/" in word or is_plan(path)
-    return alone and path.is_dir() and manifest_in(path) is not None
+    found = manifest_in(path) if alone and path.is_dir() else None
+    return found is not None and is_file(found)
 
 
 def _is_unusual_file(word: str, files: Sequence[Path]) -> bool:

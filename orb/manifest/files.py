@@ -1,5 +1,6 @@
 """Finds and reads the files of a manifest, within limits."""
 
+import os
 import stat
 import sys
 from collections.abc import Iterator
@@ -58,7 +59,8 @@ class Files:
 
     def has_variables(self, path: Path) -> bool:
         """Whether an optional file of variables exists. A pipe does not count, because it may have
-        no writer; that is worth a warning."""
+        no writer; that is worth a warning, and so is a broken link."""
+        _warn_if_broken(path, self.problems)
         with suppress(OSError):
             if path.is_fifo():
                 message = "this is a named pipe, not a file: its variables are not read"
@@ -153,6 +155,8 @@ def _read(path: Path) -> bytes:
         return sys.stdin.buffer.read(FILE_BYTES_MAX + 1)
     if path == NOTHING:
         return b""
+    if _is_broken_link(path):
+        raise ValueError("it is a broken link")
     kind = path.stat().st_mode
     # `<(command)` in a shell is a pipe; other pipes may have no writer.
     if not stat.S_ISREG(kind) and not (stat.S_ISFIFO(kind) and is_stream(path)):
@@ -174,6 +178,17 @@ def is_file(path: Path) -> bool:
         return False
 
 
+def _is_broken_link(path: Path) -> bool:
+    """Whether it is a link whose target is missing or in a closed folder."""
+    return os.path.islink(path) and not os.path.exists(path)  # noqa: PTH110, PTH114 - these never raise
+
+
+def _warn_if_broken(path: Path, problems: Problems) -> None:
+    if _is_broken_link(path):
+        message = "this is a broken link: its settings do not apply"
+        problems.warn(Place(str(path)), message, "Restore its target, or remove the link.")
+
+
 def is_folder(path: Path) -> bool:
     """Whether the folder exists."""
     try:
@@ -191,8 +206,10 @@ def is_current(folder: Path) -> bool:
 
 
 def manifest_in(folder: Path) -> Path | None:
-    """The manifest in a folder, if there is one."""
-    return next((path for name in NAMES if is_file(path := folder / name)), None)
+    """The manifest in a folder, if there is one. A broken link counts if there is no other:
+    commands in that folder must not take another app for the one that is meant."""
+    paths = [folder / name for name in NAMES]
+    return next(filter(is_file, paths), None) or next(filter(_is_broken_link, paths), None)
 
 
 def other_manifests(chosen: Path) -> tuple[Path, ...]:
@@ -203,17 +220,21 @@ def other_manifests(chosen: Path) -> tuple[Path, ...]:
     return tuple(path for path in paths if is_file(path) and not path.samefile(chosen))
 
 
-def overrides(first: Path, environment: str, *, found: bool) -> tuple[Path, ...]:
+def overrides(
+    first: Path, environment: str, *, found: bool, problems: Problems | None = None
+) -> tuple[Path, ...]:
     """The override files next to the first file: `shop.prod.yaml` for `shop.yaml` in prod.
 
     For a manifest that was *found*, not named, Compose's own override file applies in the default
-    environment: `compose.override.yaml`.
+    environment: `compose.override.yaml`. Broken links get a warning in *problems*.
     """
-    if first == STANDARD_INPUT:
+    is_default = environment == DEFAULT_ENVIRONMENT
+    if first == STANDARD_INPUT or (is_default and not found):
         return ()
-    if environment == DEFAULT_ENVIRONMENT:
-        return compose_overrides(first)[:1] if found else ()
-    return _beside(first, environment)
+    if problems is not None:
+        for path in _override_paths(first) if is_default else _paths_beside(first, environment):
+            _warn_if_broken(path, problems)
+    return compose_overrides(first)[:1] if is_default else _beside(first, environment)
 
 
 def overrides_of_others(first: Path, environment: str) -> tuple[Path, ...]:
@@ -233,12 +254,19 @@ def called_default(first: Path) -> tuple[Path, ...]:
 
 def compose_overrides(first: Path) -> tuple[Path, ...]:
     """Compose's override files next to a manifest; only the first one applies."""
+    return tuple(filter(is_file, _override_paths(first)))
+
+
+def _override_paths(first: Path) -> list[Path]:
     if first.stem == "orb":
-        return _beside(first, "override")
-    return tuple(path for name in OVERRIDES if is_file(path := first.with_name(name)))
+        return _paths_beside(first, "override")
+    return [first.with_name(name) for name in OVERRIDES]
 
 
 def _beside(first: Path, kind: str) -> tuple[Path, ...]:
+    return tuple(filter(is_file, _paths_beside(first, kind)))
+
+
+def _paths_beside(first: Path, kind: str) -> list[Path]:
     suffixes = dict.fromkeys((first.suffix, ".yaml", ".yml"))
-    paths = (first.with_name(f"{first.stem}.{kind}{suffix}") for suffix in suffixes)
-    return tuple(filter(is_file, paths))
+    return [first.with_name(f"{first.stem}.{kind}{suffix}") for suffix in suffixes]

@@ -272,7 +272,7 @@ def _manifests(
         how = "unlike" if found[0].name == "docker-compose.yaml" else "as"
         message = f"this file is ignored, {how} in Compose, because {found[0].name} exists too"
         problems.warn(Place(str(other)), message, "Keep one of them, or name one with -f.")
-    more = overrides(found[0], target_environment, found=was_found)
+    more = overrides(found[0], target_environment, found=was_found, problems=problems)
     for other in compose_overrides(found[0])[1:] if was_found else ():
         if more and target_environment == DEFAULT_ENVIRONMENT:
             message = f"this file is ignored, as in Compose, because {more[0].name} exists too"
