@@ -343,7 +343,8 @@ def _ask_if_just_undone(target: _Target, *, yes: bool) -> None:
     if undone:
         confirm(
             f"{release.author} has just replaced release {undone} of {release.app} "
-            "with the version before it. This would go back further.",
+            f"with the version before it. This would bring release {undone} back, or go back "
+            "further.",
             yes=yes,
         )
 

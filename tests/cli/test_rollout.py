@@ -389,7 +389,7 @@ def test_an_undo_does_not_ask_because_an_old_rollback_continues_a_canary(
 def test_an_undo_asks_after_somebody_has_applied_the_old_version_again(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
-    """Ann applies release 2 again as 3 is bad; Bob, who undoes 3 as well, would get release 1."""
+    """Ann applies release 2 again as 3 is bad; Bob, who undoes 3 as well, would get 3 or 1."""
     cluster.services = [a_service_view()]
     cluster.releases = [a_release_view(4, author="user:ann", time=now())]
     cluster.plans_of_undo = {3: replace(cluster.plan, changed=True)}
@@ -398,6 +398,7 @@ def test_an_undo_asks_after_somebody_has_applied_the_old_version_again(
     assert (
         "user:ann has just replaced release 3 of shop with the version before it" in result.stderr
     )
+    assert "This would bring release 3 back, or go back further." in result.stderr
     assert undone(cluster) == []
     assert orbctl("undo", "shop", "-y", "-d").exit_code == 0
     cluster.plans_of_undo = {}  # release 4 has only started tasks anew
