@@ -79,6 +79,8 @@ class HarmlessStream(io.TextIOBase):
         self._was_terminal = stream.isatty()
         self.needs_reader = True
         """Whether a write raises OSError once the reader of a pipe, or the terminal, has gone."""
+        self.has_failed = False
+        """Whether a write has raised OSError."""
 
     @property
     def buffer(self) -> BinaryIO:
@@ -136,6 +138,7 @@ class HarmlessStream(io.TextIOBase):
         except OSError as error:
             is_closed = self._was_terminal and error.errno == errno.EIO
             if self.needs_reader or not (is_closed or isinstance(error, BrokenPipeError)):
+                self.has_failed = True
                 raise
 
     def isatty(self) -> bool:
@@ -193,9 +196,11 @@ def _unicode(stream: TextIO) -> TextIO:
 def _end(stream: HarmlessStream) -> None:
     try:
         stream.end()
-    except BrokenPipeError:  # `orbctl … | head`: Python must not write the rest at exit either
-        os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
-    except (OSError, ValueError):  # it is closed
+    except OSError as error:
+        # After `| head` or a full disk, Python must not try again at exit: it would exit with 120.
+        if stream.has_failed or isinstance(error, BrokenPipeError):
+            os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
+    except ValueError:  # it is closed
         pass
 
 
