@@ -170,7 +170,11 @@ def _word(item: Node) -> str:
 
 def _hosts(base: Node, over: Node, _where: Where, _problems: Problems) -> Node:
     """`extra_hosts`: a list, or a map to one or several addresses; duplicates are removed."""
-    items = {_word(item): item for side in (base, over) for item in _host_items(side)}
+    entries = over.entries if isinstance(over, MapNode) else {}
+    marked = (name for name, entry in entries.items() if entry.node.directive is not Directive.NONE)
+    dropped = tuple(name + separator for name in marked for separator in "=:")
+    kept = (item for item in _host_items(base) if not _word(item).startswith(dropped))
+    items = {_word(item): item for item in (*kept, *_host_items(over))}
     return ListNode(base.place, tuple(items.values()))
 
 
@@ -180,6 +184,7 @@ def _host_items(node: Node) -> tuple[Node, ...]:
     return tuple(
         text_scalar(address.place, f"{name}={_word(address)}")
         for name, entry in node.entries.items()
+        if entry.node.directive is not Directive.RESET
         for address in _list(entry.node)
     )
 

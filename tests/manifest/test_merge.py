@@ -62,6 +62,12 @@ def merged(*bodies: str) -> Value:
         ("security_opt: [a]", "security_opt: [b, a]", {"security_opt": ["a", "b"]}),
         ("gpus: [{count: 1}]", "gpus: [{count: 1}, {count: 2}]",
          {"gpus": [{"count": 1}, {"count": 2}]}),
+        ("extra_hosts: {a: 10.0.0.1, b: 10.0.0.2}", "extra_hosts: {a: !reset null}",
+         {"extra_hosts": ["b=10.0.0.2"]}),
+        ("extra_hosts: {a: 10.0.0.1}", "extra_hosts: {a: !override 10.0.0.2}",
+         {"extra_hosts": ["a=10.0.0.2"]}),
+        ("extra_hosts: ['a:::1', 'ab=::2']", "extra_hosts: {a: !reset 10.0.0.1}",
+         {"extra_hosts": ["ab=::2"]}),
         ("expose: !reset [1]", "expose: [2]", {"expose": [2]}),
         ("dns: 1.1.1.1", "dns: [1.1.1.1, 8.8.8.8]", {"dns": ["1.1.1.1", "8.8.8.8"]}),
         ("env_file: a.env", "env_file: [b.env]", {"env_file": ["a.env", "b.env"]}),
@@ -237,3 +243,11 @@ def test_two_forms_of_a_key_of_build_are_named_by_its_path() -> None:
     assert [found.message for found in problems.found] == [
         "`services.web.build.ssh` is a map here and a list in f:1:31"
     ]
+
+
+def test_a_variable_that_an_included_file_resets_gets_no_value(tmp_path: Path) -> None:
+    (tmp_path / "web.yaml").write_text(
+        "services: {web: {image: a, environment: {A: !reset null, B: null}}}"
+    )
+    (web,) = loaded(tmp_path, "include: [web.yaml]", {"A": "1", "B": "2"}).app.services
+    assert web.task.container.environment == {"B": "2"}
