@@ -51,6 +51,13 @@ DIFFERENCES: Final = (
     "* A range of `ports` is refused after an entry with other settings for one of its ports.",
     "* A manifest from a pipe, or anywhere below `/dev/shm`, counts as one in the current folder.",
     "* If you entered the folder by a symbolic link, `..` is the parent of the real folder.",
+    "* If the only manifest of a folder is a broken link, that is an error; the folders above do",
+    "  not count. A broken link to an override or `.env` gets a warning.",
+    "* `!reset` on a single name, as in `labels`, also removes it from an earlier list.",
+    "* `!reset` and `!override` in an included file can also apply to a service of the same name",
+    "  in other files. If a file uses them on a service that it includes, they may not apply to",
+    "  earlier files.",
+    "* `environment: {A: null}` in an included file reads its `.env`, as `[A]` does.",
 )
 BINDS: Final = (
     "**Read-only binds**, such as `./conf:/etc/app:ro`: Orb sends a small file, or a folder with",
