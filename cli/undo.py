@@ -1,5 +1,6 @@
 """`orbctl undo`: restores an app to an earlier release, and waits for it."""
 
+import sys
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
@@ -328,25 +329,28 @@ def _ask_if_just_undone(target: _Target, *, yes: bool) -> None:
     release, undone = target.current, target.undone
     if release is None or (target.services and not changed_parts(release) & set(target.services)):
         return  # the last undo was for other services
-    if target.has_just_returned and not release.automatic:
-        confirm(
-            f"{release.author} has just returned {release.app} to release "
-            f"{release.restores}. This would revert that.",
-            yes=yes,
-        )
     if target.has_just_returned and release.automatic:
-        confirm(
+        said = (
             f"The previous release of {release.app} failed, and Orb has already returned to "
-            f"release {release.restores}. This would go back further.",
-            yes=yes,
+            f"release {release.restores}. This goes back further."
         )
-    if undone:
-        confirm(
-            f"{release.author} has just replaced release {undone} of {release.app} "
-            f"with the version before it. This would bring release {undone} back, or go back "
-            "further.",
-            yes=yes,
+    elif target.has_just_returned:
+        said = (
+            f"{release.author} has just returned {release.app} to release "
+            f"{release.restores}. This reverts that."
         )
+    elif undone:
+        said = (
+            f"{release.author} has just replaced release {undone} of {release.app} with the "
+            f"version before it. This brings release {undone} back, or goes back further."
+        )
+    else:
+        return
+    # Scripts for 0.1 pass no -y. That version refused only after a rollback.
+    if not yes and (release.automatic or sys.stdin.isatty()):
+        confirm(said, yes=False)
+    else:
+        note(f"warning: {said}")
 
 
 def _unambiguous_arguments(

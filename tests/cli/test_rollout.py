@@ -20,6 +20,7 @@ from tests.cli.fake_control import (
     a_service_view,
     an_event_view,
 )
+from tests.cli.test_new import Terminal
 
 
 @pytest.fixture(autouse=True)
@@ -306,16 +307,35 @@ def test_two_people_who_undo_at_once_do_not_bring_the_bad_release_back(
 ) -> None:
     undo = a_release_view(3, restores=1, author="user:ann", time=now())
     cluster.releases = [undo, *cluster.releases]
-    result = orbctl("undo", "shop", "-d")
+    result = orbctl("undo", "shop", "-d", given=Terminal(b"n\n"))
     assert result.exit_code == 1
     assert "user:ann has just returned shop to release 1" in result.stderr
     assert undone(cluster) == []
     assert orbctl("undo", "shop", "-y", "-d").exit_code == 0
     assert orbctl("undo", "shop", "2", "-d").exit_code == 0
     cluster.releases[0] = replace(undo, time=Millis(now() - 300_000))
-    assert orbctl("undo", "shop", "-d").exit_code == 0
+    assert orbctl("undo", "shop", "-d", given=Terminal()).exit_code == 0
     assert undone(cluster) == [("shop", None), ("shop", 2), ("shop", None)]
     assert [one.expected_release for one in cluster.asked("Undo")] == [3, 0, 3]
+
+
+@pytest.mark.parametrize(
+    ("fields", "flags", "said"),
+    [
+        ({"restores": 1}, (), "This reverts that."),
+        ({}, (), "This brings release 3 back, or goes back further."),
+        ({"restores": 2, "automatic": True}, ("-y",), "This goes back further."),
+    ],
+)
+def test_a_script_that_undoes_again_gets_a_warning(orbctl, cluster, fields, flags, said) -> None:
+    """The `undo` of 0.1 never asked."""
+    cluster.services = [a_service_view()]
+    cluster.releases = [a_release_view(4, time=now(), **fields)]
+    cluster.plans_of_undo = {3: replace(cluster.plan, changed=True)}
+    result = orbctl("undo", "shop", "-d", *flags)
+    assert (result.exit_code, undone(cluster)) == (0, [("shop", None)])
+    assert result.stderr.startswith("warning: ")
+    assert said in result.stderr
 
 
 def test_an_undo_right_after_an_automatic_rollback_asks(
@@ -326,7 +346,7 @@ def test_an_undo_right_after_an_automatic_rollback_asks(
     cluster.releases = [back, *cluster.releases]
     result = orbctl("undo", "shop", "-d")
     assert result.exit_code == 1
-    assert "Orb has already returned to release 2. This would go back further" in result.stderr
+    assert "Orb has already returned to release 2. This goes back further" in result.stderr
     assert undone(cluster) == []
     assert orbctl("undo", "shop", "-y", "-d").exit_code == 0
     cluster.releases[0] = replace(back, time=Millis(now() - 300_000))
@@ -360,7 +380,7 @@ def test_an_undo_asks_until_two_minutes_after_the_end_of_a_slow_return(
     back = a_release_view(4, restores=2, automatic=automatic, status=status, time=began)
     cluster.releases = [back, *cluster.releases]
     cluster.events = [an_event_view(kind=kind, time=now() - age_ms)]
-    result = orbctl("undo", "shop", "-d")
+    result = orbctl("undo", "shop", "-d", given=Terminal(b"n\n"))
     assert (result.exit_code, undone(cluster)) == ((1, []) if asks else (0, [("shop", None)]))
 
 
@@ -383,7 +403,10 @@ def test_an_undo_does_not_ask_because_an_old_rollback_continues_a_canary(
             step=1,
         )
     ]
-    assert (orbctl("undo", "shop", "-d").exit_code, undone(cluster)) == (0, [("shop", None)])
+    assert (orbctl("undo", "shop", "-d", given=Terminal()).exit_code, undone(cluster)) == (
+        0,
+        [("shop", None)],
+    )
 
 
 def test_an_undo_asks_after_somebody_has_applied_the_old_version_again(
@@ -393,13 +416,13 @@ def test_an_undo_asks_after_somebody_has_applied_the_old_version_again(
     cluster.services = [a_service_view()]
     cluster.releases = [a_release_view(4, author="user:ann", time=now())]
     cluster.plans_of_undo = {3: replace(cluster.plan, changed=True)}
-    result = orbctl("undo", "shop", "-d")
+    result = orbctl("undo", "shop", "-d", given=Terminal(b"n\n"))
     assert result.exit_code == 1
     assert (
         "user:ann has just replaced release 3 of shop with the version before it" in result.stderr
     )
-    assert "This would bring release 3 back, or go back further." in result.stderr
+    assert "This brings release 3 back, or goes back further." in result.stderr
     assert undone(cluster) == []
     assert orbctl("undo", "shop", "-y", "-d").exit_code == 0
     cluster.plans_of_undo = {}  # release 4 has only started tasks anew
-    assert orbctl("undo", "shop", "-d").exit_code == 0
+    assert orbctl("undo", "shop", "-d", given=Terminal()).exit_code == 0
