@@ -58,9 +58,29 @@ async def send_logs(
 ) -> None:
     """Send all lines, or until the server wants no more. Raises LinkBroken."""
     waiting = _Waiting(LINES_WAITING_MAX)
-    sending = run_all(_read(runtime, wanted, waiting, clock), _send(waiting, exchange))
+
+    async def send() -> None:
+        if (start := await _start_of_empty_tail(runtime, wanted)) is not None:
+            await exchange.send(pb.LogChunk(start=start))
+        await run_all(_read(runtime, wanted, waiting, clock), _send(waiting, exchange))
+
     # No timeout: megabytes of sent lines may still wait for a slow reader, and would be dropped.
-    await run_until_received(sending, _until_over(exchange))
+    await run_until_received(send(), _until_over(exchange))
+
+
+async def _start_of_empty_tail(runtime: Runtime, wanted: pb.StartLogs) -> int | None:
+    """Where to resume a followed tail if no line says so. A second tail would leave out the lines
+    of the interruption."""
+    if not (wanted.follow and wanted.HasField("tail")):
+        return None
+    lines = runtime.logs(TaskId(wanted.task), tail=1, since=None, follow=False)
+    try:
+        times = [line.at async for line in lines if line.at >= wanted.since]
+    except RuntimeFailure:
+        return None  # reading reports it
+    if not times:
+        return 0
+    return None if wanted.tail else times[-1] + 1
 
 
 async def _until_over(exchange: Exchange[pb.LogChunk, pb.SendLogsReply]) -> None:

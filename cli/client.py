@@ -183,6 +183,8 @@ class Client:
                 previous=query.previous,
                 resumed=received.has_output,
                 task_since=received.task_since,
+                with_positions=query.follow,
+                origin=received.origin,
             )
             begun = False
             try:

@@ -3,7 +3,8 @@
 from typing import Final
 
 from orb.cluster import LogLine
-from orb.resumable_stream import ReceivedLines
+from orb.resumable_stream import ORIGIN, START, ReceivedLines
+from orb.v1.control_pb2 import LogOrigin
 
 OUTPUT: Final = frozenset({"stdout", "stderr"})
 """The streams of programs; other lines are the servers' own, and may have a later time."""
@@ -24,6 +25,10 @@ class ReceivedLog:
         self._asked_since = since
         self._tasks: dict[str, ReceivedLines[LogLine]] = {}
         self._ends: dict[LogLine, None] = {}
+        self._starts: dict[str, int] = {}
+        """Where tasks resume until their first line."""
+        self.origin: LogOrigin | None = None
+        """How the log began. With it, servers resume each task by the clock of its own node."""
 
     @property
     def has_output(self) -> bool:
@@ -32,14 +37,16 @@ class ReceivedLog:
 
     @property
     def since(self) -> int | None:
-        """The time at which the next stream starts."""
+        """The time at which the next stream starts for tasks of which the servers know no better."""
         times = [one.since for one in self._tasks.values() if one.since is not None]
         return max(min(times), max(times) - BEHIND_MAX_MS) if times else self._asked_since
 
     @property
     def task_since(self) -> dict[str, int]:
-        """Earlier starts for tasks that lag even more; not for one whose clock was set back, which
-        would repeat lines from before `since` that are not remembered."""
+        """The start of each task. Without `origin`, only of those before `since`, and not of one
+        whose clock was set back, which would repeat lines that are not remembered."""
+        if self.origin is not None:
+            return self._starts | {task: one.since or 0 for task, one in self._tasks.items()}
         start = self.since or 0
         return {
             task: one.since
@@ -57,6 +64,14 @@ class ReceivedLog:
         """Whether the next line is new; it then counts as received."""
         if line.stream in OUTPUT:
             return self._is_new_output(line)
+        if line.stream == ORIGIN:
+            self.origin = LogOrigin.FromString(bytes.fromhex(line.text))
+            for received in self._tasks.values():
+                received.resume()  # this server starts each task at its last line
+            return False
+        if line.stream == START:
+            self._starts[line.task] = line.time
+            return False
         if line.stream != END:
             return True
         is_new = line not in self._ends
@@ -69,4 +84,5 @@ class ReceivedLog:
         received = self._tasks[line.task] = self._tasks.pop(line.task, ReceivedLines())
         if len(self._tasks) > TASKS_MAX:
             del self._tasks[next(iter(self._tasks))]
+            self.origin = None  # or that task would count as new, and all its lines come again
         return received.is_new(line, line.time)

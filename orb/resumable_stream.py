@@ -3,9 +3,13 @@ it and have the same time."""
 
 from collections import Counter
 from collections.abc import Hashable
-from typing import Generic, TypeVar
+from typing import Final, Generic, TypeVar
 
 L = TypeVar("L", bound=Hashable)
+
+ORIGIN: Final = "origin"
+START: Final = "start"
+"""The stream names of the lines that say where to resume; see `LogsRequest.with_positions`."""
 
 
 class ReceivedLines(Generic[L]):

@@ -14,7 +14,7 @@ from orb.cluster import LogLine
 from orb.concurrency import first_error
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError, Unavailable
 from orb.ids import Millis, ReplicaKey, TaskId
-from orb.resumable_stream import ReceivedLines
+from orb.resumable_stream import ORIGIN, START, ReceivedLines
 from orb.v1 import agent_pb2
 from orb.v1 import control_pb2 as pb
 
@@ -47,6 +47,8 @@ class _Reader:
     source: Source
     received: ReceivedLines[tuple[str, str]] = field(default_factory=ReceivedLines)
     """The lines read so far, by stream and text."""
+    start: int | None = None
+    """Where to resume until a line was read, on the node's clock; 0: at the first line."""
     is_earlier: bool = False
     """Whether its replica has a newer task."""
     has_log: bool = True
@@ -68,8 +70,7 @@ class LogReader:
         self._asked = Asked(request.environment, request.name)
         self._merge = Merge(parts.clock, follow=request.follow)
         self._readers: dict[TaskId, _Reader] = {}
-        self._passed_over: frozenset[TaskId] = frozenset()
-        """Earlier tasks that are skipped because only the last lines are wanted."""
+        self._origin = request.origin
         self._said = 0
         self._waiting: list[Task] = []
         """New tasks that are not read yet because of the limit."""
@@ -78,27 +79,42 @@ class LogReader:
         """Write all lines. Raises NotFound, InvalidInput; Unavailable if nothing can be read."""
         look = await self._reading.look(stale=False)
         self._asked = exactly(resolve(look.state, self._asked, app_before_node=True))
+        if not self._request.HasField("origin"):
+            self._origin = self._new_origin(look.state)
         first = self._new_tasks(look.state)
         if self._waiting:
             raise InvalidInput(
                 f"{self._asked.name} has more than {SOURCES_MAX} tasks to read from",
                 remedy="name one replica: web/3",
             )
+        knows_origin = self._request.HasField("origin") or not self._request.resumed
+        if self._request.with_positions and knows_origin:
+            text, at = self._origin.SerializeToString().hex(), Millis(0)
+            await write(LogLine(replica="", task="", node="", time=at, stream=ORIGIN, text=text))
         try:
             async with asyncio.TaskGroup() as group:
-                self._start(group, look.state, first, from_start=False)
+                self._start(group, look.state, first)
                 if self._request.follow:
                     group.create_task(self._find_more(group), name="log-tasks")
                 else:
                     self._merge.finish()
                 async for line in self._merge.lines():
-                    self._said += 1
+                    self._said += line.stream != START
                     await write(line)
         except (
             BaseExceptionGroup
         ) as errors:  # Python 3.11.2 puts what `except*` raises into a group
             raise first_error(errors.subgroup(OrbError) or errors) from None
         self._raise_if_incomplete()
+
+    def _new_origin(self, state: State) -> pb.LogOrigin:
+        since = self._request.since if self._request.HasField("since") else None
+        if not self._request.HasField("tail"):
+            return pb.LogOrigin(since=since)
+        keys = replicas_of(state, self._asked)
+        tailed = {task.id for key in keys for task in self._tasks_of(state, key)}
+        skipped = {task.id for key in keys for task in earlier(state, key)} - tailed
+        return pb.LogOrigin(since=since, tailed=sorted(tailed), skipped=sorted(skipped))
 
     def _new_tasks(self, state: State) -> dict[Task, bool]:
         """The tasks to read now, and whether their replica has a newer one."""
@@ -128,21 +144,16 @@ class LogReader:
         """Tasks before the newest ones that were not read yet."""
         if self._request.previous or self._request.task:
             return []
-        known = {*self._readers, *self._passed_over, *(task.id for task in newest)}
-        tasks = [task for key in keys for task in earlier(state, key) if task.id not in known]
-        if self._request.HasField("tail") and not self._readers:
-            self._passed_over = frozenset(task.id for task in tasks)
-            return []
-        return tasks
+        known = {*self._readers, *self._origin.skipped, *(task.id for task in newest)}
+        return [task for key in keys for task in earlier(state, key) if task.id not in known]
 
-    def _start(
-        self, group: asyncio.TaskGroup, state: State, tasks: dict[Task, bool], *, from_start: bool
-    ) -> None:
+    def _start(self, group: asyncio.TaskGroup, state: State, tasks: dict[Task, bool]) -> None:
         for task, is_earlier in tasks.items():
             has_log = state.spec_of(task).container.logging.driver != "none"
             reader = _Reader(task, self._merge.source(), is_earlier=is_earlier, has_log=has_log)
+            reader.start = self._request.task_since.get(str(task.id))
             self._readers[task.id] = reader
-            group.create_task(self._read(reader, from_start=from_start), name=f"log of {task.id}")
+            group.create_task(self._read(reader), name=f"log of {task.id}")
 
     async def _find_more(self, group: asyncio.TaskGroup) -> None:
         """Follow replicas from task to task until nothing with that name is left."""
@@ -151,7 +162,7 @@ class LogReader:
             await self._parts.clock.sleep(LOOK_FOR_TASKS_S)
             look = await self._reading.look(stale=False)
             try:
-                self._start(group, look.state, self._new_tasks(look.state), from_start=True)
+                self._start(group, look.state, self._new_tasks(look.state))
             except NotFound:
                 self._merge.finish()
                 return
@@ -160,10 +171,10 @@ class LogReader:
                 await source.put(self._word(self._waiting[0], _AT_THE_LIMIT))
                 source.end()
 
-    async def _read(self, reader: _Reader, *, from_start: bool) -> None:
+    async def _read(self, reader: _Reader) -> None:
         """Read one task to its end; report errors between the lines."""
         try:
-            while not await self._read_on(reader, from_start=from_start):
+            while not await self._read_on(reader):
                 await self._parts.clock.sleep(LOOK_FOR_TASKS_S)
                 reader.received.resume()
             await self._say_end(reader)
@@ -171,10 +182,10 @@ class LogReader:
             reader.ended = True
             reader.source.end()
 
-    async def _read_on(self, reader: _Reader, *, from_start: bool) -> bool:
+    async def _read_on(self, reader: _Reader) -> bool:
         """Continue after an interruption. False if more output follows once the agent is back."""
         try:
-            async with aclosing(self._lines_of(reader, from_start=from_start)) as lines:
+            async with aclosing(self._lines_of(reader)) as lines:
                 async for line in lines:
                     reader.last = line.time
                     await reader.source.put(line)
@@ -214,17 +225,15 @@ class LogReader:
         now = (await self._reading.look(stale=True)).state.tasks.get(task.id)
         return now is not None and not now.ended
 
-    async def _lines_of(
-        self, reader: _Reader, *, from_start: bool
-    ) -> AsyncGenerator[LogLine, None]:
+    async def _lines_of(self, reader: _Reader) -> AsyncGenerator[LogLine, None]:
         task = reader.task
         assert task.node is not None, "only tasks with a node are read"  # noqa: S101 - `with_output` chose them
-        async with self._parts.dispatcher.relays.logs(
-            task.node, self._wish(reader, from_start=from_start)
-        ) as relay:
+        async with self._parts.dispatcher.relays.logs(task.node, self._wish(reader)) as relay:
             async for chunk in relay.incoming.read():
                 if not chunk.error:
                     reader.error = None
+                if chunk.HasField("start"):
+                    await self._note_start(reader, Millis(chunk.start))
                 for line in _lines(task, chunk):
                     if reader.received.is_new((line.stream, line.text), line.time):
                         yield line
@@ -232,19 +241,25 @@ class LogReader:
                     refusal = _Busy if chunk.busy else _Refused
                     raise refusal(f"the output of {task.replica.name}: {chunk.error}")
 
-    def _wish(self, reader: _Reader, *, from_start: bool) -> agent_pb2.StartLogs:
+    async def _note_start(self, reader: _Reader, start: Millis) -> None:
+        reader.start = start
+        if self._request.with_positions:
+            await reader.source.put(self._word(reader.task, "", stream=START, at=start))
+
+    def _wish(self, reader: _Reader) -> agent_pb2.StartLogs:
         task = reader.task
         wish = agent_pb2.StartLogs(task=task.id, follow=self._request.follow and not task.ended)
-        last = reader.received.since
-        last = self._request.task_since.get(str(task.id)) if last is None else last
-        wish.resumed = last is not None or self._request.resumed
-        if last is not None:
-            wish.since = last
+        last = reader.start if reader.received.since is None else reader.received.since
+        if last:
+            wish.since, wish.resumed = last, True
             return wish
-        if self._request.HasField("tail") and not from_start:
+        is_tailed = last is None and task.id in self._origin.tailed
+        if is_tailed and self._request.HasField("tail"):
             wish.tail = max(0, self._request.tail)
-        if self._request.HasField("since"):
-            wish.since = self._request.since
+        asked = self._request if is_tailed else self._origin
+        if asked.HasField("since"):
+            wish.since = asked.since
+            wish.resumed = self._request.resumed or asked.since <= self._parts.clock.now()
         return wish
 
     def _word(

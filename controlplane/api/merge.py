@@ -119,8 +119,13 @@ class Merge:
             return 0
         if not self._follow:
             return None
-        arrived = self._sources[self._heads[0][1]].lines[0][1]
-        return max(0.0, arrived + LATENESS_S - self._clock.monotonic())
+        # Any line that is due ends the wait: a node whose clock lags always has the oldest one.
+        now, wait_s = self._clock.monotonic(), LATENESS_S
+        for _, number in self._heads:
+            wait_s = min(wait_s, self._sources[number].lines[0][1] + LATENESS_S - now)
+            if wait_s <= 0:
+                return 0
+        return wait_s
 
     async def _wait_for_news(self, seconds: float | None) -> None:
         try:

@@ -563,14 +563,16 @@ class OutputLine(_message.Message):
     def __init__(self, at: _Optional[int] = ..., stream: _Optional[str] = ..., text: _Optional[str] = ..., task: _Optional[int] = ...) -> None: ...
 
 class LogChunk(_message.Message):
-    __slots__ = ("lines", "error", "busy")
+    __slots__ = ("lines", "error", "busy", "start")
     LINES_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     BUSY_FIELD_NUMBER: _ClassVar[int]
+    START_FIELD_NUMBER: _ClassVar[int]
     lines: _containers.RepeatedCompositeFieldContainer[OutputLine]
     error: str
     busy: bool
-    def __init__(self, lines: _Optional[_Iterable[_Union[OutputLine, _Mapping]]] = ..., error: _Optional[str] = ..., busy: _Optional[bool] = ...) -> None: ...
+    start: int
+    def __init__(self, lines: _Optional[_Iterable[_Union[OutputLine, _Mapping]]] = ..., error: _Optional[str] = ..., busy: _Optional[bool] = ..., start: _Optional[int] = ...) -> None: ...
 
 class SendLogsReply(_message.Message):
     __slots__ = ()

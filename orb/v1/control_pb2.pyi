@@ -659,7 +659,7 @@ class HistoryPoint(_message.Message):
     def __init__(self, at: _Optional[int] = ..., length_ms: _Optional[int] = ..., value: _Optional[float] = ...) -> None: ...
 
 class LogsRequest(_message.Message):
-    __slots__ = ("environment", "name", "tail", "since", "follow", "task", "previous", "resumed", "task_since")
+    __slots__ = ("environment", "name", "tail", "since", "follow", "task", "previous", "resumed", "task_since", "with_positions", "origin")
     class TaskSinceEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -676,6 +676,8 @@ class LogsRequest(_message.Message):
     PREVIOUS_FIELD_NUMBER: _ClassVar[int]
     RESUMED_FIELD_NUMBER: _ClassVar[int]
     TASK_SINCE_FIELD_NUMBER: _ClassVar[int]
+    WITH_POSITIONS_FIELD_NUMBER: _ClassVar[int]
+    ORIGIN_FIELD_NUMBER: _ClassVar[int]
     environment: str
     name: str
     tail: int
@@ -685,7 +687,19 @@ class LogsRequest(_message.Message):
     previous: bool
     resumed: bool
     task_since: _containers.ScalarMap[str, int]
-    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., tail: _Optional[int] = ..., since: _Optional[int] = ..., follow: _Optional[bool] = ..., task: _Optional[str] = ..., previous: _Optional[bool] = ..., resumed: _Optional[bool] = ..., task_since: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    with_positions: bool
+    origin: LogOrigin
+    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., tail: _Optional[int] = ..., since: _Optional[int] = ..., follow: _Optional[bool] = ..., task: _Optional[str] = ..., previous: _Optional[bool] = ..., resumed: _Optional[bool] = ..., task_since: _Optional[_Mapping[str, int]] = ..., with_positions: _Optional[bool] = ..., origin: _Optional[_Union[LogOrigin, _Mapping]] = ...) -> None: ...
+
+class LogOrigin(_message.Message):
+    __slots__ = ("since", "tailed", "skipped")
+    SINCE_FIELD_NUMBER: _ClassVar[int]
+    TAILED_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_FIELD_NUMBER: _ClassVar[int]
+    since: int
+    tailed: _containers.RepeatedScalarFieldContainer[int]
+    skipped: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, since: _Optional[int] = ..., tailed: _Optional[_Iterable[int]] = ..., skipped: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class SearchLogsRequest(_message.Message):
     __slots__ = ("environment", "name", "pattern", "ignore_case", "since", "limit")

@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 
-from cli.received_log import ENDS_MAX, ReceivedLog
+from cli.received_log import ENDS_MAX, TASKS_MAX, ReceivedLog
 from orb.cluster import LogLine
 from tests.cli.fake_control import a_log_line
 
@@ -111,3 +111,11 @@ def test_a_task_whose_clock_was_set_back_far_does_not_bring_all_its_output_again
     received = ReceivedLog(None)
     shown(received, of_task("a", 3_000), of_task("a", 5), of_task("b", 3_600), of_task("c", 7))
     assert received.task_since == {"c": of_task("c", 7).time}
+
+
+def test_a_forgotten_task_is_not_read_from_its_first_line_again() -> None:
+    received = ReceivedLog(None)
+    shown(received, of_orb("", 0, "origin"), *(of_task(str(n), n) for n in range(TASKS_MAX)))
+    before = received.origin
+    shown(received, of_task("one more", TASKS_MAX))
+    assert (before is None, received.origin is None) == (False, True)
