@@ -121,8 +121,9 @@ class Client:
             try:
                 async for reply in self.channels.stream("Watch", request, pb.GetReply):
                     begun = True
-                    if reply.events:  # the next stream continues after these
-                        request.after, request.limit = reply.events[-1].sequence, EVENTS_MAX
+                    if request.kind == pb.KIND_EVENTS:  # the next stream has all after these
+                        request.after = reply.events[-1].sequence if reply.events else request.after
+                        request.limit = EVENTS_MAX
                     yield reply
             except (Unavailable, Unreachable):
                 if not begun and now() >= until:

@@ -14,6 +14,7 @@ from orb.cluster import LogLine
 from orb.concurrency import first_error
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError, Unavailable
 from orb.ids import Millis, ReplicaKey, TaskId
+from orb.lifecycle import NodeStatus
 from orb.resumable_stream import ORIGIN, START, ReceivedLines
 from orb.v1 import agent_pb2
 from orb.v1 import control_pb2 as pb
@@ -194,12 +195,13 @@ class LogReader:
             runs_on = self._request.follow and await self._runs(reader.task)
             # One task without output, as with the log driver `none`, does not end the others.
             all_refuse = all(isinstance(one.error, _Refused) for one in self._readers.values())
-            if runs_on and all_refuse and not reader.last:
+            if runs_on and all_refuse and not reader.last and reader.start is None:
                 raise
             is_busy = self._request.follow and isinstance(error, _Busy)
             if is_first and (runs_on or is_busy or self._is_excused(reader)):
                 await reader.source.put(self._word(reader.task, error.message))
-            return not runs_on
+            is_away = self._request.follow and isinstance(error, Unavailable)
+            return not (runs_on or (is_away and await self._is_agent_expected(reader.task)))
         return not (self._request.follow and await self._runs(reader.task))
 
     def _is_excused(self, reader: _Reader) -> bool:
@@ -224,6 +226,13 @@ class LogReader:
     async def _runs(self, task: Task) -> bool:
         now = (await self._reading.look(stale=True)).state.tasks.get(task.id)
         return now is not None and not now.ended
+
+    async def _is_agent_expected(self, task: Task) -> bool:
+        """Whether to wait for the output of an ended task: clients often find a new leader before
+        agents do."""
+        state = (await self._reading.look(stale=True)).state
+        node = state.nodes.get(task.node) if task.node and task.id in state.tasks else None
+        return node is not None and node.status is not NodeStatus.DOWN
 
     async def _lines_of(self, reader: _Reader) -> AsyncGenerator[LogLine, None]:
         task = reader.task

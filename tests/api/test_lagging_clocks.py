@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 
 from agent.logs import send_logs
-from agent.runtime.base import OutputLine
+from agent.runtime.base import OutputLine, RuntimeFailure
 from cli.client import Client
 from cli.queries import LogQuery
 from controlplane.api.logs import LogReader
@@ -18,7 +18,7 @@ from controlplane.state.tables import Task
 from orb.errors import Unavailable
 from orb.ids import Millis, NodeName
 from orb.wire import to_message
-from tests.api.test_following import ended
+from tests.api.test_following import END, ended
 from tests.cli.test_resumed_logs import CONTEXT
 from tests.factories import a_node, a_replica, a_service, a_state_with, a_task
 from tests.virtual_time import LoopClock, run
@@ -32,6 +32,7 @@ class Node(LoopClock):
     def __init__(self, lag_s: int = 0) -> None:
         super().__init__()
         self.lag_s = lag_s
+        self.answers = True
         self.stored: list[OutputLine] = []
 
     def now(self) -> Millis:
@@ -45,6 +46,8 @@ class Node(LoopClock):
     ) -> AsyncIterator[OutputLine]:
         position = 0 if tail is None else max(0, len(self.stored) - tail)
         while True:
+            if not self.answers:
+                raise RuntimeFailure("the engine does not answer", temporary=True)
             lines, position = self.stored[position:], len(self.stored)
             for line in lines:
                 if line.at >= (since or 0):
@@ -243,3 +246,30 @@ def test_older_versions_resume_at_the_time_of_other_tasks(old: str) -> None:
         return shown
 
     assert run(story()) == [*"abc"]
+
+
+def test_a_task_that_has_ended_is_read_once_its_agent_has_found_the_leader() -> None:
+    async def story() -> list[str]:
+        fleet = Fleet()
+        fleet.add()
+        async with fleet.following() as shown, fleet.without("agents"):
+            fleet.add(task=ended(1)).write("why it crashed")
+            await asyncio.sleep(2)
+        return shown
+
+    assert run(story()) == ["why it crashed", END]
+
+
+def test_an_empty_tail_is_followed_across_a_restart_of_the_engine() -> None:
+    async def story() -> list[str]:
+        fleet = Fleet()
+        quiet = fleet.add()
+        async with fleet.following(tail=0) as shown:
+            quiet.answers = False
+            async with fleet.without("leader"):
+                quiet.write("a")
+            quiet.answers = True
+            await asyncio.sleep(2)
+        return shown
+
+    assert run(story()) == ["a"]

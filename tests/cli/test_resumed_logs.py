@@ -1,4 +1,4 @@
-"""`logs -f` while all servers restart."""
+"""`logs -f` and `events -w` while all servers restart."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -10,10 +10,10 @@ import pytest
 from cli.channels import Channels
 from cli.client import RETURN_S, Client
 from cli.contexts import Context
-from cli.queries import LogQuery, Unreachable
+from cli.queries import LogQuery, Query, Unreachable
 from orb.errors import Unavailable
 from orb.ids import Millis
-from orb.v1 import types_pb2
+from orb.v1 import control_pb2, types_pb2
 from tests.virtual_time import run
 
 CONTEXT = Context(name="prod", servers=("127.0.0.1:1",), certificates=Path())
@@ -73,3 +73,25 @@ def test_the_tail_is_not_cut_again_if_a_last_line_has_the_time_that_was_asked_fo
         return [line.text async for line in Client(CONTEXT, Writing()).logs(query)]
 
     assert run(texts()) == ["a1", "b2", "b3", "b4"]
+
+
+class Eventless(Writing):
+    """Servers that stop before the first matching event; three happen meanwhile."""
+
+    has_answered = True
+
+    async def stream(self, _: str, request: Any, *__: Any) -> AsyncIterator[Any]:
+        reply = control_pb2.GetReply()
+        for number in [1, 2, 3][-request.limit :] if self.has_stopped else []:
+            reply.events.add(sequence=number)
+        yield reply
+        self.has_stopped = True
+        raise Unavailable("the server stops")
+
+
+def test_the_limit_of_events_applies_only_to_the_first_answer_even_if_that_is_empty() -> None:
+    async def counts() -> list[int]:
+        watch = Client(CONTEXT, Eventless()).watch(Query(kind="events", limit=1))
+        return [len(await anext(watch)) for _ in range(2)]
+
+    assert run(counts()) == [0, 3]
