@@ -6,6 +6,7 @@ from typing import Any, cast
 import pytest
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.engine import refusal
 from agent.runtime.containers.health import answer_of
 from agent.runtime.containers.streams import Command
 from orb.ids import Millis
@@ -39,9 +40,12 @@ class Engine:
         pid = 2**30 if now >= self.begins_at else 0
         return {"Running": True, "Pid": pid, "ExitCode": None, "ContainerID": "c"}
 
-    async def read(self, question: Any, identity: str) -> Any:
+    def top(self, *_: str) -> None:
+        """It reaches containerd."""
+
+    async def read(self, question: Any, *arguments: str) -> Any:
         self.asked += 1
-        return question(identity)
+        return question(*arguments)
 
 
 class Writer:
@@ -89,4 +93,30 @@ def test_the_engine_is_asked_once_about_a_test_that_has_ended_soon() -> None:
 def test_a_test_that_the_engine_does_not_start_says_nothing_of_the_container() -> None:
     with pytest.raises(RuntimeFailure, match="is busy") as caught:
         run(asked(40, 0.01))
+    assert caught.value.temporary
+
+
+class Refusing(Engine):
+    """It reports 126 for a command without a process, and cannot list processes."""
+
+    status = 0
+
+    def exec_inspect(self, _: str) -> dict[str, object]:
+        known = super().exec_inspect(_)
+        return known if known["Running"] else {**known, "ExitCode": 126}
+
+    def top(self, *_: str) -> None:
+        raise refusal("no list", self.status, temporary=False)
+
+
+@pytest.mark.parametrize("takes_s", [0, 20], ids=["not started", "its end is not reported"])
+def test_a_failure_does_not_count_while_the_engine_cannot_reach_containerd(takes_s: int) -> None:
+    async def is_well(status: int) -> bool:
+        engine = Refusing(0, takes_s)
+        engine.status = status
+        return (await answered(engine))[0]
+
+    assert not run(is_well(500))  # as on a machine without `ps`
+    with pytest.raises(RuntimeFailure, match="containerd") as caught:
+        run(is_well(503))
     assert caught.value.temporary

@@ -78,6 +78,7 @@ async def answer_of(running: Command, timeout_ms: Millis) -> tuple[bool, str]:
         await run_until_first_ends(_read(running, answers), _time_out(running, timeout_ms))
         if not answers:
             await of_engine(running.is_running())
+            await running.check_containerd()
             return False, f"no answer within {timeout_ms / 1000:g} s"
         code = await of_engine(running.wait())
     finally:

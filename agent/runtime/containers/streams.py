@@ -6,6 +6,7 @@ import os
 import re
 import signal
 from collections.abc import AsyncIterator, Sequence
+from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
@@ -107,7 +108,23 @@ class Command:
         code = inspected.get("ExitCode")
         if code is None:
             raise RuntimeFailure("the command did not end with an exit code")
+        if code and inspected.get("Pid") == 0:
+            await self.check_containerd()
         return int(str(code))
+
+    async def check_containerd(self) -> None:
+        """Raises RuntimeFailure(temporary=True) if the engine cannot reach containerd. Containers
+        run on then, but it reports 126 for new commands, and not the end of earlier ones."""
+        api = await self._engine.connect()
+        try:
+            with contextlib.suppress(docker.errors.NotFound):
+                await self._engine.read(api.top, str(self._known["ContainerID"]), "-e -o pid")
+        except RuntimeFailure as failure:
+            if failure.status == HTTPStatus.SERVICE_UNAVAILABLE:
+                why = "the Docker Engine cannot reach containerd"
+                raise RuntimeFailure(why, temporary=True) from failure
+            if failure.temporary:
+                raise
 
     async def has_begun(self) -> None:
         """Return once its process exists. Raises RuntimeFailure if the engine does not make it."""
