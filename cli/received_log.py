@@ -37,7 +37,7 @@ class ReceivedLog:
 
     @property
     def since(self) -> int | None:
-        """The time at which the next stream starts for tasks of which the servers know no better."""
+        """The time at which the next stream starts if servers know no start of a task."""
         times = [one.since for one in self._tasks.values() if one.since is not None]
         return max(min(times), max(times) - BEHIND_MAX_MS) if times else self._asked_since
 
