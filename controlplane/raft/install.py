@@ -5,7 +5,7 @@ from typing import Final
 
 from controlplane.raft.core import Phase, Progress, RaftState
 from controlplane.raft.membership import Membership
-from controlplane.raft.messages import AppendReply, SnapshotChunk, SnapshotReply
+from controlplane.raft.messages import STILL_ARRIVING, AppendReply, SnapshotChunk, SnapshotReply
 from controlplane.raft.settings import LOG_BYTES_MAX
 from controlplane.raft.snapshots import INCOMING, SnapshotInfo
 from orb.errors import StorageDamaged
@@ -214,7 +214,7 @@ class Install(Membership):
         self.around.bulk.submit(lambda: self.storage.snapshots.piece(info, offset, size), done)
 
     def on_snapshot_reply(self, peer: str, message: SnapshotReply) -> None:
-        """Send the next piece."""
+        """Send the next piece, or wait longer for a message that is still arriving."""
         if message.term > self.term:
             self.become_follower(message.term)
             return
@@ -222,6 +222,11 @@ class Install(Membership):
         if self.state != RaftState.LEADER or message.term < self.term or progress is None:
             return
         progress.heard_at, progress.answered = self.around.clock(), True
+        if message.index == STILL_ARRIVING:
+            again_at = progress.heard_at + self.settings.election_max_s
+            progress.chunk_after = max(progress.chunk_after, again_at)
+            progress.owes_since = math.inf  # its disk is not to blame
+            return
         info = progress.snapshot
         if progress.phase is not Phase.SNAPSHOT or info is None or message.index != info.index:
             return

@@ -22,6 +22,11 @@ from orb.tls import out_of_date
 UNSENT_BYTES_MAX: Final = 4 * MESSAGE_BYTES_MAX
 """Unsent bytes for one peer; more messages are dropped, which Raft allows."""
 
+KERNEL_UNSENT_BYTES: Final = 256 * 1024
+"""How many of them the kernel holds. It sends these also for a process that is dead or hangs, and
+followers start no election while bytes of their leader arrive. Less would slow down a busy leader,
+which adds more only once in each turn of its event loop."""
+
 CONNECT_WITHIN_S: Final = 3.0
 
 RETRY_FIRST_S: Final = 0.05
@@ -156,6 +161,7 @@ class Link:
         raw = transport.get_extra_info("socket")
         if raw is not None:
             raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MS)
+            raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, KERNEL_UNSENT_BYTES)
             raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, PROBE_IDLE_S)
             raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, PROBE_IDLE_S)
             raw.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

@@ -13,6 +13,10 @@ Name = Annotated[str, Meta(min_length=1, max_length=253)]
 VERSION_CHARACTERS_MAX: Final = 64
 """A longer version is cut when it is sent: the first release accepts greetings up to 512 bytes."""
 
+STILL_ARRIVING: Final = 0
+"""No snapshot has this index. A SnapshotReply with it only says that a long message of the leader
+is arriving. The first release also takes that as a sign of life, and as nothing else."""
+
 
 class PreVote(Struct, frozen=True, array_like=True, tag=1):
     """Asks if the receiver would vote for the sender in *term*; changes nothing (thesis 9.6)."""
@@ -84,7 +88,7 @@ class SnapshotChunk(Struct, frozen=True, array_like=True, tag=7):
 
 
 class SnapshotReply(Struct, frozen=True, array_like=True, tag=8):
-    """The next expected byte of the snapshot at *index*."""
+    """The next expected byte of the snapshot at *index*; or see `STILL_ARRIVING`."""
 
     term: Count
     index: Count

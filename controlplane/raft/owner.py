@@ -82,6 +82,7 @@ class ClusterLog:
         )
         transport.has_left = lambda name: name not in server.config
         transport.receive = self._receive
+        transport.arriving = lambda peer: self._guard(lambda: server.note_arriving(peer))
         server.choose_first_term()
         if len(transport.configured) > 1:
             server.listen_first()
@@ -307,7 +308,7 @@ class ClusterLog:
         server, window = self._server, self._server.settings.election_max_s
         if server.state == RaftState.LEADER:
             return server.majority(server.heard_recently(window))
-        heard = self._loop.time() - server.leader_heard_at
+        heard = self._loop.time() - max(server.leader_heard_at, server.arriving_at)
         return server.leader is not None and heard < window
 
     def _silence(self) -> float:

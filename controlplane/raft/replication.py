@@ -9,12 +9,16 @@ from typing import Final
 
 from controlplane.raft.core import Core, Kind, Phase, Progress, RaftState
 from controlplane.raft.log import NotMember
-from controlplane.raft.messages import Append, AppendReply
+from controlplane.raft.messages import STILL_ARRIVING, Append, AppendReply, SnapshotReply
 from controlplane.raft.segments import REMEDY
 from orb.errors import StorageDamaged
 
 ENTRIES_PER_APPEND_MAX: Final = 4_096
 """Entries in one append; the rest goes into the next."""
+
+PROBE_BYTES_MAX: Final = 1_024
+"""Entries in a probe, in bytes; the rest waits for its answer. A probe is repeated as often as a
+heartbeat, so copies of a long one would pile up in front of a slow link."""
 
 
 class Replication(Core):
@@ -74,6 +78,8 @@ class Replication(Core):
         for command, _, term in self.journal.rows(progress.next, ENTRIES_PER_APPEND_MAX):
             size += len(command) + 16
             if entries and size > self.settings.append_bytes:
+                break
+            if progress.phase is Phase.PROBE and size > PROBE_BYTES_MAX:
                 break
             entries.append((term, command))
         if progress.phase is Phase.REPLICATE:
@@ -188,6 +194,29 @@ class Replication(Core):
 class Receiver(Core):
     """The part of a server that receives entries from the leader."""
 
+    def __init__(self) -> None:
+        super().__init__()
+        self._followed = ("", 0)
+        """The last leader and its term; unlike `leader`, it outlasts an election timeout."""
+        self.arriving_at = -math.inf
+        """When this server last told the leader that a message is still arriving."""
+
+    def note_arriving(self, peer: str) -> None:
+        """A part of a long message has arrived, and heartbeats wait behind it. If it is from the
+        leader, start no election, and tell the leader that this server lives.
+
+        That confirms no entry and no read. Votes and the age of the state still depend on whole
+        messages.
+        """
+        now = self.around.clock()
+        is_due = now - max(self.leader_heard_at, self.arriving_at) >= self.settings.heartbeat_s
+        if is_due and self._followed == (peer, self.term) and self.failure is None:
+            self.arriving_at = now
+            self.become_follower(self.term, peer)
+            self.reset_election_timer()
+            self.send(peer, SnapshotReply(self.term, STILL_ARRIVING, 0))
+            self.around.wake()
+
     def on_append(self, peer: str, message: Append) -> None:
         """Check the append, truncate only at a conflict, append, and reply when it is durable."""
         if self._lacks_committed(peer, message):
@@ -267,6 +296,7 @@ class Receiver(Core):
                 )
                 return
             self.become_follower(term, peer)
+        self._followed = (peer, term)
         self.note_leader_contact()
 
     def _append(self, peer: str, prev: int, entries: list[tuple[int, bytes]]) -> bool:

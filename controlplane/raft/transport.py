@@ -48,9 +48,8 @@ class PeerTransport:
         rng: random.Random,
         message_within_s: float = MESSAGE_WITHIN_S,
     ) -> None:
-        self._me = me
+        self._me, self._bind = me, bind
         self._message_within_s = message_within_s
-        self._bind = bind
         self._server_context, self._client_context = contexts
         self._rng = rng
         self._links: dict[str, Link] = {}
@@ -86,6 +85,8 @@ class PeerTransport:
         self.lost: Callable[[], bool] = lambda: False
         """Whether no leader is heard, so that it may be a server that our log does not know yet."""
         self.receive: Callable[[str, str, Message], None] = lambda _peer, _identity, _message: None
+        self.arriving: Callable[[str], None] = lambda _peer: None
+        """Called for each part of a message that is not complete yet."""
         self.changed: Callable[[], None] = lambda: None
 
     def send(self, peer: str, message: Message) -> None:
@@ -263,7 +264,12 @@ class PeerTransport:
             if connection not in self._callers:
                 self._received(peer, identity, message)
 
+        def arriving(peer: str) -> None:
+            if connection not in self._impostors and not self._must_ignore(peer):
+                self.arriving(peer)
+
         connection = Inbound(self._admit, greeted, received, self._gone, self._message_within_s)
+        connection.arriving = arriving
         return connection
 
     def _received(self, peer: str, identity: str, message: Message) -> None:

@@ -28,6 +28,9 @@ HELLO_BYTES_MAX: Final = 512
 MESSAGE_WITHIN_S: Final = 10.0
 """The timeout for the rest of a message or greeting, in seconds; then the connection is closed."""
 
+PART_BYTES: Final = 128 * 1024
+"""A long message gets that time for each part of this size."""
+
 PROBES_MAX: Final = 5
 """Unanswered probes, one each second, after which a probed connection is closed."""
 
@@ -62,6 +65,8 @@ class Inbound(asyncio.Protocol):
         self.hello: Hello | None = None
         """The greeting of the other server; None before it."""
         self._limit: asyncio.TimerHandle | None = None
+        self.arriving: Callable[[str], None] = lambda _peer: None
+        """Called when bytes have arrived that complete no message."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """After the TLS handshake, check the certificate before reading any data."""
@@ -81,13 +86,16 @@ class Inbound(asyncio.Protocol):
         """Split the stream into messages; closes the connection after an invalid one."""
         if self._transport is None or self._transport.is_closing():
             return
+        parts = len(self._buffer) // PART_BYTES
         self._buffer += data
         try:
             complete = self._read_messages()
         except ValueError:
             self.close()
             return
-        if complete and self._limit is not None:
+        if not complete and self.hello is not None:
+            self.arriving(self._peer)
+        if (complete or len(self._buffer) // PART_BYTES > parts) and self._limit is not None:
             self._limit.cancel()
             self._limit = None
         if self._buffer or self.hello is None:

@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.raft.faults import run_seed
+from tests.raft.faults import is_short, run_seed
+from tests.raft.test_trouble import leader_of, others
+from tests.raft.world import World
 from tests.soak import blocks
 
 pytestmark = pytest.mark.long
@@ -27,8 +29,15 @@ def test_a_seed_that_once_broke_a_promise_keeps_it(seed: str, kind: str) -> None
 
 
 def test_a_member_that_has_lost_its_disk_does_not_keep_the_log_long() -> None:
-    counts = run_seed(5810043, seconds=10.0, pace_s=0.15)  # raises Broken if a log stays long
-    assert counts["member added"] == 1
+    world = World(3, 3)
+    world.run(5.0)
+    leader = leader_of(world)
+    world.newcomer(others(world, leader)[0].name).wiped = True
+    for _ in range(300):
+        world.propose(leader)
+        world.run(0.01)
+    assert leader.server is not None
+    assert is_short(leader.server)
 
 
 @pytest.mark.parametrize("block", blocks(6, tested=1))

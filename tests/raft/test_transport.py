@@ -40,7 +40,11 @@ class Touch:
 
 @contextlib.asynccontextmanager
 async def listening(
-    contexts: Contexts, message_within_s: float = wire.MESSAGE_WITHIN_S, *, lost: bool = False
+    contexts: Contexts,
+    message_within_s: float = wire.MESSAGE_WITHIN_S,
+    *,
+    lost: bool = False,
+    arriving: Callable[[str], None] = lambda _peer: None,
 ) -> AsyncIterator[tuple[int, list[tuple[str, Message]]]]:
     """Server s1, which knows only s2; its port, and what it has received."""
     (port, nowhere) = free_ports(2)
@@ -49,6 +53,7 @@ async def listening(
     )
     received: list[tuple[str, Message]] = []
     transport.lost = lambda: lost
+    transport.arriving = arriving
     transport.receive = lambda peer, _, message: received.append((peer, message))
     transport.set_peers(
         {"s1": MemberRecord("", votes=True), "s2": MemberRecord(f"127.0.0.1:{nowhere}", votes=True)}

@@ -139,6 +139,11 @@ class Host:
             take = partial(server.receive, peer, identity, decode(data))
             self._alive(self.life, take)
 
+    def deliver_part(self, peer: str) -> None:
+        """Bytes arrive that complete no message."""
+        if self.server is not None:
+            self._alive(self.life, partial(self.server.note_arriving, peer))
+
 
 class World:
     """Time, the network, the clients, and the ledger that checks them all."""
@@ -210,6 +215,7 @@ class World:
         if self.loss and self.rng.random() < 0.05:
             delay = self.rng.uniform(0.01, 1.5)
             self.counts["messages late"] += 1
+            self.at(delay / 2, partial(self.hosts[target].deliver_part, source))
 
         sender, receiver = self.hosts[source], self.hosts[target]
         identity = sender.server.identity if sender.server is not None else ""
