@@ -25,6 +25,8 @@ from orb.spec import Priority, RestartCondition
 
 NODES_WEIGHED_MAX: Final = 8
 """Nodes whose victims are determined exactly for one task; of these, the best is used."""
+COSTS: Final = 3
+"""A victim can move (0), may lose its only run (1), or must wait for its node (2)."""
 
 
 class Victim(NamedTuple):
@@ -32,7 +34,7 @@ class Victim(NamedTuple):
 
     task: TaskId
     level: int
-    """Its place in the order of victims: by priority, and then those that cannot move last."""
+    """Its place in the order of victims: by priority, and then by cost."""
     needs: Needs
     spared_by: AppKey | None
     """Its app, if the other services of that leave it its room."""
@@ -106,7 +108,7 @@ class Preemption:
         Stores the victims."""
         state, candidates = self._room.state, self._room.candidates
         known: list[Needs] = []
-        kinds: dict[tuple[tuple[str, ...], int], tuple[int, bool, AppKey | None]] = {}
+        kinds: dict[tuple[tuple[str, ...], int], tuple[int, int, AppKey | None]] = {}
         going = Holdings(known)
         below: dict[int, Holdings] = defaultdict(lambda: Holdings(known))
         for name, there in state.tasks_on_node.items():
@@ -126,12 +128,12 @@ class Preemption:
                 if kind is None:
                     kind = kinds[key] = (len(known), *_ties_of(state, task.replica.owner))
                     known.append(self._needs_of(task))
-                number, stays, app = kind
+                number, cost, app = kind
                 if is_going:
                     going.add(row, number)
                     self._going[row] = self._going.get(row, 0) + 1
                     continue
-                level = 2 * task.priority + stays
+                level = COSTS * task.priority + cost
                 below[level].add(row, number)
                 victims.append(Victim(task.id, level, known[number], app))
                 if app is not None:
@@ -183,7 +185,7 @@ class Preemption:
         """
         room, suits = self._room, suitable(self._room, request, at)
         for threshold, level in enumerate(self._levels):
-            if level >= 2 * request.priority:
+            if level >= COSTS * request.priority:
                 break
             allowed = self._allowed(request, suits, at, threshold)
             singles = room.with_room(self._singles[threshold], request, at) & allowed
@@ -310,11 +312,13 @@ class Preemption:
         return self._waiting(row)
 
 
-def _ties_of(state: State, key: ServiceKey) -> tuple[bool, AppKey | None]:
-    """Whether the tasks of a service cannot go on elsewhere, and the app that spares them."""
-    stays, service = needs_its_node(state, key), state.services.get(key)
+def _ties_of(state: State, key: ServiceKey) -> tuple[int, AppKey | None]:
+    """The cost of preempting the tasks of a service, and the app that spares them."""
+    if needs_its_node(state, key):
+        return 2, key.owner if is_spared(state, key, key) else None
+    service = state.services.get(key)
     has_one_run = service is not None and service.spec.restart.condition is RestartCondition.NONE
-    return stays or has_one_run, key.owner if stays and is_spared(state, key, key) else None
+    return int(has_one_run), None
 
 
 def _covers(victims: list[Victim], short: list[tuple[int, int]]) -> bool:

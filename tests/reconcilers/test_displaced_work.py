@@ -13,6 +13,7 @@ from orb.lifecycle import ReleaseStatus, TaskState
 from orb.resources import Resources
 from orb.spec import AppSpec, Mode, Priority
 from orb.work import BoundPort, Report
+from tests.api.test_data_at_zero import NAMED, db
 from tests.factories import a_service_spec, some_facts
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_lost_one_time_tasks import FAILED, states
@@ -162,3 +163,13 @@ def test_an_equal_replica_that_starts_again_is_displaced_instead(first):
     displace(toy, *both)
     give_room_back(toy)
     assert states(toy) == [TaskState.RUNNING]
+
+
+def test_a_replica_with_local_data_is_displaced_after_one_that_is_not_restarted():
+    data = db(NAMED)
+    data = replace(data, task=replace(data.task, reservations=Resources(memory_bytes=18 << 30)))
+    web = replace(a_service_spec(replicas=1, needs=Resources(memory_bytes=20 << 30)), restart=ONCE)
+    toy = Real(nodes=1)
+    displace(toy, data, web)
+    toy.run(10)
+    assert (toy.where("api/1"), toy.where("db/1")) == (["n1"], ["n1"])
