@@ -2,18 +2,20 @@
 
 from dataclasses import replace
 
+from controlplane.reconcilers.failing import gets_another_try
 from controlplane.reconcilers.replica_tasks import Place
+from controlplane.reconcilers.survey import Survey
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.last_tasks import has_succeeded
 from orb.lifecycle import Desired, TaskState
 from orb.spec import Condition
 
 
-def meets(place: Place, condition: Condition) -> bool:
+def meets(survey: Survey, place: Place, condition: Condition) -> bool:
     """Whether the replica meets the condition. A server that has ended with exit code 0 and is
     started again has shown no health."""
     if condition is Condition.STARTED and _was_abandoned(place):
-        return True
+        return not gets_another_try(survey, place)
     if condition is Condition.HEALTHY:
         done = (task for task in place.ended if is_meant_to_end(place.service.spec, task))
         place = replace(place, ended=tuple(done))
@@ -21,7 +23,7 @@ def meets(place: Place, condition: Condition) -> bool:
 
 
 def _was_abandoned(place: Place) -> bool:
-    """Whether its only run had started, and was lost or interrupted: waiting would not end."""
+    """Whether its only run had started, and was lost or interrupted."""
     last = place.last
     if last is None or not last.abandoned or last.desired is not Desired.RUN or place.wanted:
         return False

@@ -276,7 +276,7 @@ def _is_updating(survey: Survey, other: Service) -> bool:
     if _was_complete(survey.state, other) or _is_met(survey, other, Condition.HEALTHY):
         return False
     places = list(_places(survey, other))
-    left = [one for one in places if not (one and meets(one, Condition.HEALTHY))]
+    left = [one for one in places if not (one and meets(survey, one, Condition.HEALTHY))]
     goes_on = is_given_up(survey, other, left, of=len(places))
     return not goes_on or leaves_members_short(survey, other)
 
@@ -334,7 +334,7 @@ def _is_met(survey: Survey, other: Service, condition: Condition) -> bool:
     places = list(_places(survey, other))
     if condition is Condition.COMPLETED:
         return all(place is not None and has_completed(place) for place in places)
-    left = [place for place in places if not (place and meets(place, condition))]
+    left = [place for place in places if not (place and meets(survey, place, condition))]
     if not left or serves_alone(survey, other):
         return True
     is_any_met = len(left) < len(places)

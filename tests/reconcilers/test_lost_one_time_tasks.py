@@ -119,3 +119,14 @@ def test_its_loss_does_not_fail_a_first_release_that_was_done():
     toy.apply_app(replace(TASK, update=UpdateConfig(monitor_ms=30_000)))
     cut_off(toy)
     assert (states(toy), toy.release()) == (FAILED, (1, ReleaseStatus.DONE, ""))
+
+
+def test_a_service_waits_for_the_start_of_lost_work_that_its_release_repeats():
+    toy, web, job = Toy(), needing(Condition.STARTED), migrate(ONCE, Mode.REPLICATED_JOB)
+    toy.apply_app(job, web)
+    cut_off(toy)
+    toy.behaviour = lambda task: Report(task=task.id, state=TaskState.PREPARING)
+    toy.apply_app(job, replace(web, task=a_task_spec(image="app:v2")))
+    toy.run(20)
+    assert states(toy) == [TaskState.FAILED, TaskState.PREPARING]
+    assert {task.revision for task in toy.state.tasks.values()} == {1}
