@@ -49,7 +49,9 @@ _MACHINE: Final = re.compile(r"([0-9a-f]{1,32}-[0-9a-f]{1,32})?")
 BYTES_PER_CHARACTER: Final = 4
 """The maximum in UTF-8."""
 RECORD_BYTES: Final = 256
-"""An upper limit for a report, a port or facts without their texts."""
+"""An upper limit for a port or facts without their texts."""
+REPORT_BYTES: Final = 384
+"""The same for a report."""
 
 
 def checked_facts(facts: NodeFacts, node: NodeName) -> NodeFacts:
@@ -201,7 +203,7 @@ def size_of_report(report: Report) -> int:
     texts = len(report.message) + len(report.container_id) + len(report.image_id)
     ports = sum(len(port.address) + len(port.direct) + RECORD_BYTES for port in report.ports)
     folders = sum(8 + BYTES_PER_CHARACTER * len(one) for some in _folders(report) for one in some)
-    return RECORD_BYTES + BYTES_PER_CHARACTER * texts + ports + folders
+    return REPORT_BYTES + BYTES_PER_CHARACTER * texts + ports + folders
 
 
 def size_of_facts(facts: NodeFacts) -> int:
