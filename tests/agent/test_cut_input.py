@@ -79,7 +79,7 @@ def test_an_interrupted_command_with_input_is_killed_with_its_children(
             await command.write(data)
             await command.close()
 
-    monkeypatch.setattr(streams, "_belongs", lambda *_: True)
+    monkeypatch.setattr(streams, "belongs", lambda *_: True)
     monkeypatch.setattr(shells, "_is_beside_postgres", lambda _: False)
     with begun(script) as shell:
         asyncio.run(interrupt(shell.pid))

@@ -8,7 +8,7 @@ import pytest
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import refusal
 from agent.runtime.containers.health import answer_of
-from agent.runtime.containers.streams import Command
+from agent.runtime.containers.streams import Command, Relayed
 from orb.ids import Millis
 from tests.virtual_time import run
 
@@ -120,3 +120,13 @@ def test_a_failure_does_not_count_while_the_engine_cannot_reach_containerd(takes
     with pytest.raises(RuntimeFailure, match="containerd") as caught:
         run(is_well(503))
     assert caught.value.temporary
+
+
+def test_the_command_of_a_user_has_its_exit_code_without_containerd() -> None:
+    async def code() -> int:
+        engine = Refusing(0, 0)
+        engine.status = 503
+        streams = asyncio.StreamReader(), cast("Any", Writer())
+        return await Relayed(cast("Any", engine), "e", streams, tty=False).wait()
+
+    assert run(code()) == 126

@@ -106,7 +106,7 @@ def test_a_shell_keeps_its_children_if_postgres_would_inherit_them(
         (tmp_path / f"{pid}/exe").symlink_to(f"/usr/bin/{program}")
     sent: list[tuple[int, int]] = []
     monkeypatch.setattr(shells, "PROC", tmp_path)
-    monkeypatch.setattr(streams, "_belongs", lambda *_: True)
+    monkeypatch.setattr(streams, "belongs", lambda *_: True)
     monkeypatch.setattr(os, "kill", lambda pid, number: sent.append((pid, number)))
     engine = cast("Any", Engine())
     asyncio.run(streams.Relayed(engine, "e", (engine, engine), tty=tty).close())

@@ -44,6 +44,7 @@ def test_the_events_show_whether_a_container_ended_by_itself(
     [
         ("kill 1", "", True),  # SIGHUP: it reads its settings again
         ("kill 10", "SIGTERM", True),  # SIGUSR1: it begins a new log file
+        ("kill 23", "", True),  # SIGURG: the engine has missed its end
         ("kill 10", "SIGUSR1", False),
         ("kill 28", "WINCH", False),
         ("kill 15", "", False),
@@ -81,12 +82,12 @@ class EngineWithEvents:
 
 
 class BusyEngine(EngineWithEvents):
-    """It noted the end of a container 4 s late."""
+    """It noted the end of a container a quarter of an hour late."""
 
     async def open(
         self, method: str, path: str, query: Mapping[str, str], body: object
     ) -> tuple[asyncio.StreamReader, EngineWithEvents]:
-        self.own = events("die") if int(query["until"]) >= 9 else ""
+        self.own = events("die") if int(query["until"]) >= 905 else ""
         return await super().open(method, path, query, body)
 
 

@@ -47,8 +47,6 @@ AFTER_S: Final = 1
 """The engine may report such a kill this much after the end of the container."""
 READ_S: Final = 5
 """The time limit for reading events."""
-LATE_S: Final = 30
-"""A busy engine may note the end this much later, but before it shows the container as ended."""
 EVENTS_BYTES_MAX: Final = 256 * 1024
 EVENTS_KEPT: Final = 256
 """The engine keeps this many events, of all containers, images and networks together."""
@@ -56,7 +54,9 @@ DIED: Final = b'"Action":"die"'
 UPDATED: Final = b'"Action":"update"'
 _FORCED: Final = str(int(signal.SIGKILL))
 FORCED: Final = f'"signal":"{_FORCED}"'.encode()
-_NOTICES: Final = frozenset({signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH})
+HARMLESS: Final = signal.SIGURG
+"""A signal that programs ignore."""
+_NOTICES: Final = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH)
 """Signals that tell programs to read their settings or to begin a new log file. Some images name
 one of them as their stop signal."""
 
@@ -300,13 +300,13 @@ async def _was_stopped(engine: Engine, running: Running, since: int, stop_signal
 
 async def _events(engine: Engine, running: Running, since: int, ends_with: bytes = b"") -> str:
     """The events around the end of a container, one per line; up to the first with *ends_with*, or
-    else until AFTER_S after the end."""
+    else until AFTER_S after the end, or until now: the engine may have noted the end late."""
     end = (running.finished_at or 0) // 1_000
-    end = max(end, min(end + LATE_S, SystemClock().now() // 1_000))
+    now = SystemClock().now() // 1_000
     names = ["oom", "die", "kill"]
     query = {
         "since": str(since),
-        "until": str(end + AFTER_S + 1),
+        "until": str(max(end, now) + AFTER_S + 1),
         "filters": json.dumps({"container": [running.container_id], "event": names}),
     }
     return (await _read_events(engine, query, ends_with)).decode(errors="replace")
@@ -353,7 +353,7 @@ def ended_alone(events: str, stop_signal: str = "") -> bool:
     """Whether a container ended without a signal to stop, by its events, one per line. An engine
     that was restarted has no events of containers that it stopped."""
     sent = {_signal_of(event) for event in _read(events) if event.get("Action") == "kill"}
-    notices = {str(int(each)) for each in _NOTICES} - {_number(stop_signal)}
+    notices = {str(int(each)) for each in (*_NOTICES, HARMLESS)} - {_number(stop_signal)}
     return DIED.decode() in events and sent <= notices
 
 

@@ -34,6 +34,7 @@ from agent.runtime.containers.images import Images
 from agent.runtime.containers.joined import destinations, joined_containers, with_joined
 from agent.runtime.containers.logs import files_of, lines_of
 from agent.runtime.containers.lost_networks import with_losses
+from agent.runtime.containers.missed_ends import MissedEnds
 from agent.runtime.containers.mounts import (
     check_paths,
     explain_missing_path,
@@ -111,6 +112,7 @@ class DockerRuntime:
         self._inspections, self._former = Inspections(), FormerNetworks(resolving, places)
         self._routes = DefaultRoutes(self._engine, owner.cluster, resolving, has.blocks.zones)
         self._unconnected = UnconnectedNetworks(ClusterNetworks(self._engine, owner.cluster))
+        self._ends = MissedEnds(self._engine)
         self._shown: dict[str, Running] = {}
         """The last inspection of each container; ended ones are not inspected again."""
         self._differing = self._pauses = ""
@@ -207,6 +209,7 @@ class DockerRuntime:
         self._shown = {key: value for key, value in self._shown.items() if key in known}
         self._images.keep(container["ImageID"] for container in found.values())
         self._former.keep(known)
+        self._ends.keep(known)
         split = await split_of(self._engine, self._owner, found.values())
         self._differing = split or trouble_of(found.values())
         zones = self._networks.zones
@@ -367,7 +370,8 @@ class DockerRuntime:
         await self._former.follow(inspected)
         near = await self._routes.seen_from_node(inspected)
         running = reached(inspected, openings.look(near, running)) if openings else running
-        if not running.running:
+        running = await self._ends.checked(running)
+        if running.is_gone or not running.running:
             return running
         running = await with_losses(self._engine, inspected, running)
         differing = remark_on_networks(inspected["Config"].get("Labels"))

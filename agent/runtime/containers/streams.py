@@ -115,16 +115,7 @@ class Command:
     async def check_containerd(self) -> None:
         """Raises RuntimeFailure(temporary=True) if the engine cannot reach containerd. Containers
         run on then, but it reports 126 for new commands, and not the end of earlier ones."""
-        api = await self._engine.connect()
-        try:
-            with contextlib.suppress(docker.errors.NotFound):
-                await self._engine.read(api.top, str(self._known["ContainerID"]), "-e -o pid")
-        except RuntimeFailure as failure:
-            if failure.status == HTTPStatus.SERVICE_UNAVAILABLE:
-                why = "the Docker Engine cannot reach containerd"
-                raise RuntimeFailure(why, temporary=True) from failure
-            if failure.temporary:
-                raise
+        await reach_containerd(self._engine, str(self._known["ContainerID"]))
 
     async def has_begun(self) -> None:
         """Return once its process exists. Raises RuntimeFailure if the engine does not make it."""
@@ -152,7 +143,7 @@ class Command:
                         return
                     pid = int(str(inspected.get("Pid") or 0))
                     if pid:
-                        if _belongs(pid, str(inspected["ContainerID"])):
+                        if belongs(pid, str(inspected["ContainerID"])):
                             self._end(pid)
                         return
                     await asyncio.sleep(START_POLL_SECONDS)
@@ -190,12 +181,15 @@ class Relayed(Command):
             self._guarding = asyncio.ensure_future(self._guard_input())
         await super().write(data)
 
+    async def check_containerd(self) -> None:
+        """Never raises: the user gets the engine's own error as output, and its exit code."""
+
     async def _guard_input(self) -> None:
         """Have the command die with the agent for as long as its input would be cut off."""
         pid = int(str(self._known.get("Pid") or 0))
         with contextlib.suppress(OSError):
             self._switch = cut_input.DeadMansSwitch(self._writer.get_extra_info("socket").fileno())
-            while _belongs(pid, str(self._known.get("ContainerID"))):
+            while belongs(pid, str(self._known.get("ContainerID"))):
                 self._switch.aim(cut_input.group_to_end(pid))
                 await asyncio.sleep(END_POLL_SECONDS)
             self._switch.aim(0)
@@ -291,7 +285,21 @@ class _ReadAhead:
         self._changed.set()
 
 
-def _belongs(pid: int, container: str) -> bool:
+async def reach_containerd(engine: Engine, container: str) -> None:
+    """Have the engine ask containerd about a container. Raises RuntimeFailure(temporary=True)."""
+    api = await engine.connect()
+    try:
+        with contextlib.suppress(docker.errors.NotFound):
+            await engine.read(api.top, container, "-e -o pid")
+    except RuntimeFailure as failure:
+        if failure.status == HTTPStatus.SERVICE_UNAVAILABLE:
+            why = "the Docker Engine cannot reach containerd"
+            raise RuntimeFailure(why, temporary=True) from failure
+        if failure.temporary:
+            raise
+
+
+def belongs(pid: int, container: str) -> bool:
     """Whether the process is on this machine and belongs to that container."""
     try:
         return pid > 1 and container in Path(f"/proc/{pid}/cgroup").read_text()

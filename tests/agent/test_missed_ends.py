@@ -1,0 +1,92 @@
+"""Containers that the engine shows as running although their program has ended."""
+
+import asyncio
+import os
+import subprocess
+from dataclasses import replace
+from typing import Any, cast
+
+import pytest
+
+from agent.runtime.base import Running, RuntimeFailure
+from agent.runtime.containers.missed_ends import MissedEnds
+from orb.clock import SystemClock
+from orb.ids import Millis, TaskId
+from tests.agent.test_main_processes import IN_EVERY_GROUP
+from tests.virtual_time import run
+
+
+class Engine:
+    """It shows one container as running."""
+
+    def __init__(self, container: str = IN_EVERY_GROUP) -> None:
+        self.signals: list[str] = []
+        self.has_containerd = True
+        self.ends = MissedEnds(cast("Any", self))
+        self.shown = Running(task=TaskId(1), container_id=container, started=True, running=True)
+
+    async def connect(self) -> "Engine":
+        return self
+
+    async def read(self, question: Any, *arguments: str) -> None:
+        if not self.has_containerd:
+            raise RuntimeFailure("unavailable", status=503)
+        question(*arguments)
+
+    def top(self, *_: str) -> None:
+        """It reaches containerd."""
+
+    def kill(self, _: str, signal: str) -> None:
+        self.signals.append(signal)
+
+    async def miss_an_end(self) -> None:
+        with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:  # noqa: ASYNC220 - a test
+            self.shown = replace(self.shown, pid=process.pid)
+            assert await self.after(100) == (False, [])
+
+    async def after(self, seconds: int) -> tuple[bool, list[str]]:
+        """Whether the program counts as gone after that time, and all signals."""
+        for _ in range(seconds):
+            await self.ends.checked(self.shown)
+            await asyncio.sleep(1)
+        return (await self.ends.checked(self.shown)).is_gone, self.signals
+
+
+def test_one_signal_follows_when_containerd_has_had_time_to_report_the_end() -> None:
+    async def story() -> None:
+        engine = Engine()
+        await engine.miss_an_end()
+        assert await engine.after(10) == (False, [])
+        assert await engine.after(10) == (True, [])
+        engine.has_containerd = False
+        assert await engine.after(100) == (True, [])
+        engine.has_containerd = True
+        assert await engine.after(10) == (True, [])
+        assert await engine.after(100) == (True, ["SIGURG"])
+
+    run(story())
+
+
+def test_remote_and_restarted_containers_are_left_alone() -> None:
+    async def story() -> None:
+        remote, local = Engine("on-another-machine"), Engine()
+        await remote.miss_an_end()
+        await local.miss_an_end()
+        await local.after(20)
+        local.shown = replace(local.shown, pid=os.getpid(), started_at=Millis(2))
+        assert await remote.after(100) == await local.after(100) == (False, [])
+
+    run(story())
+
+
+@pytest.mark.parametrize(("ago_ms", "code"), [(100_000, 0), (0, None)])
+def test_only_an_end_before_the_signal_has_a_true_exit_code(ago_ms: int, code: int | None) -> None:
+    async def story() -> Running:
+        engine = Engine()
+        await engine.miss_an_end()
+        await engine.after(100)
+        end = Millis(SystemClock().now() - ago_ms)
+        ended = replace(engine.shown, running=False, pid=0, exit_code=0, finished_at=end)
+        return await engine.ends.checked(ended)
+
+    assert run(story()).exit_code == code
