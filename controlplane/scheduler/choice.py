@@ -42,7 +42,7 @@ def place(room: Room, request: PlacementRequest, count: int) -> list[int]:
 def choose(room: Room, request: PlacementRequest, at: slice) -> int | None:
     """The row for one task; its own cordoned node is preferred, then its preferred one."""
     for name in filter(None, (request.cordoned_node, request.preferred_node)):
-        room.neighbours(request)  # count neighbours before adding the new task
+        room.census(request)  # count neighbours before adding the new task
         row = room.candidates.row_of[name]
         if at.start <= row < at.stop and admitted(room, request, slice(row, row + 1)).all():
             return row

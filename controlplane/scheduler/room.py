@@ -233,13 +233,18 @@ class Room:
         """The rows of *at* where *amounts* has enough for a task of *request*."""
         return amounts.hold(self.candidates.needs(request.demand), at)
 
-    def neighbours(self, request: PlacementRequest) -> dict[int, int]:
-        """The number of tasks of the service's other replicas on each row; leaves out 0."""
+    def census(self, request: PlacementRequest) -> dict[int, int]:
+        """The number of tasks of the service on each row. Call it before adding the first one."""
         census = self._census.get(request.service)
         if census is None:
             census = self._census[request.service] = (
                 {} if request.alone else self._count(request.service)
             )
+        return census
+
+    def neighbours(self, request: PlacementRequest) -> dict[int, int]:
+        """The number of tasks of the service's other replicas on each row; leaves out 0."""
+        census = self.census(request)
         if not request.current_nodes:
             return census
         others = dict(census)

@@ -31,7 +31,9 @@ def group_counts(groups: Groups, counts: Ints) -> Ints:
 
 def best(room: Room, request: PlacementRequest, mask: Mask, at: slice) -> int | None:
     """The first of the rows that *mask* (over *at*) allows; None if it allows none."""
-    counts = neighbour_counts(room, request)
+    room.census(request)  # count neighbours before adding the new task
+    # A global service has one row for each task: reading all rows each time would be quadratic.
+    counts = neighbour_counts(room, request) if len(mask) > 1 else None
     if counts is not None:
         for groups in room.candidates.groups(request.demand.spread):
             mask = _fewest(group_counts(groups, counts)[groups.code[at]], mask)
