@@ -20,6 +20,9 @@ PROBE_BYTES_MAX: Final = 1_024
 """Entries in a probe, in bytes; the rest waits for its answer. A probe is repeated as often as a
 heartbeat, so copies of a long one would pile up in front of a slow link."""
 
+ARRIVING_S_MAX: Final = 20.0
+"""How long one message of the leader may hold off an election. Only its own link may be slow."""
+
 
 class Replication(Core):
     """The part of a server that sends entries and counts acknowledgements."""
@@ -209,6 +212,8 @@ class Receiver(Core):
         messages.
         """
         now = self.around.clock()
+        if now - self.leader_heard_at > ARRIVING_S_MAX:
+            return
         is_due = now - max(self.leader_heard_at, self.arriving_at) >= self.settings.heartbeat_s
         if is_due and self._followed == (peer, self.term) and self.failure is None:
             self.arriving_at = now

@@ -78,6 +78,16 @@ def test_a_leader_that_dies_within_a_long_entry_is_replaced() -> None:
     assert world.leader() is not None
 
 
+def test_a_leader_is_replaced_if_one_message_takes_too_long() -> None:
+    """Only its own link may be bad."""
+    world = SlowWorld()
+    leader = world.write_for(60)
+    world.run(19.0)
+    assert world.leader() is leader
+    world.run(4.0)
+    assert world.leader() in others(world, leader)
+
+
 def test_a_server_that_returns_is_sent_a_long_entry_once() -> None:
     world = SlowWorld()
     away = others(world, leader_of(world))[0]
