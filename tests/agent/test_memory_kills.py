@@ -88,7 +88,7 @@ class LateEngine(EngineWithEvents):
     async def open(
         self, method: str, path: str, query: Mapping[str, str], body: object
     ) -> tuple[asyncio.StreamReader, EngineWithEvents]:
-        asked = range(int(query["since"]), int(query["until"]) + 1)
+        asked = range(int(query["since"]), int(float(query["until"])) + 1)
         told = (each.partition(" ") for each in self.everything.splitlines())
         self.own = events(*(event for second, _, event in told if int(second) in asked))
         return await super().open(method, path, query, body)

@@ -9,6 +9,7 @@ import pytest
 
 from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.observed import EVENTS_KEPT, ended_alone, with_cause
+from orb.clock import SystemClock
 from orb.ids import Millis, TaskId
 
 if TYPE_CHECKING:
@@ -67,7 +68,7 @@ class EngineWithEvents:
     async def open(
         self, _method: str, _path: str, query: Mapping[str, str], _body: object
     ) -> tuple[asyncio.StreamReader, "EngineWithEvents"]:
-        if int(query["since"]) > int(query["until"]):
+        if int(query["since"]) > float(query["until"]):
             raise RuntimeFailure("`since` time cannot be after `until` time", status=400)
         reader = asyncio.StreamReader()
         reader.feed_data((self.own if "filters" in query else self.everything).encode())
@@ -87,7 +88,7 @@ class BusyEngine(EngineWithEvents):
     async def open(
         self, method: str, path: str, query: Mapping[str, str], body: object
     ) -> tuple[asyncio.StreamReader, EngineWithEvents]:
-        self.own = events("die") if int(query["until"]) >= 905 else ""
+        self.own = events("die") if float(query["until"]) >= 905 else ""
         return await super().open(method, path, query, body)
 
 
@@ -194,3 +195,18 @@ def test_an_engine_that_just_ends_is_asked_again_who_stopped_its_containers(code
     )
     with pytest.raises(RuntimeFailure, match="closed the connection"):
         asyncio.run(with_cause(cast("Engine", EndingEngine("", "")), ended))
+
+
+def test_an_old_end_does_not_wait_for_future_events() -> None:
+    waits = []
+
+    class Asked(EngineWithEvents):
+        async def open(self, method, path, query, body):
+            waits.append(float(query["until"]) > SystemClock().now() / 1_000)
+            return await super().open(method, path, query, body)
+
+    old = Running(
+        task=1, container_id="c", started=True, running=False, exit_code=0, finished_at=5_000
+    )
+    asyncio.run(with_cause(Asked(events("die"), ""), old, is_limited=False))
+    assert waits == [False]

@@ -47,6 +47,8 @@ AFTER_S: Final = 1
 """The engine may report such a kill this much after the end of the container."""
 READ_S: Final = 5
 """The time limit for reading events."""
+LATE_S: Final = 30
+"""For this long after an end, the agent also waits for events that are yet to come."""
 EVENTS_BYTES_MAX: Final = 256 * 1024
 EVENTS_KEPT: Final = 256
 """The engine keeps this many events, of all containers, images and networks together."""
@@ -302,11 +304,12 @@ async def _events(engine: Engine, running: Running, since: int, ends_with: bytes
     """The events around the end of a container, one per line; up to the first with *ends_with*, or
     else until AFTER_S after the end, or until now: the engine may have noted the end late."""
     end = (running.finished_at or 0) // 1_000
-    now = SystemClock().now() // 1_000
+    now = SystemClock().now() / 1_000
+    awaited = max(end, min(end + LATE_S, int(now))) + AFTER_S + 1
     names = ["oom", "die", "kill"]
     query = {
         "since": str(since),
-        "until": str(max(end, now) + AFTER_S + 1),
+        "until": f"{max(awaited, now):.3f}",
         "filters": json.dumps({"container": [running.container_id], "event": names}),
     }
     return (await _read_events(engine, query, ends_with)).decode(errors="replace")
