@@ -57,12 +57,17 @@ def _has_one_run(state: State, task: Task, *, is_lost: bool) -> bool:
 
 def _is_one_time(state: State, spec: ServiceSpec, task: Task) -> bool:
     """The replacement of a server may be lost before it listens, so its predecessors count."""
-    lost = (one for one in state.tasks_in(task.replica) if one.state is TaskState.LOST)
-    if any(may_listen(one) for one in (task, *lost) if one.revision == task.revision):
+    replaced = filter(_was_replaced, state.tasks_in(task.replica))
+    if any(may_listen(one) for one in (task, *replaced) if one.revision == task.revision):
         return False
     key = task.replica.owner.owner
     app = [state.services[ServiceKey(*key, name)].spec for name in state.services_of_app[key]]
     return looks_like_work(app, spec) and not is_tied(app, spec)
+
+
+def _was_replaced(task: Task) -> bool:
+    """Whether it was lost or preempted, and did not count as work with one run."""
+    return task.state is TaskState.LOST or bool(task.makes_room_for and not task.fails_as)
 
 
 def _may_have_started(state: State, task: Task) -> bool:

@@ -23,6 +23,7 @@ from tests.reconcilers.test_lost_work import (
     UNNAMED,
     WEB,
     completes,
+    cut_off,
     migrate,
     runs,
 )
@@ -173,3 +174,14 @@ def test_a_replica_with_local_data_is_displaced_after_one_that_is_not_restarted(
     displace(toy, data, web)
     toy.run(10)
     assert (toy.where("api/1"), toy.where("db/1")) == (["n1"], ["n1"])
+
+
+def test_a_displaced_server_is_replaced_if_its_next_task_is_lost_before_it_listens():
+    ports = (BoundPort(container=80, host=61_000, address="127.0.0.1"),)
+    toy = Real(nodes=1)
+    toy.behaviour = lambda one: Report(task=one.id, state=TaskState.RUNNING, ports=ports)
+    displace(toy, large(ONCE))
+    toy.behaviour = lambda one: Report(task=one.id, state=TaskState.PREPARING)
+    toy.do(RegisterNode(facts=some_facts("n2", cpus=64, memory_gib=64)))
+    cut_off(toy)
+    assert states(toy) == [TaskState.STOPPED, TaskState.LOST, TaskState.PREPARING]
