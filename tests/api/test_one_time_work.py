@@ -6,10 +6,16 @@ from pathlib import Path
 import grpc
 import pytest
 
-from controlplane.api.one_time_work import check_no_work_stops, warnings_of_stopped_work
+from controlplane.api.one_time_work import (
+    check_no_work_stops,
+    notes_on_repeated_work,
+    warnings_of_stopped_work,
+)
 from controlplane.state.commands import ApplyApp, SetSecret
+from controlplane.state.lost_work import ABANDONS_RULES
 from orb.contents import FileKind
 from orb.errors import Conflict
+from orb.ids import AppKey
 from orb.lifecycle import TaskState
 from orb.spec import Condition, Dependency, Mode, Port, ServiceSpec
 from orb.v1 import control_pb2 as pb
@@ -154,3 +160,9 @@ def test_the_first_apply_says_whether_a_lost_task_would_run_again(
         return [[line for line in reply.changes if "run twice" in line] for reply in replies]
 
     assert serve(tmp_path, story) == [notes, []]
+
+
+def test_beside_older_servers_it_says_that_the_task_would_run_again() -> None:
+    state = Toy().state
+    state.rules = ABANDONS_RULES - 1
+    assert notes_on_repeated_work(state, AppKey("default", "shop"), an_app_spec(TASK)) == (AGAIN,)

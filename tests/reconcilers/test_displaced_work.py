@@ -185,3 +185,15 @@ def test_a_displaced_server_is_replaced_if_its_next_task_is_lost_before_it_liste
     toy.do(RegisterNode(facts=some_facts("n2", cpus=64, memory_gib=64)))
     cut_off(toy)
     assert states(toy) == [TaskState.STOPPED, TaskState.LOST, TaskState.PREPARING]
+
+
+def test_work_that_was_displaced_before_is_no_server_for_the_ports_of_its_image():
+    ports = (BoundPort(container=80, host=61_000, address="127.0.0.1"),)
+    toy = Real(nodes=1)
+    toy.behaviour = lambda one: Report(
+        task=one.id, state=TaskState.RUNNING, ready=True, ports=ports, ports_unused=True
+    )
+    for _ in range(2):
+        displace(toy, large(ONCE))
+        give_room_back(toy)
+    assert states(toy) == 2 * FAILED

@@ -130,3 +130,17 @@ def test_a_service_waits_for_the_start_of_lost_work_that_its_release_repeats():
     toy.run(20)
     assert states(toy) == [TaskState.FAILED, TaskState.PREPARING]
     assert {task.revision for task in toy.state.tasks.values()} == {1}
+
+
+def test_the_ports_of_an_earlier_version_do_not_make_it_a_server():
+    ports = (BoundPort(container=80, host=61_000, address="127.0.0.1"),)
+    toy = Toy()
+    toy.behaviour = lambda one: Report(
+        task=one.id, state=TaskState.RUNNING, ready=True, ports=ports if one.revision == 1 else ()
+    )
+    toy.apply_app(TASK)
+    cut_off(toy)
+    toy.apply_app(migrate(ONCE, version=2))
+    toy.run(60)
+    cut_off(toy)
+    assert states(toy) == [TaskState.LOST, TaskState.STOPPED, TaskState.FAILED]
