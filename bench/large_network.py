@@ -7,6 +7,7 @@ but set up nothing (bench/fleet_network.py, bench/fleet_proxy.py).
 
 import asyncio
 import json
+import signal
 import sys
 import tempfile
 from collections.abc import AsyncIterator
@@ -27,7 +28,9 @@ STEP_SECONDS: Final = 30.0
 WELL_SECONDS: Final = 15.0
 STEP_SECONDS_MAX: Final = 300.0
 LOOK_EVERY_SECONDS: Final = 2.0
+STALL_SECONDS: Final = 2
 APPS: Final = 50
+COUNTED: Final = {"new_leaderships": "this server leads", "new_sessions": "an agent has connected"}
 OPTIONS: Final = {"off": (), "on": ("--network",), "proxies": ("--network", "--proxy")}
 
 
@@ -48,11 +51,17 @@ async def look(client: Client, agents: int, tasks: int) -> tuple[bool, int]:
     return is_well, status.nodes["suspect"] + status.nodes["down"]
 
 
+def logged(cluster: Cluster, words: str) -> int:
+    """How often the servers have logged these words."""
+    return sum(cluster.log(name).count(words) for name in cluster.names)
+
+
 @asynccontextmanager
 async def step(cluster: Cluster, name: str, agents: int, tasks: int) -> AsyncIterator[Client]:
     """Print the leader's CPU time, when the cluster was last not well, and how many nodes were
     taken for lost although all run."""
     before = {one.pid: cpu_seconds(one.pid) for one in cluster.processes.values()}
+    counts = {name: logged(cluster, words) for name, words in COUNTED.items()}
     began = perf_counter()
     passed, unwell, slowest, well, most_blamed = 0.0, 0.0, 0.0, False, 0
     async with cluster.client() as client:
@@ -69,6 +78,7 @@ async def step(cluster: Cluster, name: str, agents: int, tasks: int) -> AsyncIte
         "well_after_seconds": round(unwell) if well else None,
         "most_suspect_nodes": most_blamed,
         "slowest_look_seconds": round(slowest, 1),
+        **{name: logged(cluster, words) - counts[name] for name, words in COUNTED.items()},
     }
     print(f"  {name}: {json.dumps(figures)}", flush=True)
 
@@ -83,6 +93,13 @@ async def steps(cluster: Cluster, agents: int) -> None:
     tasks = 10 * APPS + agents
     async with step(cluster, "a global service starts", agents, tasks) as client:
         await client.apply("default", an_app("everywhere", Mode.GLOBAL))
+    async with step(cluster, f"the leader stalls for {STALL_SECONDS} s", agents, tasks):
+        process = cluster.processes[await cluster.leader()]
+        process.send_signal(signal.SIGSTOP)
+        try:
+            await asyncio.sleep(STALL_SECONDS)
+        finally:
+            process.send_signal(signal.SIGCONT)
     leader = await cluster.leader()
     cluster.kill(leader)
     cluster.start(leader)

@@ -24,6 +24,14 @@ CALM_S_MAX: Final = 600.0
 """That time doubles up to this limit whenever a lower factor has overloaded the leader again."""
 CALM_LATE_SHARE: Final = 0.4
 """The share of late timers in a calm time. Passes alone may take a third of the leader's time."""
+GRACE_PER_NODE_S: Final = 0.003
+GRACE_S_MAX: Final = 3.0
+
+
+def election_grace_s(nodes: int) -> float:
+    """How much longer the servers of so many nodes wait for each other. One pass or one entry can
+    take longer than an election timeout there, and after an election all agents must reconnect."""
+    return min(GRACE_PER_NODE_S * max(0, nodes - SMALL_CLUSTER_NODES), GRACE_S_MAX)
 
 
 class Pace:

@@ -40,6 +40,7 @@ from controlplane.metrics.recorder import Recorder
 from controlplane.metrics.store import Store
 from controlplane.open_calls import OpenCalls
 from controlplane.own_certificate import OwnCertificate, Shown, check_owner
+from controlplane.pace import election_grace_s
 from controlplane.proposer import Proposer
 from controlplane.raft.founding import recovery_in
 from controlplane.raft.local import LocalLog
@@ -347,6 +348,7 @@ def _open(
         can_read=partial(can_read, machine.state),
         acme_directory=digest_of_directory(config.acme_directory),
         mesh=config.mesh,
+        grace_s=lambda: election_grace_s(len(machine.state.nodes)),
     )
 
 

@@ -75,6 +75,8 @@ class Surroundings:
     """Members whose real addresses, for servers and for clients, differ from the agreed ones."""
     expected_by: Callable[[str], str] = lambda _peer: ""
     """The identity of this server's folder in the log of another server; empty if unknown."""
+    grace_s: Callable[[], float] = float
+    """How much longer a connected server may be silent, because other work can hold it up."""
 
 
 class Phase(IntEnum):

@@ -50,18 +50,27 @@ class Elections(Core):
         """Do what is due; returns the time of the next call, in seconds of the clock."""
         if self.state == RaftState.LEADER:
             return self._check_quorum(now)
-        if now >= self.election_at and self.journal.hard_sequence > self.journal.durable_sequence:
+        grace = self.grace_for(self.leader)
+        late = now - (self.election_at + grace)
+        if late < 0:
+            return self.election_at + grace
+        if self.journal.hard_sequence > self.journal.durable_sequence:
             # The disk is slow: a new term would only add a write to it.
             self.leader = None
             self.election_at = now + self.settings.election_min_s
-        if now >= self.election_at:
-            if now - self.election_at > STALL_S and not self._has_waited_after_stall:
-                # Messages received while this process stood still have not been processed yet.
-                self._has_waited_after_stall = True
-                self.election_at = now + 2 * self.settings.heartbeat_s
-            else:
-                self._pre_campaign()
-        return self.election_at
+        elif late > STALL_S and not self._has_waited_after_stall:
+            # Messages received while this process stood still have not been processed yet.
+            self._has_waited_after_stall = True
+            self.election_at = now + 2 * self.settings.heartbeat_s - grace
+        else:
+            self._pre_campaign()
+        return self.election_at + self.grace_for(self.leader)
+
+    def grace_for(self, peer: str | None) -> float:
+        """How much longer *peer* may be silent. A process that has ended closes its connections."""
+        grace = self.around.grace_s()
+        is_there = grace and peer is not None and peer != self.name and self.around.connected(peer)
+        return grace if is_there else 0.0
 
     def reset_election_timer(self) -> None:
         """Restart the election timeout with a new random length (paper 5.2)."""
@@ -88,7 +97,7 @@ class Elections(Core):
         if self.state == RaftState.LEADER:
             return True
         heard = self.around.clock() - self.leader_heard_at
-        return self.leader is not None and heard < self._patience()
+        return self.leader is not None and heard < self._patience() + self.grace_for(self.leader)
 
     # -- campaigning
 
@@ -220,10 +229,18 @@ class Elections(Core):
         heard = {name for name, one in self.progress.items() if one.heard_at >= since}
         return heard | {self.name}
 
+    def answering(self, timeouts: int = 1) -> set[str]:
+        """The servers that answered this leader within so many election timeouts and their grace,
+        including itself."""
+        since = self.around.clock() - timeouts * self.settings.election_max_s
+        progress = self.progress.items()
+        heard = {name for name, one in progress if one.heard_at >= since - self.grace_for(name)}
+        return heard | {self.name}
+
     def _check_quorum(self, now: float) -> float:
         """Step down without a majority (thesis 6.2), so that clients find another leader."""
         window = QUORUM_LOST_AFTER * self.settings.election_max_s
-        if not self.majority(self.heard_recently(window)):
+        if not self.majority(self.answering(QUORUM_LOST_AFTER)):
             self.become_follower(self.term)
             return self.election_at
         times = (one.heard_at for name, one in self.progress.items() if name in self.voters)

@@ -307,9 +307,9 @@ class ClusterLog:
     def _quorum(self) -> bool:
         server, window = self._server, self._server.settings.election_max_s
         if server.state == RaftState.LEADER:
-            return server.majority(server.heard_recently(window))
+            return server.majority(server.answering())
         heard = self._loop.time() - max(server.leader_heard_at, server.arriving_at)
-        return server.leader is not None and heard < window
+        return server.leader is not None and heard < window + server.grace_for(server.leader)
 
     def _silence(self) -> float:
         """The possible age of this server's state, in seconds; see `LogStatus.silent_s`."""
@@ -336,13 +336,12 @@ class ClusterLog:
             return True
         if server.has_lost_folder(name):
             return False
-        window = server.settings.election_max_s
         if server.state == RaftState.LEADER:
-            return name in server.heard_recently(window)
+            return name in server.answering()
         if self._quorum():  # followers do not talk to each other
             return name == server.leader or self._transport.connected(name)
         silence = self._loop.time() - self._heard.get(name, -math.inf)
-        return silence < CAMPAIGNS_UNHEARD * window
+        return silence < CAMPAIGNS_UNHEARD * server.settings.election_max_s
 
     def _member(self, name: str) -> Member:
         server = self._server

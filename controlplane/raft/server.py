@@ -184,7 +184,7 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
             raise NotLeader(self.leader) if self.leader is not None else self.why_no_leader()
         if self.heir is not None:
             raise NotLeader(self.heir)
-        if not self.majority(self.heard_recently(self.settings.election_max_s)):
+        if not self.majority(self.answering()):
             raise NoQuorum("no majority of the servers answers", remedy="start the others")
         self._check_room()
         if len(self._waiting) >= PROPOSALS_MAX or self.journal.bytes > LOG_BYTES_MAX:
@@ -204,7 +204,7 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
             full.add(self.name)
         if not full:
             return
-        able = self.heard_recently(self.settings.election_max_s) - full
+        able = self.answering() - full
         if self.disk_full or not self.majority(able):
             disk = "disk under server" if len(full) == 1 else "disks under servers"
             verb = "is" if len(full) == 1 else "are"

@@ -11,7 +11,7 @@ import errno
 import random
 import shlex
 import ssl
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from importlib.metadata import version
 from operator import attrgetter
 from pathlib import Path
@@ -283,6 +283,7 @@ def open_log(  # noqa: PLR0913 - the whole surroundings of a server, by keyword
     can_read: CanRead = lambda _software: True,
     acme_directory: str | None = None,
     mesh: str = "",
+    grace_s: Callable[[], float] = float,
 ) -> ClusterLog:
     """Recover the data in *directory* and return the log; must be called on the running event loop.
 
@@ -315,6 +316,7 @@ def open_log(  # noqa: PLR0913 - the whole surroundings of a server, by keyword
         bulk=workers[1],
         moved=lambda: transport.moved,
         expected_by=transport.greetings.expects,
+        grace_s=grace_s,
     )
     with contextlib.ExitStack() as undo:
         undo.callback(disk.close)

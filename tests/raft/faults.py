@@ -217,6 +217,7 @@ def run_seed(
     names: bool = True,
     kills: bool = True,
     pace_s: float = 0.05,
+    grace_s: float = 0.0,
 ) -> Counter[str]:
     """Run one seed, with changes of the *members* or without, *names* being given again or not.
 
@@ -225,7 +226,7 @@ def run_seed(
     Raises Broken, which names the promise that was not kept.
     """
     world = World(seed, servers=5 if seed % 4 == 0 else 3, kills=kills)
-    world.pace_s = pace_s
+    world.pace_s, world.grace_s = pace_s, grace_s
     nemesis = Nemesis(world, members=members, names=names)
     world.at(2.0, nemesis.act)
     world.at(0.5, partial(clients, world))

@@ -65,6 +65,7 @@ class Host:
             wake=partial(self._wake, life),
             members=lambda _config: None,
             expected_by=self._expected_by,
+            grace_s=lambda: world.grace_s,
             disk=SimWorker(at, lambda: world.rng.uniform(0.0005, 0.004) * self.slow, self.crash),
             bulk=SimWorker(at, lambda: world.rng.uniform(0.001, 0.02) * self.slow, self.crash),
         )
@@ -90,6 +91,9 @@ class Host:
             self.world.forget(self.name)
         self.server = None
         self.disk.crash()
+        if self.world.grace_s:  # it ends with the connection, which the others notice at once
+            for host in self.world.hosts.values():
+                host._wake(host.life)
 
     def _expected_by(self, peer: str) -> str:
         server = self.world.hosts[peer].server
@@ -161,6 +165,7 @@ class World:
         self._reading: dict[str, int] = {}
         self._value = 0
         self.loss = 0.0
+        self.grace_s = 0.0
         self.pace_s = 0.05
         """How often clients write, on average."""
         self.blocked: set[tuple[str, str]] = set()
