@@ -9,6 +9,7 @@ import ipaddress
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from time import thread_time
 from typing import Final
 
 from orb.clock import Clock
@@ -22,6 +23,9 @@ LOOK_AT_MOST_EVERY_S: Final = 0.2
 PAUSE_PER_CONNECTION_S: Final = 0.01
 """The same for each connection found. A read holds up handshakes, and all agents connect to a new
 leader at once."""
+PAUSE_PER_READ: Final = 50
+"""The same as a multiple of the CPU time of a read. A follower has few connections, but those of
+all agents that it has sent to the leader stay in the tables for a minute."""
 WAIT_S: Final = 0.5
 """How long a client may take to make a call, in seconds; also the interval of the checks."""
 CALLERS_MAX: Final = 20_000
@@ -85,8 +89,10 @@ class RejectedConnections:
                 )
 
     def _connected(self) -> list[str]:
+        began = thread_time()
         found = list(self._look(self._port))
-        self._pause_s = max(LOOK_AT_MOST_EVERY_S, PAUSE_PER_CONNECTION_S * len(found))
+        for_read = PAUSE_PER_READ * (thread_time() - began)
+        self._pause_s = max(LOOK_AT_MOST_EVERY_S, PAUSE_PER_CONNECTION_S * len(found), for_read)
         return found
 
     def _remember(self, address: str) -> None:

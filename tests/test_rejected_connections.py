@@ -37,9 +37,12 @@ def test_who_is_gone_without_a_call_is_named_once(caplog: pytest.LogCaptureFixtu
     ], "10.0.0.5 has made a call, and 10.0.0.7 may still make one"
 
 
-@pytest.mark.parametrize(("connections", "expected"), [(3, 60), (1_000, 2)])
-def test_a_long_table_is_read_less_often(connections, expected):
+@pytest.mark.parametrize(
+    ("connections", "cpu_s", "expected"), [(3, 0, 60), (1_000, 0, 2), (3, 0.058, 5)]
+)
+def test_a_long_table_is_read_less_often(connections, cpu_s, expected, monkeypatch):
     reads = []
+    monkeypatch.setattr("controlplane.rejected_connections.thread_time", lambda: cpu_s * len(reads))
 
     def look(port):
         reads.append(port)
