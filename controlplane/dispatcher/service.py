@@ -261,8 +261,9 @@ class _SessionStream:
                 if message.HasField("assignments"):
                     message.assignments.index = dispatcher.state.index
                 await _write(context, message, dispatcher.pace.patience)
+                await traffic.turns.take()  # many writes end at once, and the next is built then
             await session.wake.wait()
-            await dispatcher.traffic.turns.take()
+            await traffic.turns.take()
         raise session.ended
 
 

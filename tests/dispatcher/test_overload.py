@@ -1,6 +1,7 @@
 """The dispatcher of an overloaded leader sends less, and waits longer for agents."""
 
 import asyncio
+from itertools import pairwise
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -204,4 +205,32 @@ def test_sessions_that_are_woken_together_take_turns():
             one.cancel()
         return counts
 
-    assert run(story()) == {40, 80, 100}
+    assert run(story()) == {20, 60, 100}  # the first ones take a place after their write too
+
+
+def test_sessions_whose_writes_end_together_take_turns_with_their_next_message():
+    async def story():
+        dispatcher, written, counts, done = Scene().dispatcher, [], set(), asyncio.Event()
+
+        async def write(message):
+            written.append(message)
+            await done.wait()
+
+        sessions = [await dispatcher.enter(some_facts(f"n{at}"), [], "") for at in range(100)]
+        speakers = [
+            asyncio.ensure_future(_SessionStream(dispatcher, one).speak(Mock(write=write)))
+            for one in sessions
+        ]
+        await asyncio.sleep(1)
+        written.clear()
+        done.set()
+        for _ in range(20):
+            await asyncio.sleep(0)
+            counts.add(len(written))
+        for one in speakers:
+            one.cancel()
+        return sorted(counts)
+
+    counts = run(story())
+    assert counts[-1] == 100
+    assert max(after - before for before, after in pairwise([0, *counts])) <= 40
