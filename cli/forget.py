@@ -101,7 +101,7 @@ def _confirm_removal(view: NodeView, *, yes: bool) -> None:
         )
     if view.kept:
         note(
-            f"warning: these databases still run on {node}: "
+            f"warning: these databases may still run on {node}: "
             f"{plain(listed(list(view.kept), DATA_MAX))}. Switch the machine off first: on a file "
             "server, a replacement would destroy their files"
         )

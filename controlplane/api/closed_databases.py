@@ -51,7 +51,7 @@ def kept_on(look: Look, node: NodeName) -> Iterator[str]:
     for task in state.tasks_at(node) if state.nodes[node].status is NodeStatus.DOWN else ():
         if is_kept(state, task, look.now):
             name, doubt = f"{task.replica.app}.{task.replica.name}", doubt_about(look, task)
-            yield f"{name} {doubt}" if doubt else why_kept(name, node)
+            yield f"{name} {doubt}" if doubt else why_kept(name, node, answers=True)
 
 
 def _seen(look: Look, task: Task) -> Ports | None:

@@ -91,21 +91,18 @@ def serves_without_agent(state: State, task: Task, now: Millis) -> bool:
     return any(is_kept(state, one, now) for one in with_joined(state, task))
 
 
-def why_kept(name: str, node: NodeName | None) -> str:
-    """What a person must know about the replica with that *name*."""
+def why_kept(name: str, node: NodeName | None, *, answers: bool = False) -> str:
+    """What a person must know about the replica with that *name*. The state does not show whether
+    it *answers* itself, or only another program of its network."""
+    what = "still accepts connections" if answers else "may still run"
     return (
-        f"{name} still accepts connections on {node}, whose agent does not answer, so it is not "
+        f"{name} {what} on {node}, whose agent does not answer, so it is not "
         f"stopped or replaced; start that agent, or switch {node} off"
     )
 
 
-def kept_on(state: State, node: NodeName, now: Millis) -> Iterator[str]:
-    """`why_kept` for each such database of the node."""
-    return (why_kept(name, node) for name in kept_replicas(state, node, now))
-
-
 def kept_replicas(state: State, node: NodeName, now: Millis) -> Iterator[str]:
-    """The names of these databases, with their apps."""
+    """The names of the kept databases of the node, with their apps."""
     for task in state.tasks_at(node) if state.nodes[node].status is NodeStatus.DOWN else ():
         if is_kept(state, task, now):
             yield f"{task.replica.app}.{task.replica.name}"

@@ -7,6 +7,7 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.replicas import replicas
+from controlplane.api.rollouts import rollouts
 from controlplane.api.status import status
 from controlplane.dispatcher.answering_ports import MISSES
 from controlplane.dispatcher.sessions import Session, Sessions
@@ -17,6 +18,7 @@ from orb.v1 import agent_pb2 as pb
 from orb.work import Report
 from tests.factories import joining
 from tests.reconcilers.test_kept_databases import (
+    ANSWERS,
     NFS,
     OLD,
     PORT,
@@ -33,7 +35,7 @@ KEPT = (
 )
 CLOSED = "no longer accepts connections at port 5432 " + KEPT.format("port 9187")
 DOUBT = "shop.db/1 may no longer accept connections at its own port " + KEPT
-AS_BEFORE = (True, f"shop.{WHY}")
+AS_BEFORE = (True, f"shop.{ANSWERS}")
 each_owner = pytest.mark.parametrize(
     "services", [(a_database(), EXPORTER), behind_a_vpn()], ids=["joined by", "joins"]
 )
@@ -104,6 +106,14 @@ def test_it_is_kept_but_not_ready_after_a_crash(services, before):
 @each_owner
 def test_nothing_changes_if_only_the_sidecar_ends(services):
     assert Scene(*services).answer(5432, 9187).answer(5432).shown() == AS_BEFORE
+
+
+def test_a_waiting_release_does_not_say_that_a_crashed_one_accepts_connections():
+    scene = Scene(a_database(), EXPORTER).answer(5432, 9187).answer(9187)
+    scene.cluster.apply_app(a_database(image="postgres:17"), EXPORTER)
+    look = scene.answer(9187).look()
+    assert WHY in [one.cause for one in rollouts(look, Filter())]
+    assert "still accepts" not in str(status(look, Filter()))
 
 
 def test_a_few_missing_answers_do_not_count_and_a_new_one_does():

@@ -29,6 +29,6 @@ def test_a_script_still_removes_a_node_with_a_database(
 def test_it_warns_of_databases_that_still_run(orbctl: Orbctl, cluster: FakeCluster) -> None:
     cluster.nodes = [a_node_view("n1", state="down", kept=("shop.db/1",))]
     assert orbctl("forget", "n1").stderr.splitlines()[0] == (
-        "warning: these databases still run on n1: shop.db/1. Switch the machine off first: on a "
-        "file server, a replacement would destroy their files"
+        "warning: these databases may still run on n1: shop.db/1. Switch the machine off first: "
+        "on a file server, a replacement would destroy their files"
     )

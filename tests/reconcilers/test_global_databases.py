@@ -13,6 +13,7 @@ from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import Mode, Placement
 from tests.factories import an_app_spec, some_facts
 from tests.reconcilers.test_kept_databases import (
+    ANSWERS,
     BIND,
     LOCAL,
     NFS,
@@ -113,7 +114,7 @@ def test_a_label_that_moves_waits_too(mount, first):
         label(cluster, node, "no" if node == "n1" else "yes")
         cluster.run(20, 2_000)
     assert cluster.living() == OLD
-    assert [one for one in status(cluster.look(), Filter()).problems if WHY in one]
+    assert [one for one in status(cluster.look(), Filter()).problems if ANSWERS in one]
     cluster.silent = []
     cluster.run(10)
     assert nodes(cluster) == ["n2"]

@@ -38,9 +38,10 @@ PORT = BoundPort(container=5432, host=30000, address="", direct="10.216.0.2")
 SHOP = AppKey("default", "shop")
 OLD = ["db/1@n1 r1 RUNNING"]
 WHY = (
-    "db/1 still accepts connections on n1, whose agent does not answer, so it is not stopped or "
+    "db/1 may still run on n1, whose agent does not answer, so it is not stopped or "
     "replaced; start that agent, or switch n1 off"
 )
+ANSWERS = WHY.replace("may still run", "still accepts connections")
 each_mount = pytest.mark.parametrize("mount", [NFS, BIND, LOCAL], ids=["nfs", "bind", "local"])
 
 
@@ -157,7 +158,7 @@ def test_no_successor_starts_after_it_was_told_to_stop(mount, name):
 
 def test_status_says_what_to_do():
     problems = status(without_agent(a_database()).look(), Filter()).problems
-    assert [one for one in problems if "db" in one] == [f"shop.{WHY}"]
+    assert [one for one in problems if "db" in one] == [f"shop.{ANSWERS}"]
 
 
 @pytest.mark.parametrize(
