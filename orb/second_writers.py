@@ -1,4 +1,4 @@
-"""Finds services that write to the same data only because two versions of an app were combined.
+"""Finds services that write to the same data by mistake, as when two versions are combined.
 
 After a rename, one version has the old name and the other the new one. Together they look like
 services that share the data, but two databases on the same files destroy them.
@@ -7,6 +7,7 @@ services that share the data, but two databases on the same files destroy them.
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from orb.data_folders import database_mounts
 from orb.images import repository_of
 from orb.spec import AppSpec, Condition, Mount, MountKind, ServiceSpec
 from orb.volumes import DATABASE, binds_data, is_for_database, keeps_data
@@ -31,6 +32,20 @@ def second_writers(combined: AppSpec, now: AppSpec, other: AppSpec) -> Iterator[
         coming = [one for name, one in writers.items() if name not in has]
         staying = [one for name, one in writers.items() if name in has and name not in wants]
         yield from (SecondWriter(new, old, data[0]) for new in coming for old in staying)
+
+
+def doubled_databases(spec: AppSpec) -> Iterator[SecondWriter]:
+    """The known databases with the program, the data and the constraints of an earlier service."""
+    firsts: dict[object, ServiceSpec] = {}
+    for service in _lasting(spec).services:
+        task = service.task
+        pgdata = task.container.environment.get("PGDATA", "")
+        for data in map(_data, database_mounts(task)):
+            key = data, pgdata, _program(service), frozenset(task.placement.constraints)
+            first = firsts.setdefault(key, service)
+            has_placeholder = any("{{" in text for text in (*data, pgdata))
+            if first is not service and not has_placeholder:
+                yield SecondWriter(service, first, data[0])
 
 
 def at_same_path(found: SecondWriter) -> bool:

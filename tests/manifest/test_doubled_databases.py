@@ -1,0 +1,48 @@
+"""A copied service of a database gets a warning if it still has the data of the first one."""
+
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.manifest.loading import loaded
+
+DATA = "/bitnami/postgresql"
+
+
+def warnings(folder: Path, mount: str, **changes: object) -> list[str]:
+    db = {"image": "bitnami/postgresql:16", "volumes": [mount]}
+    manifest = {"services": {"db": db, "copy": db | changes}, "volumes": {"data": {}}}
+    return [one.message for one in loaded(folder, yaml.safe_dump(manifest)).warnings]
+
+
+@pytest.mark.parametrize("source", ["data", "/srv/pg"])
+@pytest.mark.parametrize(
+    "changes", [{}, {"environment": {"TZ": "UTC"}}, {"image": "bitnami/postgresql:17"}]
+)
+def test_a_copy_gets_a_warning(tmp_path: Path, source: str, changes: dict[str, object]) -> None:
+    assert warnings(tmp_path, f"{source}:{DATA}", **changes) == [
+        f"copy and db run the same program on {source}: two database servers can destroy its data"
+    ]
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"command": "pg_basebackup"},
+        {"environment": {"PGDATA": f"{DATA}/standby"}},
+        {"volumes": [f"/srv/pg:{DATA}:ro"]},
+        {"volumes": [f"/srv/other:{DATA}"]},
+        {"profiles": ["spare"]},
+        {"deploy": {"replicas": 0}},
+        {"deploy": {"mode": "replicated-job"}},
+        {"deploy": {"placement": {"constraints": ["node.hostname == n2"]}}},
+    ],
+)
+def test_another_role_or_place_gets_none(tmp_path: Path, changes: dict[str, object]) -> None:
+    assert warnings(tmp_path, f"/srv/pg:{DATA}", **changes) == []
+
+
+@pytest.mark.parametrize("mount", ["data:/backups", "/srv/{{.Service.Name}}:" + DATA])
+def test_other_folders_get_none(tmp_path: Path, mount: str) -> None:
+    assert warnings(tmp_path, mount) == []
