@@ -13,6 +13,7 @@ from orb.manifest import x_orb_shapes
 from orb.manifest.context import Context
 from orb.manifest.deploy import with_safe_order
 from orb.manifest.diagnostics import Place, Problems, did_you_mean, excerpt
+from orb.manifest.doubled_databases import warn_of_doubled_databases
 from orb.manifest.grants import read_declared
 from orb.manifest.interpolate import Substitution
 from orb.manifest.mounts import written_paths
@@ -65,6 +66,7 @@ def read_app(name: str, root: Node, profiles: Iterable[str], context: Context) -
     context.awaited = frozenset(awaited)
     services = _services(root, entries, frozenset(profiles), context)
     warn_of_unseen_databases(services, context)
+    warn_of_doubled_databases(AppSpec(name=name, services=services), context)
     selected = {one.name for one in services}
     for other, place in unselected.items():
         if other not in selected:

@@ -36,7 +36,6 @@ from orb.manifest.diagnostics import (
 )
 from orb.manifest.dotenv import parse_dotenv
 from orb.manifest.dotted_names import without_dots
-from orb.manifest.doubled_databases import warn_of_doubled_databases
 from orb.manifest.files import (
     NAMES,
     STANDARD_INPUT,
@@ -387,7 +386,6 @@ def _checked(app: AppSpec, context: Context) -> AppSpec:
     warn_of_missing_sidecars(app, context)
     warn_of_surplus_sidecars(app, context)
     warn_of_shared_addresses(app, context)
-    warn_of_doubled_databases(app, context)
     warn_of_fixed_addresses(app, context)
     warn_of_unreachable(app, context)
     warn_of_ports_without_bridge(app, context)
