@@ -846,3 +846,20 @@ def test_servers_hear_of_ended_containers_without_a_record_and_may_keep_them() -
             assert await bench.here() == [(1, False)]
 
     with_bench(story)
+
+
+@pytest.mark.parametrize("ports", [(), (Port(target=80),)])
+def test_only_ports_that_nobody_declared_are_reported_as_unused(ports: tuple[Port, ...]) -> None:
+    class Quiet(FakeRuntime):
+        async def start(self, assignment: Assignment) -> Running:
+            started = await super().start(assignment)
+            return replace(started, ports=(self._bind(80),), ports_unused=True)
+
+    async def story() -> bool:
+        bench = Bench(Quiet(LoopClock()))
+        async with bench.working() as worker:
+            worker.take([an_assignment(1, ports=ports)])
+            await asyncio.sleep(1)
+        return any(report.ports_unused for report in bench.reporter.history[1])
+
+    assert run(story()) is (not ports)
