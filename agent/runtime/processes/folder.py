@@ -24,6 +24,8 @@ T = TypeVar("T")
 
 READ_LINES_MAX: Final = 2_000
 """Lines that are read in one call, outside the event loop."""
+END_BYTES: Final = 64 * 1024
+"""The end of a log, in which its last lines are looked for first."""
 FOLLOW_SECONDS: Final = 0.2
 """How often a follower checks for new lines."""
 OUTPUT: Final = "output.log"
@@ -316,6 +318,13 @@ async def read_lines(
 
 
 def _last(reader: "_Reader", tail: int, since: Millis | None) -> list[OutputLine]:
+    if reader.begin_near_end() and len(last := _last_of_rest(reader, tail, since)) == tail:
+        return last
+    reader.rewind()
+    return _last_of_rest(reader, tail, since)
+
+
+def _last_of_rest(reader: "_Reader", tail: int, since: Millis | None) -> list[OutputLine]:
     last: deque[OutputLine] = deque(maxlen=tail)
     while lines := reader.read():
         last.extend(line for line in lines if since is None or line.at >= since)
@@ -328,6 +337,20 @@ class _Reader:
     def __init__(self, folder: Path) -> None:
         self._path = folder / OUTPUT
         self._file: IO[bytes] | None = None
+        self._held = b""
+
+    def begin_near_end(self) -> bool:
+        """Begin with a line near the end of the newest file; False if there is none."""
+        try:
+            self._file = self._path.open("rb")
+        except FileNotFoundError:
+            return False
+        start = self._file.seek(max(0, self._file.seek(0, os.SEEK_END) - END_BYTES))
+        return start == 0 or self._file.readline().endswith(b"\n")
+
+    def rewind(self) -> None:
+        """Begin again with the oldest line."""
+        self.close()
         self._held = b""
 
     def read(self) -> list[OutputLine]:
