@@ -42,6 +42,8 @@ _KEY_BLOCK: Final = re.compile(
 
 _JOINED: Final = re.compile(rb"[^\r\n\xbf]-----BEGIN [A-Z0-9 ]*(CERTIFICATE|PRIVATE KEY)-----")
 """Behind other text, but for the mark that some editors write first (EF BB BF)."""
+_EXPLICIT_CURVE: Final = bytes.fromhex("06072a8648ce3d020130")
+"""In DER: the algorithm `id-ecPublicKey`, then a sequence in place of the name of a curve."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -115,6 +117,13 @@ def is_elliptic(pem: bytes) -> bool:
         return isinstance(_certificates(pem)[0].public_key(), ec.EllipticCurvePublicKey)
     except (InvalidInput, ValueError, UnsupportedAlgorithm):
         return False
+
+
+def has_explicit_curve(pem: bytes) -> bool:
+    """Whether the first certificate spells out its curve, which RFC 5480 forbids, and is not
+    self-signed: OpenSSL accepts only those. Raises InvalidInput."""
+    first = _certificates(pem)[0]
+    return first.issuer != first.subject and _EXPLICIT_CURVE in first.tbs_certificate_bytes
 
 
 def certificates_of(pem: bytes) -> bytes:

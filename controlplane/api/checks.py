@@ -302,6 +302,10 @@ async def _check(name: str, content: bytes) -> None:
 
 
 def _read_as_nodes_do(content: bytes) -> None:
+    if pem.has_explicit_curve(content):
+        why = "it has explicit curve parameters, which clients reject"
+        remedy = "Convert the key with `openssl ec -param_enc named_curve`; get a new certificate."
+        raise InvalidInput(why, remedy=remedy)
     pem.read(content)
     if why := objection_to(content):
         remedy = "Use the complete PEM files, with RSA keys of at least 2048 bits or ECDSA keys."

@@ -3,6 +3,7 @@
 import asyncio
 import subprocess
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -274,6 +275,19 @@ def test_a_key_that_is_too_short_for_nodes_is_refused() -> None:
     made = subprocess.run([*command, "-keyout", "-"], capture_output=True, check=True)
     with pytest.raises(InvalidInput, match="but its key is shorter than OpenSSL allows"):
         applied(made.stdout)
+
+
+def test_an_issued_certificate_with_explicit_curve_parameters_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "ca.pem").write_bytes(AUTHORITY)
+
+    def made(encoding: str) -> bytes:
+        command = f"openssl req -x509 -nodes -CA ca.pem -subj /CN={HOST} -keyout - -newkey ec"
+        command += f" -pkeyopt ec_paramgen_curve:P-256 -pkeyopt ec_param_enc:{encoding}"
+        return subprocess.run(command.split(), capture_output=True, check=True, cwd=tmp_path).stdout
+
+    applied(made("named_curve"))
+    with pytest.raises(InvalidInput, match="but it has explicit curve parameters"):
+        applied(made("explicit"))
 
 
 def test_an_apply_looks_at_what_is_stored_too() -> None:
