@@ -262,9 +262,9 @@ class Runner:
             check = verdict.check_for(self._assignment.spec, seen.image_healthcheck, assumed)
             self._prober.begin(seen.started_at, seen.image_port)
             self._prober.port = first_tcp_port(self._assignment.spec.ports)
-            self._publish_health(is_asked=check is not None, seen=seen)
+            self._publish_health(is_asked=check is not None and not seen.is_gone, seen=seen)
             self._log_remark(seen.remark)
-            if check is None:
+            if check is None or seen.is_gone:
                 await self._changed.wait()
                 return
             asking = self._prober.until_dead(
@@ -283,7 +283,7 @@ class Runner:
         self._listed.clear()
         self._tools.request_listing()
         await self._listed.wait()
-        return self.running is not None
+        return self.running is not None and not self.running.is_gone
 
     def _publish_health(self, *, is_asked: bool, seen: Running | None = None) -> None:
         """Report that the task runs, with its health and any remark for users; also what is new in

@@ -118,7 +118,7 @@ def recalled(made: Assignment, seen: Running | None) -> Report | None:
 
 def run_of(seen: Running | None) -> object:
     """A value that changes when the container ends, vanishes, restarts, or has a new problem."""
-    return seen and (seen.running, seen.started_at, seen.remark, seen.fault)
+    return seen and (seen.running, seen.is_gone, seen.started_at, seen.remark, seen.fault)
 
 
 def with_facts(report: Report, seen: Running | None) -> Report:

@@ -1,6 +1,7 @@
 """Commands after the start of a container: only their own result is their failure."""
 
 import asyncio
+import subprocess
 from collections.abc import Callable
 from typing import Any, cast
 
@@ -11,6 +12,7 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.hooks import after_start
 from orb.container import Hook
 from tests.agent.test_docker_health import Writer
+from tests.agent.test_main_processes import IN_EVERY_GROUP
 from tests.virtual_time import run
 
 
@@ -95,3 +97,41 @@ def test_a_command_that_a_restarted_engine_has_forgotten_is_run_again() -> None:
     """With `live-restore` the container runs on, and must not be stopped for it."""
     why = "the Docker Engine has lost track of the command warm, perhaps by a restart"
     assert outcome(Engine(None)) == (why, True)
+
+
+class Unaware(Engine):
+    """It misses the end of a command after 5 s, as containerd is away for *away_s*."""
+
+    def __init__(self, process: "subprocess.Popen[bytes]", away_s: int, container: str) -> None:
+        super().__init__(None)
+        self.process, self.away_s, self.container = process, away_s, container
+        self.asked_s = 0.0
+
+    async def open(self, _: str, path: str, *__: object) -> tuple[asyncio.StreamReader, Writer]:
+        streams = await super().open(_, path)
+        if not path.startswith("/exec/"):
+            return streams
+        asyncio.get_running_loop().call_later(5, self.process.communicate)
+        return asyncio.StreamReader(), Writer()
+
+    def exec_inspect(self, _: str) -> dict[str, object]:
+        return {"Running": True, "Pid": self.process.pid, "ContainerID": self.container}
+
+    def top(self, *_: str) -> None:
+        self.asked_s = asyncio.get_running_loop().time() - self.began
+        if self.asked_s <= self.away_s:
+            raise RuntimeFailure("unavailable", status=503)
+
+
+@pytest.mark.parametrize(
+    ("away_s", "container", "is_repeated", "after_s"),
+    [(60, IN_EVERY_GROUP, True, 75), (900, IN_EVERY_GROUP, True, 600), (60, "remote", False, 600)],
+)
+def test_a_command_whose_end_the_engine_has_missed_is_run_again(
+    away_s: int, container: str, after_s: int, *, is_repeated: bool
+) -> None:
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
+        engine = Unaware(process, away_s, container)
+        failure = outcome(engine)
+    assert failure is not None
+    assert (failure[1], round(engine.asked_s)) == (is_repeated, after_s)

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import subprocess
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, cast
 
@@ -10,10 +11,14 @@ import pytest
 
 from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.missed_ends import MissedEnds
+from agent.runtime.fake import FakeRuntime
 from orb.clock import SystemClock
 from orb.ids import Millis, TaskId
+from orb.lifecycle import TaskState
+from tests.agent.builders import an_assignment
 from tests.agent.test_main_processes import IN_EVERY_GROUP
-from tests.virtual_time import run
+from tests.agent.test_worker import CHECK, Bench
+from tests.virtual_time import LoopClock, run
 
 
 class Engine:
@@ -56,8 +61,8 @@ def test_one_signal_follows_when_containerd_has_had_time_to_report_the_end() -> 
     async def story() -> None:
         engine = Engine()
         await engine.miss_an_end()
-        assert await engine.after(10) == (False, [])
-        assert await engine.after(10) == (True, [])
+        assert await engine.ends.checked(engine.shown) == replace(engine.shown, is_gone=True)
+        assert await engine.after(20) == (True, [])
         engine.has_containerd = False
         assert await engine.after(100) == (True, [])
         engine.has_containerd = True
@@ -90,3 +95,34 @@ def test_only_an_end_before_the_signal_has_a_true_exit_code(ago_ms: int, code: i
         return await engine.ends.checked(ended)
 
     assert run(story()).exit_code == code
+
+
+class Unaware(FakeRuntime):
+    """Its containers count as running although their programs may be gone."""
+
+    is_gone = False
+
+    async def list(self) -> Sequence[Running]:
+        return [replace(one, is_gone=self.is_gone) for one in await super().list()]
+
+    async def probe(self, *_: object) -> tuple[bool, str]:
+        return not self.is_gone, ""
+
+
+@pytest.mark.parametrize("retries", [1, 30])
+def test_a_health_check_does_not_fail_a_task_that_has_completed(retries: int) -> None:
+    async def story() -> None:
+        bench = Bench(runtime := Unaware(LoopClock()))
+        async with bench.working() as worker:
+            worker.take([an_assignment(1, healthcheck=replace(CHECK, retries=retries))])
+            await asyncio.sleep(1)
+            runtime.is_gone = True
+            await asyncio.sleep(100)
+            last = bench.reporter.last(1)
+            assert (last.state, last.ready, last.unhealthy) == (TaskState.RUNNING, False, False)
+            runtime.end(TaskId(1), 0)
+            await asyncio.sleep(1)
+            last = bench.reporter.last(1)
+            assert (last.state, last.exit_code) == (TaskState.STOPPED, 0)
+
+    run(story())

@@ -19,8 +19,9 @@ from agent.runtime.containers.body import LABEL_PRE_STOP
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.observed import was_paused
-from agent.runtime.containers.streams import Command
+from agent.runtime.containers.streams import Command, reach_containerd
 from orb.clock import SystemClock
+from orb.concurrency import run_until_first_ends
 from orb.container import Hook
 from orb.ids import Millis
 from orb.logs import Logger
@@ -100,6 +101,7 @@ async def _run_well(engine: Engine, container: str, hook: Hook) -> None:
         async with asyncio.timeout(HOOK_SECONDS_MAX):
             code, answer = await _run(engine, container, hook)
     except TimeoutError:
+        await reach_containerd(engine, container)  # else the command may have ended long ago
         code, answer = -1, f"it took more than {HOOK_SECONDS_MAX} s"
     if code:
         name = hook.command[0]
@@ -128,10 +130,15 @@ async def _run(engine: Engine, container: str, hook: Hook) -> tuple[int, str]:
     running = await Command.start(
         engine, container, hook.command, tty=False, stdin=False, hook=hook
     )
-    said = b""
-    try:
+    said = bytearray()
+
+    async def read() -> None:
         async for _, chunk in running.output():
-            said = (said + chunk)[-ANSWER_BYTES_MAX:]
+            said.extend(chunk)
+            del said[:-ANSWER_BYTES_MAX]
+
+    try:
+        await run_until_first_ends(read(), running.until_end_is_missed())
         return await running.wait(), said.decode(errors="replace").strip()
     except RuntimeFailure as failure:
         if failure.temporary or not await _runs(engine, container):

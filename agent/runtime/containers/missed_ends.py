@@ -5,7 +5,6 @@ for the grace period, and then asks containerd for the exit code. So the agent e
 """
 
 import asyncio
-import os
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import Final
@@ -14,12 +13,10 @@ from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.hooks import send
 from agent.runtime.containers.observed import HARMLESS
-from agent.runtime.containers.streams import belongs, reach_containerd
+from agent.runtime.containers.streams import NOTICE_SECONDS_MAX, belongs, is_gone, reach_containerd
 from orb.clock import SystemClock
 from orb.ids import Millis
 
-NOTICE_SECONDS_MAX: Final = 15.0
-"""How long the engine may take to notice an end by itself."""
 MISSED: Final = "its program has ended, but the Docker Engine has not noticed that yet"
 
 
@@ -58,10 +55,10 @@ class MissedEnds:
             is_made_up = run.signalled_at and (shown.finished_at or 0) >= run.signalled_at
             return replace(shown, exit_code=None) if is_made_up else shown
         now = asyncio.get_running_loop().time()
-        if run.gone_since is None and _is_gone(run.pid):
+        if run.gone_since is None and is_gone(run.pid):
             run.gone_since = now
         if run.gone_since is None or now - run.gone_since < NOTICE_SECONDS_MAX:
-            return shown
+            return replace(shown, is_gone=run.gone_since is not None)
         if run.signalled_at is None:  # only once: containerd tells an exit code only once
             try:
                 await self._signal(shown.container_id, run)
@@ -81,12 +78,3 @@ class MissedEnds:
             before = SystemClock().now()
             await send(self._engine, container, HARMLESS.name)
             run.signalled_at = before
-
-
-def _is_gone(pid: int) -> bool:
-    """Whether no process has this number. `/proc` may hide one that exists."""
-    try:
-        os.kill(pid, 0)
-    except OSError as error:
-        return isinstance(error, ProcessLookupError)
-    return False

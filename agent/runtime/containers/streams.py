@@ -29,6 +29,9 @@ AHEAD_BYTES_MAX: Final = 64 * 1024
 REST_BYTES_MAX: Final = 8 * 1024 * 1024
 """The same once the command has ended. The engine holds about 1.5 MB then."""
 END_POLL_SECONDS: Final = 0.25
+NOTICE_SECONDS_MAX: Final = 15.0
+"""How long the engine may take to notice an end by itself."""
+MISSED_POLL_SECONDS: Final = 1.0
 _TOO_LATE: Final = re.compile(rb"[\w :]*cannot exec in a (?:stopped|deleted) \w+(?:: unknown)?\s*")
 """What the engine writes in place of a command's output if the container has ended meanwhile."""
 _NOT_BEGUN: Final = b"error: the command could not be started: the container has just ended\r\n"
@@ -125,6 +128,24 @@ class Command:
                 return
             await asyncio.sleep(START_POLL_SECONDS * min(number + 1, 20))
         raise RuntimeFailure("the Docker Engine is busy and has not started a command yet")
+
+    async def until_end_is_missed(self) -> None:
+        """Return once its process is gone and the engine has had time to notice. The output of a
+        command that ends while containerd is away may never end. Never returns unless the process
+        was seen on this machine."""
+        with contextlib.suppress(RuntimeFailure):
+            await self.has_begun()
+        pid = int(str(self._known.get("Pid") or 0))
+        is_here = belongs(pid, str(self._known.get("ContainerID")))
+        waited = 0.0
+        while waited < NOTICE_SECONDS_MAX:
+            await asyncio.sleep(MISSED_POLL_SECONDS)
+            if is_here and is_gone(pid):
+                waited += MISSED_POLL_SECONDS
+                try:
+                    await self.check_containerd()
+                except RuntimeFailure:
+                    waited = 0.0
 
     async def is_running(self) -> bool:
         """Whether the command runs, according to the engine. Raises RuntimeFailure."""
@@ -305,6 +326,15 @@ def belongs(pid: int, container: str) -> bool:
         return pid > 1 and container in Path(f"/proc/{pid}/cgroup").read_text()
     except OSError:
         return False
+
+
+def is_gone(pid: int) -> bool:
+    """Whether no process has this number. `/proc` may hide one that exists."""
+    try:
+        os.kill(pid, 0)
+    except OSError as error:
+        return isinstance(error, ProcessLookupError)
+    return False
 
 
 async def tcp_answers(addresses: Sequence[str], port: int, timeout_ms: Millis) -> tuple[bool, str]:
