@@ -199,14 +199,16 @@ async def _join(client: "Client", new: New, leaves: str) -> str:
 
     screen = Screen()
     told, address, is_added = "", "", False
+    first: StatusView | None = None
     while True:
         try:
             if not is_added:
                 await client.add_server(new.name, str(new.place.client), str(new.place.peer))
                 is_added = True
             view = await client.status()
+            first = first or view
             address = _address_of(view, new)
-            line, is_done = await _take_next_step(client, view, new, leaves)
+            line, is_done = await _take_next_step(client, view, new, leaves, first.index)
         except (Unavailable, Unknown) as error:
             if isinstance(error, NoQuorum) and not is_added:
                 raise  # nothing was done, and waiting does not help
@@ -232,9 +234,12 @@ def _address_of(view: StatusView, new: New) -> str:
 
 
 async def _take_next_step(
-    client: "Client", view: StatusView, new: New, leaves: str
+    client: "Client", view: StatusView, new: New, leaves: str, needed: int
 ) -> tuple[str, bool]:
-    """Do the next possible step; returns a line for the user, and whether it was the last one."""
+    """Do the next possible step; returns a line for the user, and whether it was the last one.
+
+    *new* must store the log up to the index *needed* first. A leader of 0.1 does not check that.
+    """
     found = _find(view, new.name)
     if found is None:
         raise NotFound(f"server {new.name} was removed meanwhile", remedy="add it again")
@@ -253,7 +258,7 @@ async def _take_next_step(
     _check_version(found)
     if not found.healthy or found.behind is None:
         return _why_silent(found, new), False
-    if found.behind > BEHIND_MAX:
+    if found.behind > min(BEHIND_MAX, view.index - needed):
         return f"catching up: {found.behind:,} entries behind", False
     return await _give_vote(client, view, new, leaves)
 

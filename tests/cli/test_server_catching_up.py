@@ -1,0 +1,42 @@
+"""A leader of 0.1 gives a vote to a server that lacks 1,000 entries, which can be all the data."""
+
+from dataclasses import replace
+
+import pytest
+
+from cli.client import Client
+from orb.cluster import StatusView
+from orb.v1 import control_pb2 as pb
+from tests.cli.conftest import Orbctl
+from tests.cli.fake_control import FakeCluster, a_status
+from tests.cli.test_server import S4, a_server, changes
+
+
+def with_learner(index: int, behind: int) -> StatusView:
+    new = replace(a_server("s4", "learner"), behind=behind)
+    return a_status(servers=(*a_status().servers, new), index=index)
+
+
+@pytest.mark.parametrize("words", [("add", S4), ("replace", "s3", S4, "-y")])
+def test_the_voters_stay_until_the_data_has_arrived(
+    orbctl: Orbctl, cluster: FakeCluster, words: tuple[str, ...]
+) -> None:
+    cluster.status = with_learner(300, behind=1)
+    result = orbctl("server", *words, "--timeout", "1s")
+    assert result.exit_code == 3
+    assert {type(request) for request in changes(cluster)} == {pb.AddServerRequest}
+
+
+def test_later_writes_do_not_delay_the_vote(
+    orbctl: Orbctl, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    views = [with_learner(300, behind=20), with_learner(320, behind=20)]
+
+    async def status(_client: Client) -> StatusView:
+        return views.pop(0)
+
+    monkeypatch.setattr(Client, "status", status)
+    assert orbctl("server", "add", S4).stdout.splitlines() == [
+        "s4  catching up: 20 entries behind",
+        "s4  has a vote; 4 servers vote now, 1 may fail",
+    ]
