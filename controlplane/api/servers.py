@@ -139,7 +139,8 @@ def heir_of(status: LogStatus) -> ServerName | None:
         for one in status.members
         if one.role is Role.FOLLOWER and one.healthy and not (one.disk_full or one.is_stuck)
     ]
-    return min(able, key=lambda one: (one.behind or 0, one.name)).name if able else None
+    able.sort(key=lambda one: (one.behind is None, one.behind or 0, one.name))
+    return able[0].name if able else None
 
 
 def _find(status: LogStatus, name: ServerName) -> Member | None:

@@ -222,6 +222,13 @@ def test_the_heir_of_a_leader_votes_answers_and_is_the_least_behind() -> None:
     assert heir_of(an_agreement(members=[LEADING[0], silent])) is None
 
 
+def test_a_voter_that_has_confirmed_nothing_is_the_last_choice_as_heir() -> None:
+    """It may be receiving a snapshot, or be dead under a new leader."""
+    unknown = replace(LEADING[1], name=S3, behind=None)
+    assert heir_of(an_agreement(members=[*LEADING[:2], unknown])) == "s2"
+    assert heir_of(an_agreement(members=[LEADING[0], unknown])) == "s3"
+
+
 def test_the_access_of_a_removed_server_is_withdrawn_once_or_not_beside_outdated_servers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
