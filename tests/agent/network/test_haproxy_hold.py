@@ -1,6 +1,8 @@
 """Requests and connections wait in a real HAProxy for the first task of a service."""
 
 import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -132,30 +134,40 @@ def test_a_refused_request_counts_once_also_after_a_reload(tmp_path: Path) -> No
     ]
 
 
-def test_too_many_are_refused_and_who_has_waited_for_too_long_is_told_why(tmp_path: Path) -> None:
-    async def story(bench: Bench) -> None:
-        door = Door(bench.target)
-        setting = Setting(connections_max=1_000, limits=Limits(seconds=2, count=2))
-        process = HaproxyProcess(tmp_path / "own")
-        for name, text in lists_of(door.layout(), setting):
-            process.put(name, text)
-        process.use(config_text(door.layout(), setting))
-        await process.start()
-        try:
-            waiting = door.ask(door.http)
-            await has_clients(process, 2)
-            refused = await said_by(door.http)
-            late = await asyncio.gather(*waiting)
-            assert first_lines([refused, *late]) == ["HTTP/1.1 503 Service Unavailable"] * 3
-            assert {one.rpartition("\r\n")[2].partition(": ")[2] for one in (refused, *late)} == {
-                "2 others wait for its first task already.\n",
-                "no task of it was ready within 2 s.\n",
-            }
-            assert await said_by(door.tcp) == ""
-        finally:
-            process.kill()
+@asynccontextmanager
+async def limited(folder: Path, limits: Limits) -> AsyncIterator[tuple[Door, HaproxyProcess]]:
+    door, setting = Door(free_port()), Setting(connections_max=1_000, limits=limits)
+    process = HaproxyProcess(folder / "own")
+    for name, text in lists_of(door.layout(), setting):
+        process.put(name, text)
+    process.use(config_text(door.layout(), setting))
+    await process.start()
+    try:
+        yield door, process
+    finally:
+        process.kill()
 
-    with_bench(tmp_path, story)
+
+def why_refused(said: str) -> str:
+    assert first_lines([said]) == ["HTTP/1.1 503 Service Unavailable"]
+    return said.rpartition("\r\n")[2].partition(": ")[2]
+
+
+async def test_too_many_are_refused(tmp_path: Path) -> None:
+    async with limited(tmp_path, Limits(count=2)) as (door, process):
+        asking = door.ask(door.http)
+        await has_clients(process, 2)
+        asking.append(asyncio.ensure_future(said_by(door.http)))
+        done, waiting = await asyncio.wait(asking, return_when=asyncio.FIRST_COMPLETED)
+    assert why_refused(done.pop().result()) == "2 others wait for its first task already.\n"
+    assert "" in await asyncio.gather(*waiting)  # held until the proxy has ended
+
+
+async def test_who_has_waited_for_too_long_is_told_why(tmp_path: Path) -> None:
+    async with limited(tmp_path, Limits(seconds=2)) as (door, _):
+        closed, *late = await asyncio.gather(said_by(door.tcp), *door.ask(door.http))
+    assert [why_refused(one) for one in late] == ["no task of it was ready within 2 s.\n"] * 2
+    assert closed == ""
 
 
 async def test_the_task_is_told_once_who_asked_also_after_a_reload(tmp_path: Path) -> None:
