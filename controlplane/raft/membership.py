@@ -210,8 +210,13 @@ class Membership(Core):
                 f"a majority would need {', '.join(sorted(behind))}, which has not caught up",
                 remedy="try again once it has received the state",
             )
-        if 2 * len(able | new) > len(voters):
-            raise Unavailable("this leader is new, and not all servers have answered it yet")
+        lately = self.heard_recently(self.settings.answer_within_s) & set(voters)
+        awaited = {name for name in lately - able if not self.is_full(name)}
+        if 2 * len(able | awaited) > len(voters):  # they may be busy, or this leader is new
+            raise Unavailable(
+                f"a majority would need {', '.join(sorted(awaited))}, which does not answer now",
+                remedy="try again in a moment",
+            )
         raise Conflict(
             f"only {len(able)} of the {len(voters)} voting servers would answer and have "
             f"free disk space{_named(full)}",

@@ -56,13 +56,29 @@ def test_a_new_leader_counts_nobody_who_has_not_answered_it() -> None:
         world.run(0.001)
     assert heir.server is not None
     refusals = set()
-    for _ in range(100):
+    for _ in range(600):
         with pytest.raises((Conflict, Unavailable)) as caught:
             remove(heir, old.name)
         refusals.add(type(caught.value))
         world.run(0.01)
     assert refusals == {Conflict, Unavailable}
     remove(heir, dead.name)
+
+
+def test_a_change_that_needs_a_briefly_silent_server_may_be_repeated() -> None:
+    """Clients repeat a request after Unavailable, and give up after Conflict."""
+    world = World(5, 3)
+    world.run(5.0)
+    leader = leader_of(world)
+    silent, other = others(world, leader)
+    silent.crash()
+    for _ in range(4):
+        world.run(0.7)
+        with pytest.raises(Unavailable, match=f"would need {silent.name}, which does not answer"):
+            remove(leader, other.name)
+    silent.start()
+    world.run(2.0)
+    remove(leader, other.name)
 
 
 def test_a_server_that_cannot_write_is_no_part_of_what_must_be_left() -> None:
