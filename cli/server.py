@@ -127,6 +127,8 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
             f"there is no server {old!r} to replace",
             remedy=f"`orbctl server list` shows them; `orbctl server add {new}` adds one",
         )
+    if old == chosen.name:
+        _check_address(view, chosen)
     if gone is None and not begun:  # an earlier attempt may have removed it
         confirm(f"{old} is not a server now; it is added at {chosen.place.client}.", yes=yes)
     if gone is not None and not (begun and old == chosen.name):
@@ -146,6 +148,16 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
         _update_context(client.context, gone.address if gone else "", address)
 
     scope.run(work)
+
+
+def _check_address(view: StatusView, new: New) -> None:
+    """Raise Conflict if it is taken. The servers would say so only after the old one is removed."""
+    for one in view.servers:
+        if one.name != new.name and one.address == str(new.place.client):
+            raise Conflict(
+                f"{one.address} is the address of server {one.name}",
+                remedy=f"check the address of the new {new.name}; no server was removed",
+            )
 
 
 async def _status_and_membership(client: "Client", old: str, new: New) -> tuple[StatusView, bool]:
@@ -250,7 +262,7 @@ async def _take_next_step(
                 remedy=_how_to_replace(new),
             )
         if leaves:
-            return await _remove_last(client, leaves)
+            return await _remove_last(client, view, found, leaves)
         if not found.healthy:  # it may have lost its folder too, which servers of 0.1 do not tell
             advice = f"if it has lost its data, {_how_to_replace(new)}"
             return f"is a member already, but does not answer; {advice}", True
@@ -292,8 +304,13 @@ async def _give_vote(client: "Client", view: StatusView, new: New, leaves: str) 
     return f"has a vote; {_may_fail(view, +1)}", not goes_later
 
 
-async def _remove_last(client: "Client", leaves: str) -> tuple[str, bool]:
+async def _remove_last(
+    client: "Client", view: StatusView, new: ServerView, leaves: str
+) -> tuple[str, bool]:
     """The last step if the new server has got its vote first."""
+    old = _find(view, leaves)
+    if old is not None and old.healthy and not new.healthy:
+        return f"has a vote, but does not answer; {leaves} stays until it does", False
     try:
         await client.remove_server(leaves)
     except Conflict as error:

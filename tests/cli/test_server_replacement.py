@@ -1,4 +1,4 @@
-"""A leader of 0.1 gives a vote to a server that lacks 1,000 entries, which can be all the data."""
+"""A server stays until the new one can take its place."""
 
 from dataclasses import replace
 
@@ -21,6 +21,7 @@ def with_learner(index: int, behind: int) -> StatusView:
 def test_the_voters_stay_until_the_data_has_arrived(
     orbctl: Orbctl, cluster: FakeCluster, words: tuple[str, ...]
 ) -> None:
+    """A leader of 0.1 accepts a lag of 1,000 entries, which can be all the data."""
     cluster.status = with_learner(300, behind=1)
     result = orbctl("server", *words, "--timeout", "1s")
     assert result.exit_code == 3
@@ -40,3 +41,23 @@ def test_later_writes_do_not_delay_the_vote(
         "s4  catching up: 20 entries behind",
         "s4  has a vote; 4 servers vote now, 1 may fail",
     ]
+
+
+def test_a_server_is_not_removed_for_an_address_that_another_one_has(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.status = a_status(servers=(a_server("s1", "leader"), a_server("s2"), a_server("s3")))
+    result = orbctl("server", "replace", "s3", "s3=10.0.0.2", "-y")
+    assert (result.exit_code, changes(cluster)) == (1, [])
+    assert "10.0.0.2:7400 is the address of server s2" in result.stderr
+
+
+@pytest.mark.parametrize("answers", [True, False])
+def test_only_a_silent_server_is_removed_for_a_silent_voter(
+    orbctl: Orbctl, cluster: FakeCluster, *, answers: bool
+) -> None:
+    both = (a_server("s5", healthy=answers), a_server("s4", healthy=False))
+    cluster.status = a_status(servers=(*a_status().servers, *both))
+    result = orbctl("server", "replace", "s5", S4, "-y", "--timeout", "2s")
+    is_removed = pb.RemoveServerRequest(name="s5") in changes(cluster)
+    assert (result.exit_code, is_removed) == ((3, False) if answers else (0, True))
