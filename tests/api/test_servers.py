@@ -223,7 +223,7 @@ def test_the_heir_of_a_leader_votes_answers_and_is_the_least_behind() -> None:
 
 
 def test_a_voter_that_has_confirmed_nothing_is_the_last_choice_as_heir() -> None:
-    """It may be receiving a snapshot, or be dead under a new leader."""
+    """Under a new leader, a dead server counts as healthy for a moment."""
     unknown = replace(LEADING[1], name=S3, behind=None)
     assert heir_of(an_agreement(members=[*LEADING[:2], unknown])) == "s2"
     assert heir_of(an_agreement(members=[LEADING[0], unknown])) == "s3"
