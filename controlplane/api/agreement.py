@@ -90,6 +90,11 @@ def _of_member(agreement: LogStatus, member: Member) -> Iterator[str]:
     elif member.role is Role.LEARNER:
         behind = f": {member.behind:,} entries behind" if member.behind else ""
         yield f"server {member.name} is new and has no vote yet{behind}"
+    elif member.needs_snapshot:
+        yield (
+            f"server {member.name} is still receiving the state and stores no changes yet: "
+            "wait for it before you stop another server"
+        )
     if member.disk_full and member.name != agreement.leader:
         yield f"the disk under server {member.name} is full: it takes nothing more"
     if member.is_stuck:

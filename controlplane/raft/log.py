@@ -82,6 +82,8 @@ class Member:
     """A digest of the ACME directory in its configuration; empty without one, None if unknown."""
     mesh: str = ""
     """The option `mesh` in its configuration; empty if unknown."""
+    needs_snapshot: bool = False
+    """Whether it takes no entries until it has received the state; only the leader knows this."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -200,9 +200,7 @@ class Membership(Core):
         new = {name for name in heard if name != self.name and not self.progress[name].answered}
         full = {name for name in heard - new if self.is_full(name)}
         able = heard - new - full
-        behind = {
-            name for name in able - {self.name} if self.progress[name].phase is Phase.SNAPSHOT
-        }
+        behind = {name for name in able if self.needs_snapshot(name)}
         if 2 * len(able - behind) > len(voters):
             return
         if 2 * len(able) > len(voters):  # only the end of a transfer shows that it has room
@@ -224,6 +222,10 @@ class Membership(Core):
                 "start the others, free disk space, or first remove servers that no longer exist"
             ),
         )
+
+    def needs_snapshot(self, name: str) -> bool:
+        """Whether this leader must send the state to a server before any further entry."""
+        return name in self.progress and self.progress[name].phase is Phase.SNAPSHOT
 
     def is_full(self, name: str) -> bool:
         """Whether a server's disk is full, as far as this leader knows."""

@@ -47,6 +47,14 @@ def test_a_server_whose_disk_hangs_is_a_problem() -> None:
     ]
 
 
+def test_a_voter_that_receives_a_snapshot_is_a_problem() -> None:
+    receiving = replace(S3, needs_snapshot=True)
+    (problem,) = told(an_agreement([S1, S2, receiving]))
+    assert problem.startswith("server s3 is still receiving the state and stores no changes yet")
+    silent = replace(receiving, healthy=False)
+    assert told(an_agreement([S1, S2, silent])) == ["server s3 does not answer"]
+
+
 def test_a_majority_without_its_data_is_named_with_the_way_back() -> None:
     lost = [replace(one, healthy=False, has_lost_folder=True) for one in (S2, S3)]
     status = replace(an_agreement([S1, *lost], leader=None, quorum=False), role=Role.FOLLOWER)
