@@ -133,7 +133,9 @@ class Assembly:
         variables = self._variables(settings, folder, origin, values)
         inner = Origin(folder, variables, (*origin.chain, paths[0].absolute()))
         found = self.model(self.documents(paths, node.place), inner)
-        return None if found is None else self._anchored(found, inner, origin)
+        # As in Compose, it is a project of its own: its `!reset` and `!override` end here.
+        plain = found and without_directives(found)
+        return self._anchored(plain, inner, origin) if isinstance(plain, MapNode) else None
 
     def _is_local(self, text: str, place: Place) -> bool:
         if not text.startswith(_REMOTE):
@@ -192,6 +194,8 @@ class Assembly:
             source, target = imported.entries.get(kind), entries.get(kind)
             if source is None or not isinstance(source.node, MapNode):
                 continue
+            if target is not None and target.node.directive is Directive.RESET:
+                target = Entry(target.key_place, MapNode(target.node.place, {}, Directive.OVERRIDE))
             if target is None or not isinstance(target.node, MapNode):
                 entries[kind] = source if target is None or is_null(target.node) else target
                 continue
@@ -209,6 +213,8 @@ class Assembly:
         message = f"{excerpt(name)} of `{kind}` is merged into that in {base.key_place}"
         self.problems.note(over.key_place, message)
         merged = merge(base.node, over.node, (kind, name), self.problems)
+        if over.node.directive is not Directive.RESET:  # Compose keeps an included definition
+            merged = _with_directives(merged, over.node)
         return Entry(over.key_place, merged)
 
     # ---- extends ----------------------------------------------------------------------------
@@ -238,6 +244,8 @@ class Assembly:
         if extends is None or not isinstance(node, MapNode):
             return node
         own = replace(node, entries={k: e for k, e in node.entries.items() if k != "extends"})
+        if extends.node.directive is Directive.RESET:
+            return own
         here = (origin.chain[-1], name)
         self.extensions += 1
         if (why := self._recursion_error(here, stack)) is not None:
@@ -306,7 +314,7 @@ class Assembly:
 
 
 def _with_directives(merged: Node, own: Node) -> Node:
-    """A merged service with its *own* `!reset` and `!override`, which apply to earlier files
+    """A merged definition with its *own* `!reset` and `!override`, which apply to earlier files
     too."""
     if own.directive is Directive.RESET:
         return own

@@ -9,16 +9,7 @@ from typing import Final, cast
 
 from orb.manifest.build_spec import DEFAULT_CONTEXT, is_fetched
 from orb.manifest.diagnostics import Place
-from orb.manifest.nodes import (
-    Directive,
-    Entry,
-    ListNode,
-    MapNode,
-    Node,
-    Scalar,
-    is_null,
-    text_scalar,
-)
+from orb.manifest.nodes import Entry, ListNode, MapNode, Node, Scalar, is_null, text_scalar
 
 _WORDS: Final = ("env_file", "label_file")
 _STEPS: Final = ("pre_start", "post_start", "pre_stop")
@@ -220,9 +211,7 @@ def _with_environment(node: Node, variables: Mapping[str, str]) -> Node:
     if isinstance(inner, MapNode):
         filled = {
             key: Entry(each.key_place, text_scalar(each.node.place, variables[key]))
-            if is_null(each.node)
-            and key in variables
-            and each.node.directive is not Directive.RESET
+            if is_null(each.node) and key in variables
             else each
             for key, each in inner.entries.items()
         }

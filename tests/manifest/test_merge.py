@@ -251,3 +251,61 @@ def test_a_variable_that_an_included_file_resets_gets_no_value(tmp_path: Path) -
     )
     (web,) = loaded(tmp_path, "include: [web.yaml]", {"A": "1", "B": "2"}).app.services
     assert web.task.container.environment == {"B": "2"}
+
+
+def write_web(path: Path, settings: str, include: str = "") -> Path:
+    path.write_text(f"include: [{include}]\nservices: {{web: {{image: a, {settings}}}}}")
+    return path
+
+
+def variables_of_web(*paths: Path) -> set[str]:
+    (web,) = load(paths, environment={}).app.services
+    return set(web.task.container.environment)
+
+
+@pytest.mark.parametrize(
+    "web",
+    [
+        "!reset null",
+        "!override {image: a}",
+        "{image: a, environment: !reset null}",
+        "{image: a, environment: !override {}}",
+        "{image: a, environment: {A: !reset null}}",
+    ],
+)
+def test_tags_of_an_included_file_leave_other_files_alone(tmp_path: Path, web: str) -> None:
+    first = write_web(tmp_path / "first.yaml", "environment: {A: 1}")
+    (tmp_path / "tags.yaml").write_text(f"services: {{web: {web}}}")
+    (later := tmp_path / "later.yaml").write_text("include: [tags.yaml]")
+    (both := tmp_path / "both.yaml").write_text("include: [tags.yaml, first.yaml]")
+    assert variables_of_web(first, later) == variables_of_web(both) == {"A"}
+
+
+@pytest.mark.parametrize(("value", "left"), [("!reset null", set()), ("{A: !reset null}", {"B"})])
+def test_a_reset_applies_to_all_included_and_earlier_files(
+    tmp_path: Path, value: str, left: set[str]
+) -> None:
+    first = write_web(tmp_path / "first.yaml", "environment: {A: 1}")
+    write_web(tmp_path / "second.yaml", "environment: {A: 2, B: 2}")
+    later = write_web(tmp_path / "later.yaml", f"environment: {value}", "second.yaml")
+    both = write_web(tmp_path / "both.yaml", f"environment: {value}", "first.yaml, second.yaml")
+    assert variables_of_web(first, later) == variables_of_web(both) == left
+
+
+@pytest.mark.parametrize("include", ["", "second.yaml"])
+def test_a_reset_of_extends_names_no_service(tmp_path: Path, include: str) -> None:
+    first = write_web(tmp_path / "first.yaml", "environment: {A: 1}")
+    write_web(tmp_path / "second.yaml", "user: a")
+    later = write_web(tmp_path / "later.yaml", "extends: !reset null", include)
+    assert variables_of_web(first, later) == {"A"}
+
+
+@pytest.mark.parametrize("value", ["null", "{}"])
+def test_a_reset_of_all_services_keeps_those_that_the_file_includes(
+    tmp_path: Path, value: str
+) -> None:
+    first = write_web(tmp_path / "first.yaml", "environment: {A: 1}")
+    write_web(tmp_path / "second.yaml", "environment: {B: 2}")
+    later = tmp_path / "later.yaml"
+    later.write_text(f"include: [second.yaml]\nservices: !reset {value}")
+    assert variables_of_web(first, later) == {"B"}
