@@ -1,7 +1,8 @@
 """Collects all errors and warnings about a manifest with their places, to report them together."""
 
+import os
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from enum import IntEnum
 from itertools import islice
@@ -187,14 +188,23 @@ class Problems:
         if self.hidden:
             message, remedy = (without_values(text, self.hidden) for text in (message, remedy))
         diagnostic = Diagnostic(severity, place, message[:MESSAGE_CHARACTERS_MAX], remedy)
-        if diagnostic in self._seen:
+        key = replace(diagnostic, place=_absolute(place))
+        if key in self._seen:
             return
         if self._kept.get(severity, 0) < DIAGNOSTICS_MAX:
             self._kept[severity] = self._kept.get(severity, 0) + 1
-            self._seen.add(diagnostic)
+            self._seen.add(key)
             self.found.append(diagnostic)
         else:
             self.left_out[severity] = self.left_out.get(severity, 0) + 1
+
+
+def _absolute(place: Place) -> Place:
+    """The same place for all spellings of a path: `.env` is often an `env_file` too."""
+    try:
+        return replace(place, file=os.path.abspath(place.file))  # noqa: PTH100 - it also removes `..`
+    except OSError:  # the current folder was deleted
+        return place
 
 
 def without_values(message: str, names: Mapping[str, str]) -> str:

@@ -62,3 +62,23 @@ def test_a_broken_manifest_in_its_folder_does_not_hide_a_service() -> None:
     Path("web").mkdir()
     Path("web/compose.yaml").symlink_to("missing")
     assert read_arguments(["web"], ()) == ((), ("web",))
+
+
+@pytest.mark.parametrize("broken", [False, True])
+@pytest.mark.parametrize(
+    "manifest",
+    [
+        "services: {web: {image: web, env_file: [{path: .env, required: false}]}}",
+        "include: [sub/../shop.yaml]",
+    ],
+)
+def test_a_file_with_two_paths_gets_one_warning(
+    orbctl: Orbctl, manifest: str, *, broken: bool
+) -> None:
+    Path("sub").mkdir()
+    Path("shop.yaml").write_text(SHOP)
+    Path("compose.yaml").write_text(manifest)
+    Path(".env").symlink_to("variables")
+    if not broken:
+        Path("variables").write_text("A=$NOT_SET_HERE")
+    assert orbctl("config").stderr.count("warning:") == 1
