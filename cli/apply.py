@@ -7,7 +7,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from cli.apply_arguments import complete_words, plan_file_in, read_arguments, selected
+from cli.apply_arguments import (
+    complete_words,
+    plan_file_in,
+    read_arguments,
+    selected,
+    service_named,
+)
 from cli.apply_release import (
     Seen,
     apply_after_others,
@@ -305,7 +311,7 @@ def load_manifest(
 
     with pipes_kept():
         loaded = load_enough(profiles)
-        names = (name.removeprefix(f"{loaded.app.name}.") for name in services)
+        names = (service_named(loaded, name) for name in services)
         if own := [each for name in names for each in loaded.profiles.get(name, ())]:
             loaded = load_enough((*(profiles or loaded.listed_profiles), *own))
     asked_for = [each for each in loaded.notes if each not in loaded.defaults]

@@ -93,6 +93,15 @@ def _is_unusual_file(word: str, files: Sequence[Path]) -> bool:
     return bool(is_manifest) and word not in _services_here(files)
 
 
+def service_named(loaded: "Loaded", word: str) -> str:
+    """The service that `web` or `shop.web` means; `site.test` of the manifest is `site-test`."""
+    from orb.manifest.dotted_names import plain_name
+
+    name = word.removeprefix(f"{loaded.app.name}.")
+    known = {*(one.name for one in loaded.app.services), *loaded.unselected}
+    return next((each for each in map(plain_name, (name, word)) if each in known), name)
+
+
 def selected(loaded: "Loaded", names: Sequence[str], *, with_needs: bool) -> "Loaded":
     """The manifest with only the named services and their dependencies. Their steps of `pre_start`
     are part of them, also without *with_needs*. Raises InvalidInput."""
@@ -101,7 +110,7 @@ def selected(loaded: "Loaded", names: Sequence[str], *, with_needs: bool) -> "Lo
     if not names:
         return loaded
     known = {one.name: one for one in loaded.app.services}
-    wanted = [name.removeprefix(f"{loaded.app.name}.") for name in names]
+    wanted = [service_named(loaded, name) for name in names]
     for name in wanted:
         if name not in known:
             raise _unknown(name, known)

@@ -303,3 +303,18 @@ def test_a_service_is_not_taken_for_the_file_of_its_name(
     Path("api").write_text(content)
     assert orbctl("apply", "-d", "api").exit_code == 0
     assert applied(cluster) == {"api": "api:2", "db": "db:1", "web": "web:1"}
+
+
+@pytest.mark.parametrize(
+    ("written", "typed"),
+    [("site.test", "site.test"), ("site.test", "shop.site.test"), ("shop.test", "shop.test")],
+)
+@pytest.mark.parametrize("profiles", ["", "tools"])
+def test_a_service_with_a_dot_is_named_as_in_the_manifest(
+    orbctl: Orbctl, cluster: FakeCluster, written: str, typed: str, profiles: str
+) -> None:
+    text = MANIFEST.replace("  seed:", f"  {written}:").replace("tools", profiles)
+    Path("compose.yaml").write_text(text)
+    result = orbctl("apply", "-d", typed)
+    assert result.exit_code == 0, result.stderr
+    assert applied(cluster)[written.replace(".", "-")] == "seed:1"
