@@ -47,6 +47,8 @@ DIFFERENCES: Final = (
     "* A volume with `:ro,rw` is read-only.",
     "* `mem_limit: 1e9` and other sizes that YAML reads as floating-point numbers apply, with a",
     "  warning. Compose ignores them.",
+    "* A service with a dot, such as `site.test`, gets the name `site-test`. Other services,",
+    "  `apply` and `plan` know both names; other commands need the new one.",
     "* A `hostname` loses its final dot, with a warning.",
     "* A range of `ports` is refused after an entry with other settings for one of its ports.",
     "* A manifest from a pipe, or anywhere below `/dev/shm`, counts as one in the current folder.",
@@ -54,9 +56,9 @@ DIFFERENCES: Final = (
     "* If the only manifest of a folder is a broken link, that is an error; the folders above do",
     "  not count. A broken link to an override or `.env` gets a warning.",
     "* `!reset` on a single name, as in `labels`, also removes it from an earlier list.",
-    "* `!reset` and `!override` in an included file can also apply to a service of the same name",
-    "  in other files. If a file uses them on a service that it includes, they may not apply to",
-    "  earlier files.",
+    "* `!override` on a whole service that the same file includes replaces it; Compose merges",
+    "  both. `!reset` there has no effect; Compose keeps the service too, but drops the settings",
+    "  of earlier files. To remove an included service, reset it in an override file.",
     "* `environment: {A: null}` in an included file reads its `.env`, as `[A]` does.",
 )
 BINDS: Final = (
