@@ -294,11 +294,8 @@ def open_log(  # noqa: PLR0913 - the whole surroundings of a server, by keyword
 
     Raises StorageDamaged, StorageFull, InvalidInput, or Conflict if the folder is in use.
     """
-    if name not in peers:
-        raise InvalidInput(f"server {name} is not among the servers {', '.join(sorted(peers))}")
     settings = settings or RaftSettings()
-    first = _members(peers, clients or {})
-    loop = asyncio.get_running_loop()
+    first, loop = _members(name, peers, clients or {}), asyncio.get_running_loop()
     with _writable(name, directory):
         disk = FolderDisk(directory)
     storage = Storage(disk, settings.segment_bytes, lambda: rng.randbytes(8))
@@ -344,9 +341,11 @@ def _check_owner(server: Server, directory: Path) -> None:
 
 
 def _members(
-    peers: Mapping[ServerName, str], clients: Mapping[ServerName, str]
+    name: ServerName, peers: Mapping[ServerName, str], clients: Mapping[ServerName, str]
 ) -> dict[str, MemberRecord]:
-    """The members according to this server's configuration."""
+    """The members according to the configuration of server *name*. Raises InvalidInput."""
+    if name not in peers:
+        raise InvalidInput(f"server {name} is not among the servers {', '.join(sorted(peers))}")
     return {
         str(peer): MemberRecord(address, votes=True, client=clients.get(peer, ""))
         for peer, address in peers.items()
