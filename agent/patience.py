@@ -21,6 +21,8 @@ class Patience:
     def __init__(self) -> None:
         self.silences = 0
         """Consecutive servers that did not answer at all."""
+        self.factor = 1
+        """The multiple of all times that the last leader has asked for."""
         self._leader = ""
         """The server that was last named as leader."""
         self._timeouts: Counter[str] = Counter()
@@ -29,7 +31,8 @@ class Patience:
     def seconds_for(self, address: str) -> float:
         """The time limit for the next attempt at this server."""
         as_leader = 2 * self._timeouts[address] if address == self._leader else 0
-        return FIRST_ANSWER_SECONDS * (1 << min(max(self.silences, as_leader), DOUBLINGS_MAX))
+        doublings = min(max(self.silences, as_leader), DOUBLINGS_MAX)
+        return FIRST_ANSWER_SECONDS * min(max(1, self.factor) << doublings, 1 << DOUBLINGS_MAX)
 
     def timed_out(self, address: str) -> None:
         """The server has not answered in time."""

@@ -307,6 +307,7 @@ class Session:
                 case "welcome":
                     self._check_cluster(message.welcome)
                     self._heartbeats.ask(message.welcome.heartbeat_ms)
+                    self._patience.factor = message.welcome.patience
                     servers = message.welcome.servers  # another address may be a load balancer
                     link.separate_streams(wanted=self.server in servers or len(servers) == 1)
                 case "assignments":

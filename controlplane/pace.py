@@ -34,6 +34,11 @@ def election_grace_s(nodes: int) -> float:
     return min(GRACE_PER_NODE_S * max(0, nodes - SMALL_CLUSTER_NODES), GRACE_S_MAX)
 
 
+def starting_factor(nodes: int) -> int:
+    """The factor with which a new leader of so many nodes begins."""
+    return _factor_for(nodes, STARTING_NODES)
+
+
 class Pace:
     """By which factor the cluster is slower than usual."""
 
@@ -56,7 +61,7 @@ class Pace:
 
     def begin(self, nodes: int) -> None:
         """Start a term as leader of so many nodes; 0 ends it."""
-        self.factor = self.patience = _factor_for(nodes, STARTING_NODES)
+        self.factor = self.patience = starting_factor(nodes)
         self._calm_s, self._is_on_trial = CALM_S, False
         self._watch_anew()
 

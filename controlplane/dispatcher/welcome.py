@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from controlplane.pace import starting_factor
 from controlplane.state.tables import State
 from orb.v1 import agent_pb2 as pb
 from orb.work import HEARTBEAT_EVERY_MS
@@ -35,9 +36,11 @@ class Welcome:
             servers=self.servers,
             lost_volumes=self.lost_volumes,
             heartbeat_ms=self.heartbeat_ms,
+            patience=starting_factor(len(state.nodes)),
         )
         self.lost_volumes = ()  # the agent forgets a folder that turns up
         return pb.ServerMessage(welcome=welcome)
 
     def _content(self, state: State) -> tuple[object, ...]:
-        return state.cluster, state.recoveries, self.servers, self.heartbeat_ms
+        patience = starting_factor(len(state.nodes))
+        return state.cluster, state.recoveries, self.servers, self.heartbeat_ms, patience

@@ -284,18 +284,20 @@ class Blocks(_message.Message):
     def __init__(self, blocks: _Optional[_Iterable[str]] = ..., network: _Optional[str] = ...) -> None: ...
 
 class Welcome(_message.Message):
-    __slots__ = ("cluster", "servers", "lost_volumes", "recoveries", "heartbeat_ms")
+    __slots__ = ("cluster", "servers", "lost_volumes", "recoveries", "heartbeat_ms", "patience")
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     SERVERS_FIELD_NUMBER: _ClassVar[int]
     LOST_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     RECOVERIES_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_MS_FIELD_NUMBER: _ClassVar[int]
+    PATIENCE_FIELD_NUMBER: _ClassVar[int]
     cluster: str
     servers: _containers.RepeatedScalarFieldContainer[str]
     lost_volumes: _containers.RepeatedScalarFieldContainer[str]
     recoveries: _containers.RepeatedScalarFieldContainer[str]
     heartbeat_ms: int
-    def __init__(self, cluster: _Optional[str] = ..., servers: _Optional[_Iterable[str]] = ..., lost_volumes: _Optional[_Iterable[str]] = ..., recoveries: _Optional[_Iterable[str]] = ..., heartbeat_ms: _Optional[int] = ...) -> None: ...
+    patience: int
+    def __init__(self, cluster: _Optional[str] = ..., servers: _Optional[_Iterable[str]] = ..., lost_volumes: _Optional[_Iterable[str]] = ..., recoveries: _Optional[_Iterable[str]] = ..., heartbeat_ms: _Optional[int] = ..., patience: _Optional[int] = ...) -> None: ...
 
 class Routes(_message.Message):
     __slots__ = ("version", "full", "more", "set", "remove", "network", "changes", "only")

@@ -151,3 +151,18 @@ def test_the_first_timeout_is_short_again_after_any_answer(cluster):
         assert [*limits, patience.seconds_for(LEADER)] == [10, 5]
 
     with_bench(story)
+
+
+@pytest.mark.parametrize(("asked", "limit_s"), [(0, 5), (-1, 5), (4, 20), (2**31 - 1, 160)])
+def test_the_next_leader_gets_the_time_that_the_last_one_has_asked_for(asked, limit_s):
+    async def story(bench):
+        bench.link.say(pb.ServerMessage(welcome=pb.Welcome(patience=asked)))
+        bench.link.say(LinkBroken("gone"))
+        await asyncio.sleep(1)
+        attempt = bench.link
+        await asyncio.sleep(limit_s - 2)
+        assert not attempt.closed
+        await asyncio.sleep(2)
+        assert attempt.closed
+
+    with_bench(story)

@@ -10,13 +10,14 @@ from controlplane.dispatcher import mesh_sender, traffic
 from controlplane.dispatcher.service import _SessionStream
 from controlplane.dispatcher.spare_time import until_spare_time
 from controlplane.dispatcher.turns import Turns
+from controlplane.dispatcher.welcome import Welcome
 from orb.errors import Denied, Unavailable
 from tests.dispatcher.test_dispatcher import Scene
 from tests.dispatcher.test_mesh_sender import Fleet
 from tests.dispatcher.test_route_pauses import SlowSessions, a_scene
 from tests.dispatcher.test_twins import CLONE, FIRST, connect
 from tests.dispatcher.test_unknown_tasks import CONNECTS, started
-from tests.factories import some_facts
+from tests.factories import a_node, a_state_with, some_facts
 from tests.reconcilers.test_kept_databases import a_database, without_agent
 from tests.virtual_time import run
 
@@ -234,3 +235,12 @@ def test_sessions_whose_writes_end_together_take_turns_with_their_next_message()
     counts = run(story())
     assert counts[-1] == 100
     assert max(after - before for before, after in pairwise([0, *counts])) <= 40
+
+
+def test_agents_are_asked_for_more_patience_as_the_cluster_grows():
+    welcome, told = Welcome(is_expected=True), {}
+    for size in (3, 250, 251, 500, 501, 1_001, 4):
+        state = a_state_with(*(a_node(f"n{at}") for at in range(size)))
+        if welcome.is_due(state):
+            told[size] = welcome.message(state).welcome.patience
+    assert told == {3: 1, 251: 2, 501: 4, 1_001: 8, 4: 1}
