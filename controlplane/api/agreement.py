@@ -29,6 +29,7 @@ def problems(agreement: LogStatus) -> Iterator[str]:
     yield from _of_own_folder(agreement)
     for member in agreement.members:
         yield from _of_member(agreement, member)
+        yield from _of_disk(agreement, member)
     yield from _of_versions(agreement.members)
 
 
@@ -95,6 +96,9 @@ def _of_member(agreement: LogStatus, member: Member) -> Iterator[str]:
             f"server {member.name} is still receiving the state and stores no changes yet: "
             "wait for it before you stop another server"
         )
+
+
+def _of_disk(agreement: LogStatus, member: Member) -> Iterator[str]:
     if member.disk_full and member.name != agreement.leader:
         yield f"the disk under server {member.name} is full: it takes nothing more"
     if member.is_stuck:
