@@ -9,11 +9,20 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
-from ipaddress import IPv4Network
 from typing import Final, NamedTuple, Protocol
 
+from agent.network import missed_containers
 from agent.network.addresses import OF_CONTAINERS, client_cards
+from agent.network.filter_rules import (
+    COMPOSE_BRIDGE,
+    COMPOSE_SUBNET,
+    Condition,
+    Rule,
+    is_within,
+    parsed,
+)
 from agent.network.layout import HTTP_PORT, HTTPS_PORT, Machine, shown_by
+from agent.network.problems import NO_SERVICE
 from agent.network.route_ports import EVERYWHERE
 from agent.network.route_table import Table
 from agent.runtime.base import RuntimeFailure
@@ -34,8 +43,6 @@ CHECKED: Final = "orb-checked"
 """The comment of a rule by which the operator ends the warning for the ports that it matches."""
 UNKNOWN_CLIENTS: Final = "unknown"
 """Stands for all clients that no rule names."""
-COMPOSE_BRIDGE, COMPOSE_SUBNET = "br-0", "172.18.0.0/16"
-"""Where Compose would have a container. Rules for a single container or network do not match."""
 CLIENT_PORT: Final = 50_000
 """A port from which clients of all common systems may connect."""
 _OF_TASKS: Final = "--ctorigdstport 20000:65535"
@@ -47,7 +54,6 @@ _PORTS: Final = frozenset({"--dport", "--dports", "--ports", "--ctorigdstport"})
 _SOURCES: Final = frozenset({"-s", "--src-range", "--match-set", "--source-country"})
 _RATES: Final = ("--limit", "--hashlimit", "--connlimit")
 """The start of the options that count packets or connections."""
-_OPTION: Final = re.compile(r'(! )?(--?[a-z][\w-]*)((?: "(?:\\.|[^"\\])*"| [^\s!-]\S*)*)')
 _OF_BRIDGE: Final = re.compile(r"\n-A POSTROUTING -s (\S+) ! -o (\S+) -j MASQUERADE")
 """The engine has such a rule for the subnet of each bridge that leads outside."""
 
@@ -64,17 +70,6 @@ class FirewallReader(Protocol):
 
 class _TooManyRulesError(Exception):
     """Following a packet would hold up the agent."""
-
-
-class _Condition(NamedTuple):
-    is_negated: bool
-    option: str
-    value: str
-
-
-class _Rule(NamedTuple):
-    conditions: tuple[_Condition, ...]
-    target: str
 
 
 class _Packet(NamedTuple):
@@ -95,7 +90,7 @@ class Filter:
     """The table `filter` in the output of `iptables-save`."""
 
     def __init__(self, table: str = "") -> None:
-        self._chains: dict[str, list[_Rule]] = {}
+        self._chains: dict[str, list[Rule]] = {}
         self._is_closed = ":INPUT DROP " in table
         self._has_rates = any(option in table for option in _RATES)
         sources = _first_sources(table)
@@ -104,8 +99,9 @@ class Filter:
                 continue
             if not chain.startswith(_JAIL) and _OF_TASKS not in text:
                 name = CHECKED if CHECKED in text else chain
-                self._chains.setdefault(name, []).append(_parsed(text))
+                self._chains.setdefault(name, []).append(parsed(text))
         self._chains = _followed(self._chains)
+        self.misses_containers = missed_containers.are_missed(self._chains)
         found = (one for rules in self._chains.values() for r in rules for one in r.conditions)
         self._lists = {one.value: _ranges(one.value) for one in found if one.option in _PORTS}
         self._known: dict[_Packet, bool] = {}
@@ -131,7 +127,7 @@ class Filter:
             self._of_port[port] = frozenset(found)
         return self._of_port[port]
 
-    def _rules(self, chain: str, depth: int = 0) -> Iterator[_Rule]:
+    def _rules(self, chain: str, depth: int = 0) -> Iterator[Rule]:
         """Raises _TooManyRulesError."""
         for rule in self._chains.get(chain, ()):
             self._steps += 1
@@ -172,10 +168,10 @@ class Filter:
         return False
 
 
-def _followed(chains: Mapping[str, list[_Rule]]) -> dict[str, list[_Rule]]:
+def _followed(chains: Mapping[str, list[Rule]]) -> dict[str, list[Rule]]:
     """The chains that a packet is followed through. Those of the agent and of the engine are not
     among them, and may name thousands of ports."""
-    found: dict[str, list[_Rule]] = {}
+    found: dict[str, list[Rule]] = {}
     waiting = [FORWARDING, "INPUT", CHECKED]
     while waiting:
         if (name := waiting.pop()) in chains and name not in found:
@@ -196,22 +192,12 @@ def _first_sources(table: str) -> set[str]:
     return sources
 
 
-def _parsed(text: str) -> _Rule:
-    conditions: list[_Condition] = []
-    for negation, option, value in _OPTION.findall(text):
-        if option in {"-j", "-g"}:
-            return _Rule(tuple(conditions), value.strip())
-        if option not in {"-m", "--comment"}:
-            conditions.append(_Condition(bool(negation), option, value.strip()))
-    return _Rule(tuple(conditions), "")
-
-
 def _ranges(ports: str) -> Sequence[range]:
     found = re.findall(r"(\d+)(?::(\d+))?", ports)
     return [range(int(first), int(last or first) + 1) for first, last in found]
 
 
-def _clients(rule: _Rule, packet: _Packet) -> str | None:
+def _clients(rule: Rule, packet: _Packet) -> str | None:
     """The conditions that select the clients of a rule; None: it is for other packets."""
     named = []
     for condition in rule.conditions:
@@ -223,7 +209,7 @@ def _clients(rule: _Rule, packet: _Packet) -> str | None:
     return " ".join(named) or UNKNOWN_CLIENTS
 
 
-def _holds(condition: _Condition, packet: _Packet) -> bool | None:
+def _holds(condition: Condition, packet: _Packet) -> bool | None:
     """Whether it holds without its negation; None: that depends on the client."""
     is_negated, option, value = condition
     if packet.is_slow and option.startswith(_RATES):
@@ -233,9 +219,9 @@ def _holds(condition: _Condition, packet: _Packet) -> bool | None:
     checks: Mapping[str, Callable[[], bool]] = {
         "-i": lambda: fnmatchcase(packet.card, cards),
         "-o": lambda: is_negated or fnmatchcase(COMPOSE_BRIDGE, cards),  # `! -o`: on the way out
-        "-d": lambda: _is_within(COMPOSE_SUBNET if is_forwarded else packet.address, value),
+        "-d": lambda: is_within(COMPOSE_SUBNET if is_forwarded else packet.address, value),
         "-p": lambda: value == packet.protocol,
-        "--ctorigdst": lambda: _is_within(packet.address, value),
+        "--ctorigdst": lambda: is_within(packet.address, value),
         "--ctorigdstport": lambda: value in packet.published,
         "--dport": lambda: value in packet.port,
         "--dports": lambda: value in packet.port,
@@ -255,12 +241,6 @@ def _holds(condition: _Condition, packet: _Packet) -> bool | None:
 
 def _has_client_port(ports: str) -> bool:
     return any(CLIENT_PORT in one for one in _ranges(ports))
-
-
-def _is_within(part: str, whole: str) -> bool:
-    with contextlib.suppress(ValueError):  # a mask may have gaps
-        return IPv4Network(part).subnet_of(IPv4Network(whole, strict=False))
-    return False
 
 
 class SkippedRules:
@@ -286,7 +266,7 @@ class SkippedRules:
             await clock.sleep(READ_SECONDS)
 
     def troubles(self, table: Table, machine: Machine) -> Iterator[Trouble]:
-        """One for each service with such ports."""
+        """One for each service with such ports, and one if rules miss what containers send."""
         self.have_changed = False
         cards = self._cards() if self._table else ()
         if _ALL_OF_IPV4 not in machine.addresses:
@@ -301,6 +281,8 @@ class SkippedRules:
             }
             if skipped:
                 yield Trouble(service=service, message=warning(*min(skipped)))
+        if self._filter.misses_containers:
+            yield Trouble(service=NO_SERVICE, message=missed_containers.WARNING)
 
 
 def _filter_in(saved: str) -> str:

@@ -1,0 +1,43 @@
+"""Reads single rules in the output of `iptables-save`."""
+
+import contextlib
+import re
+from ipaddress import IPv4Network
+from typing import Final, NamedTuple
+
+COMPOSE_BRIDGE, COMPOSE_SUBNET = "br-0", "172.18.0.0/16"
+"""Where Compose would have a container. Rules for a single container or network do not match."""
+_OPTION: Final = re.compile(r'(! )?(--?[a-z][\w-]*)((?: "(?:\\.|[^"\\])*"| [^\s!-]\S*)*)')
+
+
+class Condition(NamedTuple):
+    """One option of a rule, such as `! -i eth0`."""
+
+    is_negated: bool
+    option: str
+    value: str
+
+
+class Rule(NamedTuple):
+    """Its target is a verdict, a chain, or empty."""
+
+    conditions: tuple[Condition, ...]
+    target: str
+
+
+def parsed(text: str) -> Rule:
+    """The rule that follows `-A CHAIN`."""
+    conditions: list[Condition] = []
+    for negation, option, value in _OPTION.findall(text):
+        if option in {"-j", "-g"}:
+            return Rule(tuple(conditions), value.strip())
+        if option not in {"-m", "--comment"}:
+            conditions.append(Condition(bool(negation), option, value.strip()))
+    return Rule(tuple(conditions), "")
+
+
+def is_within(part: str, whole: str) -> bool:
+    """Whether the network *whole* contains *part*."""
+    with contextlib.suppress(ValueError):  # a mask may have gaps
+        return IPv4Network(part).subnet_of(IPv4Network(whole, strict=False))
+    return False

@@ -1,0 +1,52 @@
+"""Rules in `DOCKER-USER` that limit the containers of Compose, but not those of Orb."""
+
+import pytest
+
+from agent.network.missed_containers import WARNING
+from controlplane.dispatcher.checks import TROUBLE_CHARACTERS_MAX
+from tests.agent.network.test_skipped_rules import OF_ORB, ONLY_OFFICE, UFW_DOCKER, USER, told
+
+LAN = "-d 192.168.0.0/16"
+BY_BRIDGE = f"{USER} {LAN} -i br-+ -j DROP"
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [
+        (BY_BRIDGE,),
+        (BY_BRIDGE, "INPUT -i orb-+ -j ACCEPT"),
+        (f"{USER} -s 172.16.0.0/12 {LAN} -j REJECT --reject-with icmp-port-unreachable",),
+        (f"{USER} -i br+ ! -o br+ -m conntrack --ctstate NEW -j DROP",),
+        (f"{USER} -i br-+ -j out", f"out {LAN} -j deny", "deny -j DROP"),
+        (f"{USER} -j out", f"out -s 172.16.0.0/12 {LAN} -j DROP"),
+    ],
+)
+def test_a_limit_for_compose_is_named_until_a_rule_names_the_bridges_of_orb(rules):
+    assert told(*rules, *OF_ORB) == [WARNING]
+    assert told(f"{USER} -i orb-+", *rules) == []
+    assert told(*rules, f"{USER} {LAN} -i orb-+ -j DROP") == []
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [
+        OF_ORB,
+        (ONLY_OFFICE,),
+        (f"{USER} -s 172.16.0.0/12 -j RETURN", *UFW_DOCKER),
+        (f"{USER} {LAN} -j DROP",),
+        (f"{USER} -s 172.16.0.0/12 -i eth0 -j DROP",),
+        (f"{USER} -i eth0 -j bogons", "bogons -s 172.16.0.0/12 -j DROP"),
+        (f"{USER} -s 172.18.0.7/32 -j DROP",),
+        (f"{USER} -i br-lan -j DROP",),
+        (f"{USER} ! -i br-+ -j DROP",),
+        (f"{USER} -i br-+ -o br-+ -j DROP",),
+        (f"{USER} -i br-+ -m conntrack --ctstate INVALID -j DROP",),
+        (f"{USER} -i br-+ -j loop", "loop -j loop"),
+    ],
+)
+def test_other_rules_are_not_named(rules):
+    assert WARNING not in told(*rules)
+
+
+def test_the_servers_take_the_whole_warning():
+    assert len(WARNING) <= TROUBLE_CHARACTERS_MAX
