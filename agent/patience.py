@@ -22,9 +22,12 @@ class Patience:
         self.silences = 0
         """Consecutive servers that did not answer at all."""
         self.factor = 1
-        """The multiple of all times that the last leader has asked for."""
+        """The multiple of the time for a leader that the last one has asked for. Other servers do
+        not get it: one that hangs would hold the agent until its node is down."""
+        self.has_one_server = False
+        """Whether the cluster has no other server that could name the leader."""
         self._leader = ""
-        """The server that was last named as leader."""
+        """The server that was last named as leader since the last session."""
         self._timeouts: Counter[str] = Counter()
         """Those of each server since the last session."""
 
@@ -32,7 +35,8 @@ class Patience:
         """The time limit for the next attempt at this server."""
         as_leader = 2 * self._timeouts[address] if address == self._leader else 0
         doublings = min(max(self.silences, as_leader), DOUBLINGS_MAX)
-        return FIRST_ANSWER_SECONDS * min(max(1, self.factor) << doublings, 1 << DOUBLINGS_MAX)
+        factor = max(1, self.factor) if address == self._leader or self.has_one_server else 1
+        return FIRST_ANSWER_SECONDS * min(factor << doublings, 1 << DOUBLINGS_MAX)
 
     def timed_out(self, address: str) -> None:
         """The server has not answered in time."""
@@ -48,4 +52,5 @@ class Patience:
     def succeeded(self) -> None:
         """A session has begun."""
         self.silences = 0
+        self._leader = ""
         self._timeouts.clear()

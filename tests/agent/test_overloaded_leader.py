@@ -154,10 +154,12 @@ def test_the_first_timeout_is_short_again_after_any_answer(cluster):
 
 
 @pytest.mark.parametrize(("asked", "limit_s"), [(0, 5), (-1, 5), (4, 20), (2**31 - 1, 160)])
-def test_the_next_leader_gets_the_time_that_the_last_one_has_asked_for(asked, limit_s):
+@pytest.mark.parametrize("others", [(), FOLLOWERS], ids=["one server", "three servers"])
+def test_the_next_leader_gets_the_time_that_the_last_one_has_asked_for(asked, limit_s, others):
     async def story(bench):
-        bench.link.say(pb.ServerMessage(welcome=pb.Welcome(patience=asked)))
-        bench.link.say(LinkBroken("gone"))
+        welcome = pb.Welcome(patience=asked, servers=[LEADER, *others])
+        bench.link.say(pb.ServerMessage(welcome=welcome))
+        bench.link.say(LinkBroken("gone", leader=others[0] if others else ""))
         await asyncio.sleep(1)
         attempt = bench.link
         await asyncio.sleep(limit_s - 2)
@@ -165,4 +167,15 @@ def test_the_next_leader_gets_the_time_that_the_last_one_has_asked_for(asked, li
         await asyncio.sleep(2)
         assert attempt.closed
 
-    with_bench(story)
+    with_bench(story, LEADER)
+
+
+@pytest.mark.parametrize("has_led", [False, True])
+def test_a_follower_that_hangs_gets_no_more_time_in_a_large_cluster(has_led):
+    """A calm leader takes the node for down after 15 s, whatever the size of its cluster."""
+    patience = Patience()
+    patience.failed("b:1" if has_led else LEADER)
+    patience.succeeded()
+    patience.factor = 8
+    patience.failed()
+    assert patience.seconds_for("b:1") == 5
