@@ -133,13 +133,13 @@ class Servers:
 
 
 def heir_of(status: LogStatus) -> ServerName | None:
-    """The best next leader: the healthy voter that is least behind."""
+    """The best next leader: the healthy voter that is least behind. A late one may hang."""
     able = [
         one
         for one in status.members
         if one.role is Role.FOLLOWER and one.healthy and not (one.disk_full or one.is_stuck)
     ]
-    able.sort(key=lambda one: (one.behind is None, one.behind or 0, one.name))
+    able.sort(key=lambda one: (one.is_late, one.behind is None, one.behind or 0, one.name))
     return able[0].name if able else None
 
 

@@ -237,6 +237,11 @@ class Elections(Core):
         heard = {name for name, one in progress if one.heard_at >= since - self.grace_for(name)}
         return heard | {self.name}
 
+    def is_late(self, name: str) -> bool:
+        """Whether a follower of this leader has been silent for an election timeout."""
+        heard = self.heard_recently(self.settings.election_max_s)
+        return name in self.progress and name not in heard
+
     def _check_quorum(self, now: float) -> float:
         """Step down without a majority (thesis 6.2), so that clients find another leader."""
         window = QUORUM_LOST_AFTER * self.settings.election_max_s

@@ -84,6 +84,8 @@ class Member:
     """The option `mesh` in its configuration; empty if unknown."""
     needs_snapshot: bool = False
     """Whether it takes no entries until it has received the state; only the leader knows this."""
+    is_late: bool = False
+    """Whether it has not answered this leader for an election timeout; it may still be healthy."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -366,6 +366,7 @@ class ClusterLog:
             else name == server.name and server.takes_nothing,
             is_stuck=server.is_stuck(name),
             needs_snapshot=server.needs_snapshot(name),
+            is_late=server.is_late(name),
             software=software,
             too_old=software is not None and not self._can_read(software),
             has_lost_folder=server.has_lost_folder(name),
