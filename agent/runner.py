@@ -67,7 +67,7 @@ class Runner:
         self.is_watching = False
         """Whether a listing that begins now may show that the container has ended or vanished."""
         self.stops = 0
-        """Counts the stops of its container: a listing that began before one is outdated."""
+        """Counts its stops, also suspected ones: a listing that began before one is outdated."""
 
     def set_desired(self, assignment: Assignment | None) -> None:
         """Set the desired state of the task; None: remove it."""
@@ -280,10 +280,18 @@ class Runner:
 
     async def _is_still_running(self) -> bool:
         """Look again: a container that has ended by itself answers no health test either."""
-        self._listed.clear()
-        self._tools.request_listing()
-        await self._listed.wait()
+        await self._list_anew()
         return self.running is not None and not self.running.is_gone
+
+    async def _list_anew(self) -> None:
+        self.stops += 1
+        self._listed.clear()
+        self.is_watching = True
+        self._tools.request_listing()
+        try:
+            await self._listed.wait()
+        finally:
+            self.is_watching = False
 
     def _publish_health(self, *, is_asked: bool, seen: Running | None = None) -> None:
         """Report that the task runs, with its health and any remark for users; also what is new in
@@ -313,20 +321,12 @@ class Runner:
             self.is_watching = False
 
     async def _stop(self) -> None:
-        message = self._condemned
         self._record.publish(
-            replace(self._report, state=TaskState.STOPPING, ready=False, message=message)
+            replace(self._report, state=TaskState.STOPPING, ready=False, message=self._condemned)
         )
         await self._end_container()
-        self.stops += 1
         self._is_half_started = False
-        self._listed.clear()
-        self.is_watching = True
-        self._tools.request_listing()
-        try:
-            await self._listed.wait()
-        finally:
-            self.is_watching = False
+        await self._list_anew()
         if self._container is not None and self._container.running:
             raise RuntimeFailure("it is still running after SIGKILL", temporary=True)
 

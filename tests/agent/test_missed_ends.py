@@ -126,3 +126,31 @@ def test_a_health_check_does_not_fail_a_task_that_has_completed(retries: int) ->
             assert (last.state, last.exit_code) == (TaskState.STOPPED, 0)
 
     run(story())
+
+
+def test_a_listing_from_before_the_end_does_not_confirm_a_failed_check() -> None:
+    class Slow(FakeRuntime):
+        ends_in_listing = has_ended = False
+
+        async def list(self) -> Sequence[Running]:
+            listed = await super().list()
+            if self.ends_in_listing and not self.has_ended:
+                self.end(TaskId(1), 0)
+                self.has_ended = True
+                await asyncio.sleep(2 * CHECK.interval_ms / 1000)
+            return listed
+
+        async def probe(self, *_: object) -> tuple[bool, str]:
+            return not self.has_ended, ""
+
+    async def story() -> None:
+        bench = Bench(runtime := Slow(LoopClock()))
+        async with bench.working() as worker:
+            worker.take([an_assignment(1, healthcheck=replace(CHECK, retries=1))])
+            await asyncio.sleep(1)
+            runtime.ends_in_listing = True
+            await asyncio.sleep(100)
+            last = bench.reporter.last(1)
+            assert (last.state, last.exit_code) == (TaskState.STOPPED, 0)
+
+    run(story())
