@@ -256,6 +256,7 @@ async def _count_services_and_replicas(
     if not services:
         raise NotFound(
             f"there is no app {app!r} in the environment {environment!r}",
-            remedy="`orbctl get services` shows the apps; another environment is -e ENV",
+            remedy="`orbctl get services` shows the apps, and `orbctl scale SERVICE=0` stops a "
+            "service; another environment is -e ENV",
         )
     return len(services), sum(view.desired for view in services)

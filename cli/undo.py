@@ -75,11 +75,11 @@ def undo(
 ) -> None:
     """Return an app to an earlier release: `undo`, `undo shop`, `undo shop 3`.
 
-    Without a number it returns to the last good release before the current one; right after an undo
-    it reverts that undo. It creates a new release with all services and configs of the old one; you
-    can undo that release too. Stored secrets keep their current content. `orbctl rollout history`
-    lists the releases. Without a name it uses the app of the manifest in this folder, or the only
-    app.
+    Without a number it returns to the last good release that differs from the current one. So after
+    a `restart` it reverts the change before that; right after an undo it reverts that undo. It
+    creates a new release with all services and configs of the old one; you can undo that release
+    too. Stored secrets keep their current content. `orbctl rollout history` lists the releases.
+    Without a name it uses the app of the manifest in this folder, or the only app.
 
     `undo shop web` returns only the service web to its previous version, even if other services
     were released later; `undo shop web 3` returns it to release 3. The number of replicas stays.

@@ -352,3 +352,10 @@ def test_a_damaged_context_holds_up_neither_reading_nor_a_named_cluster(
     (stored_contexts / "staging.toml").symlink_to("nowhere")
     lines = ("scale web=2 -d", "ls", "scale web=2 -d --context prod")
     assert [orbctl(*line.split()).exit_code for line in lines] == [2, 0, 0]
+
+
+def test_down_of_a_service_says_how_to_stop_it(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.services = [a_service_view()]
+    result = orbctl("down", "web", "-y")
+    assert result.exit_code == 1
+    assert "`orbctl scale SERVICE=0` stops a service" in result.stderr
