@@ -24,8 +24,8 @@ class Patience:
         self.factor = 1
         """The multiple of the time for a leader that the last one has asked for. Other servers do
         not get it: one that hangs would hold the agent until its node is down."""
-        self.has_one_server = False
-        """Whether the cluster has no other server that could name the leader."""
+        self.only_server = ""
+        """The address of the last session, if there is no other server to name the leader."""
         self._leader = ""
         """The server that was last named as leader since the last session."""
         self._timeouts: Counter[str] = Counter()
@@ -35,7 +35,7 @@ class Patience:
         """The time limit for the next attempt at this server."""
         as_leader = 2 * self._timeouts[address] if address == self._leader else 0
         doublings = min(max(self.silences, as_leader), DOUBLINGS_MAX)
-        factor = max(1, self.factor) if address == self._leader or self.has_one_server else 1
+        factor = max(1, self.factor) if address in {self._leader, self.only_server} else 1
         return FIRST_ANSWER_SECONDS * min(factor << doublings, 1 << DOUBLINGS_MAX)
 
     def timed_out(self, address: str) -> None:

@@ -309,7 +309,7 @@ class Session:
                     self._heartbeats.ask(message.welcome.heartbeat_ms)
                     self._patience.factor = message.welcome.patience
                     servers = message.welcome.servers  # another address may be a load balancer
-                    self._patience.has_one_server = len(servers) == 1
+                    self._patience.only_server = self.server if len(servers) == 1 else ""
                     link.separate_streams(wanted=self.server in servers or len(servers) == 1)
                 case "assignments":
                     await self._parts.network.ready()

@@ -179,3 +179,18 @@ def test_a_follower_that_hangs_gets_no_more_time_in_a_large_cluster(has_led):
     patience.factor = 8
     patience.failed()
     assert patience.seconds_for("b:1") == 5
+
+
+def test_a_removed_server_does_not_get_the_time_of_the_only_one():
+    """The agent's configuration still names it, and its machine is off."""
+
+    async def story(bench):
+        welcome = pb.Welcome(patience=4, servers=[LEADER])
+        bench.servers.answers[LEADER] = pb.ServerMessage(welcome=welcome)
+        await asyncio.sleep(30)
+        assert bench.session.server == LEADER
+        bench.link.say(LinkBroken("reset"))
+        await asyncio.sleep(10)
+        assert bench.session.server == LEADER
+
+    with_bench(story, LEADER, "removed:1")
