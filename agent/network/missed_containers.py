@@ -11,10 +11,12 @@ from agent.runtime.firewall import FORWARDING
 
 WARNING: Final = (
     f"rules in `{FORWARDING}` limit what containers of Compose reach, but may miss those of Orb: "
-    "repeat them with `-i orb-+` (see docs/moving.md); if that is not needed, run "
+    "add the rules of docs/moving.md#limits-on-what-containers-reach; if that is not needed, run "
     f"`iptables -I {FORWARDING} -i orb-+`"
 )
 _FOR_ORB: Final = Condition(is_negated=False, option="-i", value="orb-+")
+_END: Final = Rule((), "RETURN")
+"""Many engines end the chain with it, so an appended rule has no effect."""
 _DOCKER_POOL: Final = "172.0.0.0/8"
 """A rule for a wider network is not about containers. Many write this for 172.16.0.0/12."""
 
@@ -27,9 +29,12 @@ def are_missed(chains: Mapping[str, Sequence[Rule]]) -> bool:
         name, is_chosen = waiting.pop()
         is_limited = is_limited or (is_chosen and name in {"DROP", "REJECT"})
         for rule in chains.get(name, ()):
-            if _FOR_ORB in rule.conditions:
+            if rule == _END:
+                break
+            is_for_compose = any(map(_chooses_compose, rule.conditions))
+            if _FOR_ORB in rule.conditions and not is_for_compose:
                 return False
-            step = rule.target, is_chosen or any(map(_chooses_compose, rule.conditions))
+            step = rule.target, is_chosen or is_for_compose
             if step not in seen and all(map(_may_hold, rule.conditions)):
                 seen.add(step)
                 waiting.append(step)

@@ -48,5 +48,16 @@ def test_other_rules_are_not_named(rules):
     assert WARNING not in told(*rules)
 
 
+@pytest.mark.parametrize(
+    "rules",
+    [
+        (f"{USER} -s 172.16.0.0/12 {LAN} -i orb-+ -j DROP",),
+        (f"{USER} -j RETURN", f"{USER} {LAN} -i orb-+ -j DROP"),
+    ],
+)
+def test_a_copy_that_has_no_effect_does_not_end_the_warning(rules):
+    assert told(BY_BRIDGE, *rules) == [WARNING]
+
+
 def test_the_servers_take_the_whole_warning():
     assert len(WARNING) <= TROUBLE_CHARACTERS_MAX
