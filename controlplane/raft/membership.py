@@ -209,7 +209,8 @@ class Membership(Core):
                 remedy="try again once it has received the state",
             )
         lately = self.heard_recently(self.settings.answer_within_s) & set(voters)
-        awaited = {name for name in lately - able if not self.is_full(name)}
+        silent = {name for name in lately - heard if self.progress[name].answered}
+        awaited = new | {name for name in silent if not self.is_full(name)}
         if 2 * len(able | awaited) > len(voters):  # they may be busy, or this leader is new
             raise Unavailable(
                 f"a majority would need {', '.join(sorted(awaited))}, which does not answer now",

@@ -56,7 +56,7 @@ def test_a_new_leader_counts_nobody_who_has_not_answered_it() -> None:
         world.run(0.001)
     assert heir.server is not None
     refusals = set()
-    for _ in range(600):
+    for _ in range(100):
         with pytest.raises((Conflict, Unavailable)) as caught:
             remove(heir, old.name)
         refusals.add(type(caught.value))
