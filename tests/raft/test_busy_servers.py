@@ -79,3 +79,13 @@ def test_a_leader_whose_followers_hang_steps_down():
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_guarantees_hold_under_faults(seed):
     assert run_seed(seed, 10, pace_s=0.15, grace_s=election_grace_s(5_000))["acknowledged"] > 0
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_followers_that_stood_still_do_not_give_the_grace_twice(seed):
+    world, leader = settled(seed, 5_000)
+    stall(world, [leader], 60)
+    world.run(0.1)
+    stall(world, [one for one in world.hosts.values() if one is not leader], 5)
+    world.run(7.5)
+    assert world.leader() not in {None, leader}
