@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+from functools import lru_cache
 from ipaddress import IPv4Network
 from typing import Final, NamedTuple
 
@@ -36,6 +37,7 @@ def parsed(text: str) -> Rule:
     return Rule(tuple(conditions), "")
 
 
+@lru_cache(maxsize=256)  # thousands of rules may have the same source
 def is_within(part: str, whole: str) -> bool:
     """Whether the network *whole* contains *part*."""
     with contextlib.suppress(ValueError):  # a mask may have gaps
