@@ -21,8 +21,13 @@ _DOCKER_POOL: Final = "172.0.0.0/8"
 """A rule for a wider network is not about containers. Many write this for 172.16.0.0/12."""
 
 
-def are_missed(chains: Mapping[str, Sequence[Rule]]) -> bool:
-    """Whether a rule stops packets because they come from Compose, and none names Orb's bridges."""
+def are_missed(chains: Mapping[str, Sequence[Rule]], checked: Sequence[Rule]) -> bool:
+    """Whether a rule stops packets because they come from Compose, and none names Orb's bridges.
+
+    *checked* has the rules that the operator has marked to end a warning; *chains* lacks them.
+    """
+    if any(_FOR_ORB in rule.conditions for rule in checked):
+        return False
     is_limited = False
     waiting, seen = [(FORWARDING, False)], set[tuple[str, bool]]()
     while waiting:

@@ -101,7 +101,8 @@ class Filter:
                 name = CHECKED if CHECKED in text else chain
                 self._chains.setdefault(name, []).append(parsed(text))
         self._chains = _followed(self._chains)
-        self.misses_containers = missed_containers.are_missed(self._chains)
+        checked = self._chains.get(CHECKED, ())
+        self.misses_containers = missed_containers.are_missed(self._chains, checked)
         found = (one for rules in self._chains.values() for r in rules for one in r.conditions)
         self._lists = {one.value: _ranges(one.value) for one in found if one.option in _PORTS}
         self._known: dict[_Packet, bool] = {}

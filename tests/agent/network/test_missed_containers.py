@@ -61,3 +61,9 @@ def test_a_copy_that_has_no_effect_does_not_end_the_warning(rules):
 
 def test_the_servers_take_the_whole_warning():
     assert len(WARNING) <= TROUBLE_CHARACTERS_MAX
+
+
+def test_the_rule_that_ends_the_warning_may_have_the_comment_of_that_for_ports():
+    comment = "-m comment --comment orb-checked"
+    assert told(f"{USER} -i orb-+ {comment}", BY_BRIDGE) == []
+    assert told(f"INPUT {comment}", BY_BRIDGE) == [WARNING]
