@@ -30,6 +30,7 @@ from cli.requests import (
     apply_request,
     check_choice,
     get_request,
+    logs_request,
     scale_request,
     steer_request,
     undo_request,
@@ -174,19 +175,7 @@ class Client:
         received, now = ReceivedLog(query.since), asyncio.get_running_loop().time
         until = now()
         while True:
-            request = pb.LogsRequest(
-                environment=query.environment,
-                name=query.name,
-                tail=None if received.has_output else query.tail,
-                since=received.since,
-                follow=query.follow,
-                task=query.task,
-                previous=query.previous,
-                resumed=received.has_output,
-                task_since=received.task_since,
-                with_positions=query.follow,
-                origin=received.origin,
-            )
+            request = logs_request(query, received)
             begun = False
             try:
                 async for message in self.channels.stream("Logs", request, types_pb2.LogLine):
@@ -380,6 +369,12 @@ class Client:
         while servers of older releases run. Raises NotFound, Conflict."""
         request = pb.RemoveNodeRequest(node=node)
         return (await self._change("RemoveNode", request, pb.RemoveNodeReply)).refused
+
+    async def rename_node(self, node: str, name: str) -> tuple[str, ...]:
+        """Give a silent node another name; returns warnings about services. Raises NotFound,
+        Conflict, or Unavailable while servers of older releases run."""
+        request = pb.RenameNodeRequest(node=node, name=name)
+        return tuple((await self._change("RenameNode", request, pb.RenameNodeReply)).warnings)
 
     async def forget_user(self, user: str) -> bool:
         """Refuse all certificates of a user that exist now. Returns whether the leader has seen one

@@ -34,6 +34,7 @@ _KINDS_OF_VERBS: Final = {
     "drain": "nodes",
     "label": "nodes",
     "forget": "nodes",
+    "rename": "nodes",
     "exec": "replicas",
     "graph": "services and nodes",
     "describe": "everything",

@@ -30,6 +30,7 @@ from cli.other_tools import ALIASES, INSTEAD, unknown_option
 from cli.plan import plan
 from cli.queries import PlanFailed, StillGoing
 from cli.registry import registry
+from cli.rename import rename
 from cli.rollout import rollout
 from cli.safe_output import harmless_output
 from cli.scope import ENVIRONMENT, Scope, context_option
@@ -258,7 +259,7 @@ SECTIONS: Final[Mapping[str, tuple[click.Command, ...]]] = {
         certificate,
         delete,
     ),
-    "Nodes": (drain, cordon, uncordon, label, forget, top),
+    "Nodes": (drain, cordon, uncordon, label, rename, forget, top),
     "Servers": (server,),
     "Setting up": (dev, init, context, new, config, schema, completion, env, registry),
 }

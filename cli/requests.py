@@ -2,7 +2,8 @@
 
 from collections.abc import Collection, Mapping, Sequence
 
-from cli.queries import KINDS, NAMED, AppliedRelease, Project, Query, View
+from cli.queries import KINDS, NAMED, AppliedRelease, LogQuery, Project, Query, View
+from cli.received_log import ReceivedLog
 from orb.equivalent_specs import KEYS_KNOWN
 from orb.errors import InvalidInput
 from orb.spec import AppSpec
@@ -16,6 +17,7 @@ Change = (
     | pb.ForgetUserRequest
     | pb.RemoveNodeRequest
     | pb.RemoveSecretRequest
+    | pb.RenameNodeRequest
     | pb.RestartRequest
     | pb.ScaleRequest
     | pb.SetAvailabilityRequest
@@ -123,4 +125,21 @@ def applied_release(reply: pb.ApplyReply) -> AppliedRelease:
         release=reply.release,
         changed=reply.changed,
         changes=tuple(reply.changes),
+    )
+
+
+def logs_request(query: LogQuery, received: ReceivedLog) -> pb.LogsRequest:
+    """The request for the lines after those that were *received*."""
+    return pb.LogsRequest(
+        environment=query.environment,
+        name=query.name,
+        tail=None if received.has_output else query.tail,
+        since=received.since,
+        follow=query.follow,
+        task=query.task,
+        previous=query.previous,
+        resumed=received.has_output,
+        task_since=received.task_since,
+        with_positions=query.follow,
+        origin=received.origin,
     )

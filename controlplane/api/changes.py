@@ -18,6 +18,7 @@ from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.look import Look
 from controlplane.api.majorities import risks_of_change, warnings_of
 from controlplane.api.misplaced_replicas import warnings_of_labels
+from controlplane.api.node_requests import labels_command, rename_command
 from controlplane.api.one_time_work import (
     check_no_work_stops,
     notes_on_repeated_work,
@@ -29,6 +30,7 @@ from controlplane.api.outside_volumes import (
     rehearsed_in_time,
 )
 from controlplane.api.reading import only_at_the_leader
+from controlplane.api.renamed_nodes import warnings_of_name
 from controlplane.api.replaced_data import notes_on_replaced_data
 from controlplane.api.requests import (
     app_named,
@@ -55,7 +57,6 @@ from controlplane.state.commands import (
     RestartServices,
     ScaleService,
     SetAvailability,
-    SetLabels,
     SetSecret,
     SetTrust,
     Steering,
@@ -67,7 +68,6 @@ from controlplane.state.secrets import ROLLED_MAX
 from controlplane.state.tables import State
 from orb import telemetry
 from orb.clock import Clock
-from orb.constraints import check_label
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
 from orb.ids import AppKey, Millis, NodeName, ServiceKey
 from orb.lifecycle import Availability
@@ -80,8 +80,6 @@ from orb.wire import to_record
 
 log = Logger("api")
 
-LABELS_MAX: Final = 200
-"""Labels in one request; more are refused."""
 JOB_TIMEOUT_MS_MAX: Final = 366 * 24 * 3_600_000
 """The longest time limit for the jobs of a drain."""
 CLIENT_CHARACTERS_MAX: Final = 64
@@ -311,14 +309,7 @@ class Changes:
 
     async def set_labels(self, request: pb.SetLabelsRequest, author: str) -> pb.SetLabelsReply:
         """Add and remove labels of a node."""
-        labels = dict(sorted(request.labels.items()))
-        if max(len(labels), len(request.remove)) > LABELS_MAX:
-            raise InvalidInput(f"more than {LABELS_MAX} labels at once")
-        for key, value in labels.items():
-            check_label(key, value)
-        command = SetLabels(
-            node=NodeName(request.node), labels=labels, remove=tuple(request.remove)
-        )
+        command = labels_command(request)
         warnings = warnings_of_labels((await self._reading.look(stale=False)).state, command)
         changed = (await self._proposed(command, request, author)).changed
         return pb.SetLabelsReply(changed=changed, warnings=warnings if changed else ())
@@ -328,6 +319,13 @@ class Changes:
         await self._proposed(RemoveNode(node=NodeName(request.node)), request, author)
         state = (await self._reading.look(stale=True)).state
         return pb.RemoveNodeReply(refused=request.node in state.forgotten)
+
+    async def rename_node(self, request: pb.RenameNodeRequest, author: str) -> pb.RenameNodeReply:
+        """Rename a node."""
+        command = rename_command(request)
+        await self._proposed(command, request, author)
+        state = (await self._reading.look(stale=True)).state
+        return pb.RenameNodeReply(warnings=warnings_of_name(state, command))
 
     async def forget_user(self, request: pb.ForgetUserRequest, author: str) -> None:
         """Refuse the certificates of a user."""

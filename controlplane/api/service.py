@@ -150,6 +150,16 @@ class Control(ControlServicer):
 
         return await self._edge.answer(context, work())
 
+    async def RenameNode(  # noqa: N802 - gRPC's name
+        self, request: pb.RenameNodeRequest, context: Context
+    ) -> pb.RenameNodeReply:
+        """Give a silent node another name."""
+
+        async def work() -> pb.RenameNodeReply:
+            return await self._changes.rename_node(request, str(self._who(context, Verb.CHANGE)))
+
+        return await self._edge.answer(context, work())
+
     async def ForgetUser(  # noqa: N802 - gRPC's name
         self, request: pb.ForgetUserRequest, context: Context
     ) -> pb.ForgetUserReply:

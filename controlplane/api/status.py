@@ -31,6 +31,7 @@ from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.forgotten import how_to_return
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.node_names import why_refused
 from orb.cluster import ServerView, ServiceView, StatusView
 from orb.ids import AppKey, Millis, NodeName, ServiceKey
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
@@ -302,7 +303,7 @@ def _of_refused_agents(look: Look) -> Iterator[str]:
             "you apply apps with volumes"
         )
     for node in sorted(look.forgotten, key=natural):
-        yield (
+        yield why_refused(look.state, node) or (
             f"{node} was removed with `orbctl forget`, but its agent still tries to connect: stop "
             "it, or add the node again with a new certificate by "
             f"{how_to_return(look.state, node, look.now)}"

@@ -6,6 +6,7 @@ from typing import Final
 
 from controlplane.dispatcher.unknown_tasks import WAIT_S_MAX
 from controlplane.state.forgotten import how_to_return, is_forgotten, key_of_certificate
+from controlplane.state.node_names import why_refused
 from controlplane.state.tables import State
 from orb.clock import Clock
 from orb.concurrency import run_until_first_ends
@@ -126,11 +127,12 @@ class Belonging:
         was_used = key_of_certificate(node, ends) in self._state.forgotten
         if is_early or was_used or is_forgotten(self._state, node, certified_at):
             self._remember(node, Forgotten)
-            refusal = Forgotten(
+            why = why_refused(self._state, node) or (
                 f"{node} was removed with `orbctl forget`: its tasks end, and its volumes stay. To "
                 f"add it again, run {how_to_return(self._state, node, self._clock.now())} and copy "
                 f"the new certificate to it{_AHEAD if is_early else ''}"
             )
+            refusal = Forgotten(why)
             refusal.is_new = before is not Forgotten
             raise refusal
 

@@ -12,6 +12,7 @@ from controlplane.state import (
     finishing,
     forgotten,
     identity,
+    node_names,
     nodes,
     releases,
     replicas,
@@ -47,6 +48,7 @@ from controlplane.state.commands import (
     RegisterNode,
     RemoveNode,
     RemoveSecret,
+    RenameNode,
     ReportTasks,
     RestartServices,
     RollBack,
@@ -146,7 +148,7 @@ def _handled(state: State, stamp: Stamp, command: Single) -> Answer:
             | EndTrial()
         ):
             return _on_rollouts(state, stamp, command)
-        case SetAvailability() | SetLabels() | RemoveNode() | RegisterNode() | SetNodeStatus():
+        case _ if isinstance(command, _NodeCommand):
             return _on_nodes(state, stamp, command)
         case SetSecret() | RemoveSecret() | SetTrust() | ForgetUser():
             return _on_access(state, stamp, command)
@@ -328,11 +330,10 @@ def _on_access(
             assert_never(command)
 
 
-def _on_nodes(
-    state: State,
-    stamp: Stamp,
-    command: SetAvailability | SetLabels | RemoveNode | RegisterNode | SetNodeStatus,
-) -> Answer:
+_NodeCommand = SetAvailability | SetLabels | RemoveNode | RenameNode | RegisterNode | SetNodeStatus
+
+
+def _on_nodes(state: State, stamp: Stamp, command: _NodeCommand) -> Answer:
     match command:
         case SetAvailability():
             return nodes.set_availability(state, stamp, command)
@@ -340,6 +341,8 @@ def _on_nodes(
             return nodes.set_labels(state, stamp, command)
         case RemoveNode():
             return nodes.remove(state, stamp, command)
+        case RenameNode():
+            return node_names.rename(state, stamp, command)
         case RegisterNode():
             return nodes.register(state, stamp, command)
         case SetNodeStatus():

@@ -180,6 +180,14 @@ class RemoveNode:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RenameNode:
+    """Give a silent node another name. Since rules 3."""
+
+    node: NodeName
+    name: NodeName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ForgetUser:
     """Refuse all certificates of a user that exist now. Since rules 3."""
 
@@ -286,6 +294,7 @@ Single = (
     | SetAvailability
     | SetLabels
     | RemoveNode
+    | RenameNode
     | ForgetUser
     | RegisterNode
     | ReportTasks

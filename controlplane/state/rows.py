@@ -198,6 +198,8 @@ class Node:
     """The address blocks of its containers: `10.216.0.0/26`."""
     certificate_ends: Millis | None = None
     """When the last certificate of its agent expires; None if unknown. Since rules 3."""
+    former_names: tuple[str, ...] = ()
+    """Its names before `orbctl rename`, the newest last. Since rules 3."""
 
     @property
     def all_labels(self) -> dict[str, str]:

@@ -333,6 +333,24 @@ class RemoveNodeReply(_message.Message):
     refused: bool
     def __init__(self, refused: _Optional[bool] = ...) -> None: ...
 
+class RenameNodeRequest(_message.Message):
+    __slots__ = ("node", "name", "client", "sequence")
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CLIENT_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    node: str
+    name: str
+    client: str
+    sequence: int
+    def __init__(self, node: _Optional[str] = ..., name: _Optional[str] = ..., client: _Optional[str] = ..., sequence: _Optional[int] = ...) -> None: ...
+
+class RenameNodeReply(_message.Message):
+    __slots__ = ("warnings",)
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class ForgetUserRequest(_message.Message):
     __slots__ = ("user", "client", "sequence")
     USER_FIELD_NUMBER: _ClassVar[int]

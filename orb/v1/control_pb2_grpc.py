@@ -103,6 +103,11 @@ class ControlStub:
                 request_serializer=orb_dot_v1_dot_control__pb2.RemoveNodeRequest.SerializeToString,
                 response_deserializer=orb_dot_v1_dot_control__pb2.RemoveNodeReply.FromString,
                 _registered_method=True)
+        self.RenameNode = channel.unary_unary(
+                '/orb.v1.Control/RenameNode',
+                request_serializer=orb_dot_v1_dot_control__pb2.RenameNodeRequest.SerializeToString,
+                response_deserializer=orb_dot_v1_dot_control__pb2.RenameNodeReply.FromString,
+                _registered_method=True)
         self.ForgetUser = channel.unary_unary(
                 '/orb.v1.Control/ForgetUser',
                 request_serializer=orb_dot_v1_dot_control__pb2.ForgetUserRequest.SerializeToString,
@@ -278,6 +283,13 @@ class ControlServicer:
 
     def RemoveNode(self, request, context):
         """Forgets a node that is down.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RenameNode(self, request, context):
+        """Gives a silent node another name. It keeps its settings and the records of its data.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -465,6 +477,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RemoveNode,
                     request_deserializer=orb_dot_v1_dot_control__pb2.RemoveNodeRequest.FromString,
                     response_serializer=orb_dot_v1_dot_control__pb2.RemoveNodeReply.SerializeToString,
+            ),
+            'RenameNode': grpc.unary_unary_rpc_method_handler(
+                    servicer.RenameNode,
+                    request_deserializer=orb_dot_v1_dot_control__pb2.RenameNodeRequest.FromString,
+                    response_serializer=orb_dot_v1_dot_control__pb2.RenameNodeReply.SerializeToString,
             ),
             'ForgetUser': grpc.unary_unary_rpc_method_handler(
                     servicer.ForgetUser,
@@ -901,6 +918,33 @@ class Control:
             '/orb.v1.Control/RemoveNode',
             orb_dot_v1_dot_control__pb2.RemoveNodeRequest.SerializeToString,
             orb_dot_v1_dot_control__pb2.RemoveNodeReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RenameNode(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/orb.v1.Control/RenameNode',
+            orb_dot_v1_dot_control__pb2.RenameNodeRequest.SerializeToString,
+            orb_dot_v1_dot_control__pb2.RenameNodeReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -171,6 +171,14 @@ def test_scale_delete_and_the_verbs_on_nodes(tmp_path: Path) -> None:
             "use at most 253 characters",
         ),
         ("RemoveNode", pb.RemoveNodeRequest(node="n9"), "NotFound", "there is no node n9"),
+        ("RenameNode", pb.RenameNodeRequest(node="n9", name="a"), "NotFound", "no node n9"),
+        ("RenameNode", pb.RenameNodeRequest(node="n1"), "InvalidInput", "is not a valid name"),
+        (
+            "RenameNode",
+            pb.RenameNodeRequest(node="n1", name="a" * 50_000),
+            "InvalidInput",
+            "is not a valid name",
+        ),
         ("Get", pb.GetRequest(), "InvalidInput", "`kind` must be one of status, nodes,"),
         (
             "Get",

@@ -279,6 +279,12 @@ class FakeControl(ControlServicer):
         self._note("RemoveNode", request, context)
         return pb.RemoveNodeReply()
 
+    def RenameNode(  # noqa: N802 - named by the contract
+        self, request: pb.RenameNodeRequest, context: grpc.ServicerContext
+    ) -> pb.RenameNodeReply:
+        self._note("RenameNode", request, context)
+        return pb.RenameNodeReply(warnings=["warning: of the servers"])
+
     def ForgetUser(  # noqa: N802 - named by the contract
         self, request: pb.ForgetUserRequest, context: grpc.ServicerContext
     ) -> pb.ForgetUserReply:

@@ -31,6 +31,7 @@ from controlplane.state.commands import (
     RegisterNode,
     RemoveNode,
     RemoveSecret,
+    RenameNode,
     ReportTasks,
     ScaleService,
     SetAvailability,
@@ -207,6 +208,7 @@ SINGLES: st.SearchStrategy[Single] = st.one_of(
     st.builds(SetAvailability, node=NODES, availability=st.sampled_from(Availability)),
     st.builds(SetLabels, node=NODES, labels=st.just({"a": "b"}), remove=st.just(("a", "c"))),
     st.builds(RemoveNode, node=NODES),
+    st.builds(RenameNode, node=NODES, name=NODES),
     st.builds(ForgetUser, user=st.sampled_from(["", "ann"])),
     st.builds(
         lambda name, cpus, gpus: RegisterNode(

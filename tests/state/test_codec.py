@@ -13,7 +13,15 @@ from controlplane.state.codec import (
     encode_answer,
     encode_entry,
 )
-from controlplane.state.commands import Applied, Command, Entry, ForgetUser, Refusal, Refused
+from controlplane.state.commands import (
+    Applied,
+    Command,
+    Entry,
+    ForgetUser,
+    Refusal,
+    Refused,
+    RenameNode,
+)
 from controlplane.state.own_commands import (
     CorrectTimes,
     EndTrial,
@@ -66,6 +74,7 @@ THE_COMMANDS_OF_BLOCKS = (
 
 THE_COMMANDS_OF_RECOVERIES = (NoteRecovery(identity="0123456789abcdef"),)
 THE_COMMANDS_OF_USERS = (ForgetUser(user="ann"),)
+THE_COMMANDS_OF_NODE_NAMES = (RenameNode(node=NodeName("n3"), name=NodeName("db1")),)
 THE_COMMANDS_OF_ANSWERS = (MarkAnswered(service=a_service_key(), revision=2, by=1),)
 THE_COMMANDS_OF_TRIALS = (EndTrial(service=a_service_key(), release=2, failure="web/1 failed"),)
 THE_COMMANDS_OF_RENAMES = (
@@ -87,6 +96,7 @@ def test_the_samples_hold_every_kind_of_command() -> None:
         *THE_COMMANDS_OF_BLOCKS,
         *THE_COMMANDS_OF_RECOVERIES,
         *THE_COMMANDS_OF_USERS,
+        *THE_COMMANDS_OF_NODE_NAMES,
         *THE_COMMANDS_OF_WORKERS,
         *THE_COMMANDS_OF_RENAMES,
         *THE_COMMANDS_OF_ANSWERS,
@@ -147,6 +157,12 @@ def test_entries_about_blocks_are_read_for_ever(rewrite: bool) -> None:  # noqa:
     entries = [Entry(command=command, now=NOW) for command in THE_COMMANDS_OF_BLOCKS]
     now = lines([encode_entry(entry) for entry in entries])
     text = golden("entries-blocks.v1.hex", now, rewrite=rewrite)
+    assert [decode_entry(bytes.fromhex(line)) for line in text.splitlines()] == entries
+
+
+def test_entries_about_node_names_are_read_for_ever(rewrite: bool) -> None:  # noqa: FBT001 - a fixture
+    entries = [Entry(command=command, now=NOW) for command in THE_COMMANDS_OF_NODE_NAMES]
+    text = golden("entries-names.v1.hex", lines([*map(encode_entry, entries)]), rewrite=rewrite)
     assert [decode_entry(bytes.fromhex(line)) for line in text.splitlines()] == entries
 
 

@@ -1,0 +1,35 @@
+"""Checks requests that change a node, and converts them to commands."""
+
+from typing import Final
+
+from controlplane.state.commands import RenameNode, SetLabels
+from orb.config_kinds import NAME
+from orb.constraints import check_label
+from orb.errors import InvalidInput
+from orb.ids import NodeName
+from orb.v1 import control_pb2 as pb
+
+LABELS_MAX: Final = 200
+"""Labels in one request; more are refused."""
+SHOWN_CHARACTERS_MAX: Final = 100
+"""How much of a name that is too long is repeated in the error."""
+
+
+def labels_command(request: pb.SetLabelsRequest) -> SetLabels:
+    """The command that adds and removes labels. Raises InvalidInput."""
+    labels = dict(sorted(request.labels.items()))
+    if max(len(labels), len(request.remove)) > LABELS_MAX:
+        raise InvalidInput(f"more than {LABELS_MAX} labels at once")
+    for key, value in labels.items():
+        check_label(key, value)
+    return SetLabels(node=NodeName(request.node), labels=labels, remove=tuple(request.remove))
+
+
+def rename_command(request: pb.RenameNodeRequest) -> RenameNode:
+    """The command that renames a node. Raises InvalidInput."""
+    for name in (request.node, request.name):
+        try:
+            NAME.parse(name[:SHOWN_CHARACTERS_MAX])
+        except ValueError as error:
+            raise InvalidInput(str(error)) from error
+    return RenameNode(node=NodeName(request.node), name=NodeName(request.name))
