@@ -9,12 +9,10 @@ from typing import Final, Protocol, TypeVar, cast
 import grpc
 from google.protobuf.message import Message
 
-from agent.last_certificate import LastCertificate, Pair
-from orb.certificate_files import owner_of, read_pem
-from orb.errors import InvalidInput
+from agent.last_certificate import LastCertificate
+from agent.own_certificate import OwnCertificate
 from orb.logs import Logger
-from orb.tls import TO_SERVERS, Credentials, peer_contexts
-from orb.tls_renewal import Renewal
+from orb.tls import TO_SERVERS, Credentials
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 
@@ -124,6 +122,10 @@ class Link(Protocol):
         """Open the session of a node."""
         ...
 
+    def is_connected(self) -> bool:
+        """Whether the connection for the session is open, and its handshake complete."""
+        ...
+
     def separate_streams(self, *, wanted: bool) -> None:
         """Set whether further streams get a second connection, so that the session does not wait
         behind their data. Only for an address that always leads to the same server."""
@@ -176,73 +178,14 @@ def dial_with(certificates: Path, node: str = "", memory: Path | None = None) ->
     The returned function raises NotFound or InvalidInput if a file is missing or damaged.
     """
     owner = f"node:{node}" if node else ""
-    own = _OwnCertificate(Credentials.in_directory(certificates), owner, LastCertificate(memory))
+    own = OwnCertificate(Credentials.in_directory(certificates), owner, LastCertificate(memory))
     return lambda address: GrpcLink(address, own)
-
-
-class _Certificate:
-    """The content of the three files, and gRPC's form of them."""
-
-    def __init__(self, ca: bytes, pair: Pair) -> None:
-        self.ca, self.pair, self.tls = ca, pair, grpc.ssl_channel_credentials(ca, *pair)
-
-
-class _OwnCertificate:
-    """The certificate in use. It stays if the files are replaced by damaged ones or by those of
-    another party, which would cost the node its session."""
-
-    def __init__(self, credentials: Credentials, owner: str, last: LastCertificate) -> None:
-        self._credentials, self._owner, self._last = credentials, owner, last
-        self._renewal: Renewal | None = None
-        self._loaded: _Certificate | None = None
-        self.accepted: _Certificate | None = None
-        """The certificate of the last session. Earlier ones must not return: the node may have been
-        forgotten since, and servers would end its tasks."""
-        self.once: _Certificate | None = None
-        """The certificate for the next link only, in place of the newest."""
-
-    def current(self) -> _Certificate:
-        """The newest certificate. Raises NotFound or InvalidInput if there is none yet."""
-        if self._loaded is None or self._renewal is None:
-            peer_contexts(self._credentials)  # says which file is damaged, unlike gRPC
-            self._check_kind()
-            self._renewal = Renewal(self._credentials, self._owner)
-            self._loaded = self._read()
-            if (pair := self._last.load()) and pair != self._loaded.pair:
-                self.accepted = _Certificate(self._loaded.ca, pair)
-        elif self._renewal.has_come():
-            try:
-                self._loaded = self._read()
-            except OSError:  # the files are being written
-                self._renewal.look_again()
-        return self._loaded
-
-    def accept(self, used: _Certificate) -> None:
-        """Record the certificate of a session."""
-        if used is not self.accepted:
-            self.accepted = used
-            self._last.keep(used.pair)
-
-    def _check_kind(self) -> None:
-        path = self._credentials.certificate
-        if self._owner and not (owner := owner_of(path)).startswith("node:"):
-            files = f"`{self._owner.replace('node:', 'nodes/')}`"
-            raise InvalidInput(
-                f"{path} is the certificate of {owner}, not of a node",
-                remedy=f"copy the files of {files} that `orbctl init` has created to a folder, and "
-                "name it in `certs` of the agent",
-            )
-
-    def _read(self) -> _Certificate:
-        files = self._credentials
-        pair = Pair(read_pem(files.key), read_pem(files.certificate))
-        return _Certificate(read_pem(files.ca), pair)
 
 
 class GrpcLink:
     """A gRPC channel for the session, and perhaps one for streams."""
 
-    def __init__(self, address: str, own: _OwnCertificate) -> None:
+    def __init__(self, address: str, own: OwnCertificate) -> None:
         self._address, self._own, self._used = address, own, own.once or own.current()
         own.once = None
         self._channel = grpc.aio.secure_channel(address, self._used.tls, options=_SESSION_OPTIONS)
@@ -257,6 +200,10 @@ class GrpcLink:
     def session(self) -> "_Call[pb.AgentMessage, pb.ServerMessage]":
         """Open the session of a node."""
         return self._begin("Session", pb.ServerMessage, None)
+
+    def is_connected(self) -> bool:
+        """Whether the connection for the session is open, and its handshake complete."""
+        return self._channel.get_state() is grpc.ChannelConnectivity.READY
 
     def separate_streams(self, *, wanted: bool) -> None:
         """Set whether further streams get a second channel, which connects while they need it."""

@@ -5,7 +5,10 @@ and the server still pays for the abandoned call. So if agents give up before th
 a session.
 """
 
+import asyncio
 from collections import Counter
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from typing import Final
 
 FIRST_ANSWER_SECONDS: Final = 5.0
@@ -24,8 +27,8 @@ class Patience:
         self.factor = 1
         """The multiple of the time for a leader that the last one has asked for. Other servers do
         not get it: one that hangs would hold the agent until its node is down."""
-        self.only_server = ""
-        """The address of the last session, if there is no other server to name the leader."""
+        self.only_server: tuple[str, ...] = ()
+        """The addresses of the last session's server, if there is no other to name the leader."""
         self._leader = ""
         """The server that was last named as leader since the last session."""
         self._timeouts: Counter[str] = Counter()
@@ -33,9 +36,29 @@ class Patience:
 
     def seconds_for(self, address: str) -> float:
         """The time limit for the next attempt at this server."""
+        is_leader = address == self._leader or address in self.only_server
+        return self._seconds(address, max(1, self.factor) if is_leader else 1)
+
+    @asynccontextmanager
+    async def limit(self, address: str, is_connected: Callable[[], bool]) -> AsyncIterator[None]:
+        """Raise TimeoutError if an attempt takes too long. The factor applies only once it is
+        connected: before, it has no place in the queue to lose, and its handshake may hang."""
+        loop = asyncio.get_running_loop()
+        async with asyncio.timeout(self.seconds_for(address)) as timeout:
+
+            def check() -> None:
+                if not (timeout.expired() or is_connected()):
+                    timeout.reschedule(loop.time())
+
+            timer = loop.call_later(self._seconds(address, 1), check)
+            try:
+                yield
+            finally:
+                timer.cancel()
+
+    def _seconds(self, address: str, factor: int) -> float:
         as_leader = 2 * self._timeouts[address] if address == self._leader else 0
         doublings = min(max(self.silences, as_leader), DOUBLINGS_MAX)
-        factor = max(1, self.factor) if address in {self._leader, self.only_server} else 1
         return FIRST_ANSWER_SECONDS * min(factor << doublings, 1 << DOUBLINGS_MAX)
 
     def timed_out(self, address: str) -> None:

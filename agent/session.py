@@ -175,7 +175,7 @@ class Session:
         intake, self._witness = Intake(), Witness()
         self._heartbeats = Heartbeats(self._parts.chance)
         try:
-            async with asyncio.timeout(self._patience.seconds_for(address)):
+            async with self._patience.limit(address, link.is_connected):
                 await self._send_hello(call, facts)
                 first = await call.receive()
             if first is not None:
@@ -309,8 +309,9 @@ class Session:
                     self._heartbeats.ask(message.welcome.heartbeat_ms)
                     self._patience.factor = message.welcome.patience
                     servers = message.welcome.servers  # another address may be a load balancer
-                    self._patience.only_server = self.server if len(servers) == 1 else ""
-                    link.separate_streams(wanted=self.server in servers or len(servers) == 1)
+                    is_alone = len(servers) == 1
+                    self._patience.only_server = (self.server, *servers) if is_alone else ()
+                    link.separate_streams(wanted=self.server in servers or is_alone)
                 case "assignments":
                     await self._parts.network.ready()
                     await self._parts.meshing.ready()

@@ -50,6 +50,7 @@ class FakeLink:
         self.images_out: dict[int, FakeExchange[types_pb2.ImagePart, types_pb2.ImageWord]] = {}
         self.images_in: dict[int, FakeExchange[types_pb2.ImageWord, types_pb2.ImagePart]] = {}
         self.closed = False
+        self.connected = True
         self.outdated = False
         self.falls_back = False
         self.has_separate_streams = False
@@ -63,6 +64,9 @@ class FakeLink:
 
     async def is_outdated(self) -> bool:
         return self.outdated
+
+    def is_connected(self) -> bool:
+        return self.connected
 
     def fall_back(self) -> bool:
         return self.falls_back

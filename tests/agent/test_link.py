@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import closing
 from pathlib import Path
 
 import grpc
@@ -435,5 +436,30 @@ def test_the_second_connection_is_closed_each_time_it_is_idle(tmp_path: Path) ->
             await link.close_idle(now := now + pause)
         assert [servicer.peers.index(peer) for peer in servicer.peers] == [0, 0, 2, 3]
         await link.close()
+
+    with_server(tmp_path, session, story)
+
+
+def test_a_link_is_connected_after_the_handshake_although_no_answer_has_come(
+    tmp_path: Path,
+) -> None:
+    has_arrived = asyncio.Event()
+
+    async def session(_requests: AsyncIterator[pb.AgentMessage], _context: Context) -> None:
+        has_arrived.set()
+        await asyncio.Event().wait()
+
+    async def story(address: str, certificates: Path, _servicer: Servicer) -> None:
+        accepted = asyncio.Queue[asyncio.StreamWriter]()
+        mute = await asyncio.start_server(lambda _, end: accepted.put_nowait(end), "127.0.0.1", 0)
+        places = (address, f"127.0.0.1:{mute.sockets[0].getsockname()[1]}")
+        links = [dial_with(certificates)(place) for place in places]
+        calls = [link.session() for link in links]
+        with closing(mute), closing(await accepted.get()):
+            await has_arrived.wait()
+            assert [link.is_connected() for link in links] == [True, False]
+            for link, call in zip(links, calls, strict=True):
+                call.cancel()
+                await link.close()
 
     with_server(tmp_path, session, story)

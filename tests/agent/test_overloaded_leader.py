@@ -194,3 +194,47 @@ def test_a_removed_server_does_not_get_the_time_of_the_only_one():
         assert bench.session.server == LEADER
 
     with_bench(story, LEADER, "removed:1")
+
+
+@pytest.mark.parametrize("others", [(), FOLLOWERS], ids=["one server", "three servers"])
+def test_a_handshake_that_hangs_is_given_up_before_the_node_is_down(others):
+    async def story(bench):
+        welcome = pb.Welcome(patience=4, servers=[LEADER, *others])
+        bench.servers.answers = dict.fromkeys(others, LinkBroken("not I", leader=LEADER))
+        bench.link.say(pb.ServerMessage(welcome=welcome))
+        bench.link.say(LinkBroken("reset"))
+        await asyncio.sleep(2)
+        assert (bench.link.address, bench.link.closed) == (LEADER, False)
+        bench.link.connected = False
+        bench.servers.answers[LEADER] = whole()
+        await asyncio.sleep(10)
+        assert bench.session.server == LEADER
+
+    with_bench(story, LEADER)
+
+
+def test_a_slow_handshake_gets_more_time_at_the_next_attempt():
+    async def main():
+        patience, limits, now = Patience(), [], asyncio.get_running_loop().time
+        patience.factor = 4
+        for _ in range(2):
+            patience.failed(LEADER)
+            begun = now()
+            with pytest.raises(TimeoutError):
+                async with patience.limit(LEADER, lambda: False):
+                    await asyncio.Event().wait()
+            limits.append(round(now() - begun))
+            patience.timed_out(LEADER)
+        return limits
+
+    assert run(main()) == [5, 20]
+
+
+def test_the_only_server_gets_its_time_also_at_the_address_that_it_names():
+    async def story(bench):
+        bench.link.say(pb.ServerMessage(welcome=pb.Welcome(patience=4, servers=[LEADER])))
+        bench.link.say(LinkBroken("it restarts"))
+        await asyncio.sleep(19)
+        assert bench.servers.dialled == ["alias:1", LEADER]
+
+    with_bench(story, "alias:1")
