@@ -1,5 +1,6 @@
 """`orbctl server`: lists, adds, removes and replaces servers."""
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
@@ -141,7 +142,7 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
 
     async def work(client: "Client") -> None:
         if gone is not None and old == chosen.name and not begun:
-            await client.remove_server(old)
+            await _remove_old(client, view, old, str(chosen.place.client))
             click.echo(f"server {old} is removed")
         leaves = old if gone is not None and old != chosen.name else ""
         address = await _join_in_time(client, chosen, leaves, timeout)
@@ -150,12 +151,24 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
     scope.run(work)
 
 
+async def _remove_old(client: "Client", view: StatusView, name: str, reused: str = "") -> bool:
+    """Remove a server; returns whether it was a member. Its address leaves the context at once,
+    unless it is *reused*: a repeated command would not know it."""
+    is_changed = await client.remove_server(name)
+    if (gone := _find(view, name)) and gone.address != reused:
+        others = tuple(one for one in client.context.servers if one != gone.address)
+        with suppress(OSError):  # a read-only context must not stop the change halfway
+            _store(client.context, others)
+    return is_changed
+
+
 def _check_address(view: StatusView, new: New) -> None:
     """Raise Conflict if it is taken. The servers would say so only after the old one is removed."""
     for one in view.servers:
-        if one.name != new.name and one.address == str(new.place.client):
+        taken = {one.address, one.peer_address} & {str(new.place.client), str(new.place.peer)}
+        if one.name != new.name and taken:
             raise Conflict(
-                f"{one.address} is the address of server {one.name}",
+                f"{min(taken)} is the address of server {one.name}",
                 remedy=f"check the address of the new {new.name}; no server was removed",
             )
 
@@ -293,7 +306,7 @@ async def _give_vote(client: "Client", view: StatusView, new: New, leaves: str) 
     """The next step once *new* has all data. *leaves* goes first, unless a majority needs it."""
     goes_later = _is_needed(view, leaves)
     try:
-        if leaves and not goes_later and await client.remove_server(leaves):
+        if leaves and not goes_later and await _remove_old(client, view, leaves):
             return f"has all data; {leaves} is removed", False
     except Conflict:  # it is needed after all: the view does not show full disks
         goes_later = True
@@ -361,10 +374,19 @@ def _update_context(context: Context, gone: str, new: str) -> None:
     listed = tuple(one for one in context.servers if one != gone)
     if new and new not in listed:
         listed = (*listed, new)
-    is_news = listed != context.servers and 0 < len(listed) <= SERVERS_PER_CONTEXT_MAX
-    if is_news and context.name in {one.name for one in contexts.all_contexts()}:
-        from dataclasses import replace as changed
-
-        contexts.save(changed(context, servers=listed))
+    if _store(context, listed) and listed != context.servers:
         note(f"the context {context.name} now lists {', '.join(listed)}")
     note("update `servers` in the files of all servers and agents, and in other users' contexts")
+
+
+def _store(context: Context, servers: tuple[str, ...]) -> bool:
+    """Set the servers of a context; returns whether it is a stored one that can list them."""
+    from dataclasses import replace as changed
+
+    if context.name == contexts.FROM_VARIABLES:
+        return False
+    stored = {one.name: one.servers for one in contexts.all_contexts()}
+    is_possible = context.name in stored and 0 < len(servers) <= SERVERS_PER_CONTEXT_MAX
+    if is_possible and servers != stored[context.name]:
+        contexts.save(changed(context, servers=servers))
+    return is_possible

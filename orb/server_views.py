@@ -19,3 +19,5 @@ class ServerView:
     """It cannot read the replicated state, so the other servers ignore it."""
     has_lost_folder: bool = False
     """It has answered with another data folder than its own: no vote until it is replaced."""
+    peer_address: str = ""
+    """Where the other servers reach it; empty from servers of 0.1."""

@@ -84,6 +84,7 @@ def _servers(look: Look) -> tuple[ServerView, ...]:
             version=member.software.version if member.software else "",
             too_old=member.too_old,
             has_lost_folder=member.has_lost_folder,
+            peer_address=member.address,
         )
         for member in sorted(look.agreement.members, key=lambda member: natural(member.name))
     )

@@ -1896,7 +1896,7 @@ class EventView(_message.Message):
     def __init__(self, sequence: _Optional[int] = ..., time: _Optional[int] = ..., kind: _Optional[str] = ..., message: _Optional[str] = ..., environment: _Optional[str] = ..., app: _Optional[str] = ..., service: _Optional[str] = ..., replica: _Optional[int] = ..., node: _Optional[str] = ..., author: _Optional[str] = ...) -> None: ...
 
 class ServerView(_message.Message):
-    __slots__ = ("name", "address", "role", "healthy", "behind", "version", "too_old", "has_lost_folder")
+    __slots__ = ("name", "address", "role", "healthy", "behind", "version", "too_old", "has_lost_folder", "peer_address")
     NAME_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
@@ -1905,6 +1905,7 @@ class ServerView(_message.Message):
     VERSION_FIELD_NUMBER: _ClassVar[int]
     TOO_OLD_FIELD_NUMBER: _ClassVar[int]
     HAS_LOST_FOLDER_FIELD_NUMBER: _ClassVar[int]
+    PEER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     name: str
     address: str
     role: str
@@ -1913,7 +1914,8 @@ class ServerView(_message.Message):
     version: str
     too_old: bool
     has_lost_folder: bool
-    def __init__(self, name: _Optional[str] = ..., address: _Optional[str] = ..., role: _Optional[str] = ..., healthy: _Optional[bool] = ..., behind: _Optional[int] = ..., version: _Optional[str] = ..., too_old: _Optional[bool] = ..., has_lost_folder: _Optional[bool] = ...) -> None: ...
+    peer_address: str
+    def __init__(self, name: _Optional[str] = ..., address: _Optional[str] = ..., role: _Optional[str] = ..., healthy: _Optional[bool] = ..., behind: _Optional[int] = ..., version: _Optional[str] = ..., too_old: _Optional[bool] = ..., has_lost_folder: _Optional[bool] = ..., peer_address: _Optional[str] = ...) -> None: ...
 
 class StatusView(_message.Message):
     __slots__ = ("leader", "servers", "nodes", "services", "problems", "brake_since", "reserved", "resources", "index", "age_ms", "rollouts")

@@ -140,6 +140,11 @@ def test_the_status_marks_the_server_that_has_lost_its_folder() -> None:
     assert [one.has_lost_folder for one in servers] == [False, False, True]
 
 
+def test_the_status_shows_where_servers_reach_each_other() -> None:
+    look = replace(a_look(State()), agreement=an_agreement([S1]))
+    assert [one.peer_address for one in cluster_status(look, Filter()).servers] == [S1.address]
+
+
 def test_after_an_outage_the_status_names_nodes_that_have_not_reported_yet() -> None:
     look = replace(a_look(a_state_with(a_node("n1"), a_node("n2"))), heard={NodeName("n1"): NOW})
 

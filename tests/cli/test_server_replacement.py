@@ -1,9 +1,11 @@
 """A server stays until the new one can take its place."""
 
+import os
 from dataclasses import replace
 
 import pytest
 
+from cli import contexts
 from cli.client import Client
 from orb.cluster import StatusView
 from orb.v1 import control_pb2 as pb
@@ -61,3 +63,38 @@ def test_only_a_silent_server_is_removed_for_a_silent_voter(
     result = orbctl("server", "replace", "s5", S4, "-y", "--timeout", "2s")
     is_removed = pb.RemoveServerRequest(name="s5") in changes(cluster)
     assert (result.exit_code, is_removed) == ((3, False) if answers else (0, True))
+
+
+def test_a_server_is_not_removed_for_a_peer_address_that_another_one_has(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    other = replace(a_server("s2"), peer_address="10.0.0.2:7401")
+    cluster.status = a_status(servers=(a_server("s1", "leader"), other, a_server("s3")))
+    result = orbctl("server", "replace", "s3", "s3=10.0.0.2:7500:7401", "-y")
+    assert (result.exit_code, changes(cluster)) == (1, [])
+    assert "10.0.0.2:7401 is the address of server s2" in result.stderr
+
+
+@pytest.mark.parametrize("name", ["s3", "s4"])
+def test_a_repeated_replacement_leaves_no_old_address_in_the_context(
+    orbctl: Orbctl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    certs, first = os.environ["ORB_CERTS"], os.environ["ORB_SERVERS"]
+    monkeypatch.delenv("ORB_SERVERS")
+    monkeypatch.delenv("ORB_CERTS")
+    alias = first.replace("127.0.0.1", "localhost")
+    orbctl("context", "add", "prod", "--server", first, "--server", alias, "--certs", certs)
+    leader, old = a_server("s1", "leader"), replace(a_server("s3"), address=alias)
+    new = replace(a_server("s4", "learner"), name=name, address="127.0.0.4:7400")
+    cluster.status = a_status(servers=(leader, old) if name == "s3" else (leader, old, new))
+
+    async def remove_server(_client: Client, _name: str) -> bool:
+        cluster.status = a_status(servers=(leader, replace(new, healthy=False)))
+        return True
+
+    monkeypatch.setattr(Client, "remove_server", remove_server)
+    words = ("server", "replace", "s3", f"{name}={new.address}", "-y")
+    assert orbctl(*words, "--timeout", "1s").exit_code == 3
+    cluster.status = a_status(servers=(leader, new))
+    assert orbctl(*words).exit_code == 0
+    assert [one.servers for one in contexts.all_contexts()] == [(first, new.address)]
