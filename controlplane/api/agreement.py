@@ -7,7 +7,7 @@ from orb.errors import NoQuorum, NotLeader, Unavailable
 
 MAJORITY_LOST = "this server reaches no majority of the servers: nothing can be changed now"
 ELECTION_S_MAX = 2.0
-"""Servers without a leader for longer than this, in seconds, are not just electing one."""
+"""Servers without a leader for longer than these seconds and their grace are not electing one."""
 STALE_REMEDY = "`orbctl status --stale` shows what this one knows"
 
 
@@ -152,7 +152,8 @@ def why_not_here(status: LogStatus) -> Unavailable:
     voters = [one for one in status.members if one.role is not Role.LEARNER]
     if 2 * sum(one.healthy for one in voters) <= len(voters):
         return _no_majority(voters)
-    return _no_leader(status) if status.silent_s > ELECTION_S_MAX else NotLeader(None)
+    is_overdue = status.silent_s > ELECTION_S_MAX + status.grace_s
+    return _no_leader(status) if is_overdue else NotLeader(None)
 
 
 def _no_leader(status: LogStatus) -> NoQuorum:

@@ -117,7 +117,7 @@ class Servers:
 
     async def _hand_over(self, heir: ServerName) -> None:
         try:
-            await self._members.hand_over(heir)
+            await self._members.hand_over(heir, to_leave=True)
         except TimeoutError:
             raise Unavailable(
                 f"{heir} did not become the leader in time", remedy="try again"

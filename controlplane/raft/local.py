@@ -77,8 +77,9 @@ class LocalLog:
         """Refuse, like `add_learner`."""
         raise self._alone(name)
 
-    async def hand_over(self, name: ServerName) -> None:
+    async def hand_over(self, name: ServerName, *, to_leave: bool = False) -> None:
         """Refuse, like `add_learner`."""
+        del to_leave
         raise self._alone(name)
 
     def _alone(self, name: ServerName) -> Conflict:

@@ -137,6 +137,8 @@ class LogStatus:
     with another data folder."""
     is_displaced: bool = False
     """Whether the path of this server's data folder no longer leads to the one that it writes."""
+    grace_s: float = 0.0
+    """How much longer than usual the servers may wait for a silent leader, in seconds."""
 
 
 class StateMachine(Protocol):
@@ -190,8 +192,9 @@ class Members(Protocol):
         """Remove a server, which then stops. Raises NotFound, Conflict, as above."""
         ...
 
-    async def hand_over(self, name: ServerName) -> None:
-        """Transfer leadership to *name*. Raises NotLeader, Conflict."""
+    async def hand_over(self, name: ServerName, *, to_leave: bool = False) -> None:
+        """Transfer leadership to *name*; if that is *to_leave* the cluster, only if the others can
+        do without this server. Raises Unavailable, Conflict."""
         ...
 
 

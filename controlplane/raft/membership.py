@@ -209,7 +209,7 @@ class Membership(Core):
                 remedy="try again once it has received the state",
             )
         lately = self.heard_recently(self.settings.answer_within_s) & set(voters)
-        silent = {name for name in lately - heard if self.progress[name].answered}
+        silent = {name for name in lately - heard if self._may_be_busy(name)}
         awaited = new | {name for name in silent if not self.is_full(name)}
         if 2 * len(able | awaited) > len(voters):  # they may be busy, or this leader is new
             raise Unavailable(
@@ -223,6 +223,10 @@ class Membership(Core):
                 "start the others, free disk space, or first remove servers that no longer exist"
             ),
         )
+
+    def _may_be_busy(self, name: str) -> bool:
+        """Whether a silent server has shown this leader that it runs."""
+        return self.progress[name].answered or self.around.connected(name)
 
     def needs_snapshot(self, name: str) -> bool:
         """Whether this leader must send the state to a server before any further entry."""

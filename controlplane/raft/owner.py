@@ -151,6 +151,7 @@ class ClusterLog:
             last=(server.journal.last_term, server.journal.last_index),
             claimed_by=self._claimed_by(),
             is_displaced=self._disk.is_displaced,
+            grace_s=server.around.grace_s(),
         )
 
     async def changes(self) -> AsyncIterator[LogStatus]:
@@ -183,9 +184,11 @@ class ClusterLog:
         """Remove a server, which then stops. Raises NotFound, Conflict."""
         await self._change(lambda: self._server.without(name))
 
-    async def hand_over(self, name: ServerName) -> None:
-        """Transfer leadership to *name*. Raises NotLeader, Conflict."""
+    async def hand_over(self, name: ServerName, *, to_leave: bool = False) -> None:
+        """Transfer leadership to *name*; see `Members.hand_over`."""
         self._check_running()
+        if to_leave:
+            self._server.change(self._server.without(self._server.name))  # only checks
         self._server.transfer_to(name)
         async with asyncio.timeout(self._server.settings.answer_within_s):
             async for _ in self.changes():

@@ -43,8 +43,8 @@ class FakeMembers(FakeLog):
     async def remove(self, name: ServerName) -> None:
         self.done.append(("remove", name))
 
-    async def hand_over(self, name: ServerName) -> None:
-        self.done.append(("hand over", name))
+    async def hand_over(self, name: ServerName, *, to_leave: bool = False) -> None:
+        self.done.append(("hand over to leave" if to_leave else "hand over", name))
 
 
 def adding(name: str, client: str, peer: str) -> pb.AddServerRequest:
@@ -165,13 +165,13 @@ def test_a_leader_that_is_removed_lets_another_voter_lead_and_names_it() -> None
             await Servers(members, {}).remove(request, "user:ann", forget)
         return caught.value.leader, members.done
 
-    assert run(story()) == ("s2", [("hand over", "s2")])
+    assert run(story()) == ("s2", [("hand over to leave", "s2")])
 
 
 def test_a_leader_that_nobody_succeeds_in_time_stays_and_says_so() -> None:
     class Slow(FakeMembers):
-        async def hand_over(self, name: ServerName) -> None:
-            raise TimeoutError(name)
+        async def hand_over(self, name: ServerName, *, to_leave: bool = False) -> None:
+            raise TimeoutError(name, to_leave)
 
     async def story() -> str:
         request = pb.RemoveServerRequest(name="s1")

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from cli.queries import Query
-from orb.errors import NoQuorum, OrbError
+from orb.errors import Conflict, NoQuorum, OrbError, Unavailable
 from tests.cluster.harness import SERVERS, Cluster, a_cluster, an_app, patiently
 
 pytestmark = [pytest.mark.slow]
@@ -190,3 +190,20 @@ def damage(folder: Path) -> None:
     middle = len(bytes(content).rstrip(b"\0")) // 2
     content[middle] ^= 0xFF
     segment.write_bytes(content)
+
+
+async def test_a_leader_that_cannot_be_removed_goes_on_leading(tmp_path: Path) -> None:
+    with a_cluster(tmp_path) as cluster:
+        leader = await cluster.leader()
+        cluster.kill(min(set(SERVERS) - {leader}))
+        async with cluster.client() as client:
+
+            async def refusal() -> str:
+                if all(one.healthy for one in (await client.status()).servers):
+                    raise Unavailable("the leader has not noticed it yet")
+                with pytest.raises(Conflict) as refused:
+                    await client.remove_server(leader)
+                return refused.value.message
+
+            assert "only 1 of the 2 voting servers" in await patiently(refusal)
+            assert (await client.status()).leader == leader

@@ -3,6 +3,7 @@
 import pytest
 
 from controlplane.pace import election_grace_s
+from orb.errors import Unavailable
 from tests.raft.faults import run_seed
 from tests.raft.world import World
 
@@ -89,3 +90,15 @@ def test_followers_that_stood_still_do_not_give_the_grace_twice(seed):
     stall(world, [one for one in world.hosts.values() if one is not leader], 5)
     world.run(7.5)
     assert world.leader() not in {None, leader}
+
+
+def test_a_new_leader_lets_clients_repeat_a_change_that_needs_a_busy_server():
+    world, old = settled(1, 1_000)
+    heir, busy = (one for one in world.hosts.values() if one is not old)
+    stall(world, [busy], 2)
+    old.server.transfer_to(heir.name)
+    world.run(1)
+    with pytest.raises(Unavailable, match=f"would need {busy.name}"):
+        heir.server.change(heir.server.without(old.name))
+    world.run(2)
+    heir.server.change(heir.server.without(old.name))

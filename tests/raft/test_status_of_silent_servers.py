@@ -6,20 +6,23 @@ from unittest.mock import Mock
 
 import pytest
 
+from controlplane.api.agreement import why_not_here
 from controlplane.api.servers import heir_of
 from controlplane.config import ServerConfig
 from controlplane.raft.owner import ClusterLog
 from controlplane.server import _open
 from controlplane.state.machine import Machine
+from orb.errors import NotLeader
 from tests.factories import a_node
 from tests.raft.test_busy_servers import settled, stall
 
 
-def status_of(world, host):
+def status_of(world, host, heard=()):
     """The status of a log whose server is simulated."""
     transport = Mock(configured=dict.fromkeys(world.hosts), connected=host.server.around.connected)
     log = ClusterLog(Mock(), "", transport, Mock(), [])
     log._server, log._loop = host.server, SimpleNamespace(time=host.server.around.clock)
+    log._opened_at, log._heard = 0, {one.name: log._loop.time() for one in heard}
     return log.status()
 
 
@@ -86,3 +89,14 @@ async def test_the_grace_of_a_server_follows_the_number_of_its_nodes(contexts, t
         assert log._server.around.grace_s() == pytest.approx(1.5)
     finally:
         await log._close()
+
+
+async def test_an_election_after_the_grace_is_not_reported_as_one_that_fails():
+    world, leader = settled(1, 1_000)
+    stall(world, [leader], 60)
+    errors, others = set(), followers(world, leader)
+    for _ in range(250):
+        world.run(0.02)
+        statuses = [status_of(world, host, heard=others) for host in others]
+        errors |= {type(why_not_here(one)) for one in statuses if one.leader is None}
+    assert errors == {NotLeader}
