@@ -47,8 +47,8 @@ def merge(base: Node, over: Node, where: Where, problems: Problems) -> Node:
     if isinstance(base, MapNode) and isinstance(over, MapNode):
         return merge_maps(base, over, where, problems)
     if isinstance(base, ListNode) and isinstance(over, ListNode):
-        known = {meaning(item) for item in base.items}
-        fresh = (item for item in over.items if meaning(item) not in known)
+        known = {meaning(item, unfilled=True) for item in base.items}
+        fresh = (item for item in over.items if meaning(item, unfilled=True) not in known)
         return replace(base, items=(*base.items, *fresh))
     if isinstance(base, Scalar) and isinstance(over, Scalar):
         return over

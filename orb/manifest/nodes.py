@@ -27,6 +27,8 @@ class Scalar:
     text: str
     value: ScalarValue
     directive: Directive = Directive.NONE
+    unfilled: "Scalar | None" = None
+    """What an included file has here, if that is a variable without a value."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,12 +121,15 @@ def same(one: Node, other: Node) -> bool:
     return meaning(one) == meaning(other)
 
 
-def meaning(node: Node) -> Hashable:
-    """The content of a tree without places, for comparison and look-up."""
+def meaning(node: Node, *, unfilled: bool = False) -> Hashable:
+    """The content of a tree without places, for comparison and look-up. With *unfilled*, variables
+    without a value count as they are written."""
     match node:
         case MapNode():
-            return tuple((key, meaning(node.entries[key].node)) for key in sorted(node.entries))
+            entries = sorted(node.entries.items())
+            return tuple((key, meaning(entry.node, unfilled=unfilled)) for key, entry in entries)
         case ListNode():
-            return tuple(map(meaning, node.items))
+            return tuple(meaning(item, unfilled=unfilled) for item in node.items)
         case Scalar():
-            return node.text, type(node.value).__name__
+            scalar = node.unfilled if unfilled and node.unfilled else node
+            return scalar.text, type(scalar.value).__name__

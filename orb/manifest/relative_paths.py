@@ -210,8 +210,8 @@ def _with_environment(node: Node, variables: Mapping[str, str]) -> Node:
     inner = entry.node
     if isinstance(inner, MapNode):
         filled = {
-            key: Entry(each.key_place, text_scalar(each.node.place, variables[key]))
-            if is_null(each.node) and key in variables
+            key: Entry(each.key_place, _filled_with(each.node, variables[key]))
+            if isinstance(each.node, Scalar) and is_null(each.node) and key in variables
             else each
             for key, each in inner.entries.items()
         }
@@ -225,5 +225,9 @@ def _with_environment(node: Node, variables: Mapping[str, str]) -> Node:
 
 def _filled(item: Node, variables: Mapping[str, str]) -> Node:
     if isinstance(item, Scalar) and item.text in variables and "=" not in item.text:
-        return text_scalar(item.place, f"{item.text}={variables[item.text]}")
+        return _filled_with(item, f"{item.text}={variables[item.text]}")
     return item
+
+
+def _filled_with(unfilled: Scalar, text: str) -> Scalar:
+    return Scalar(unfilled.place, text, text, unfilled=unfilled)

@@ -145,3 +145,16 @@ def test_the_null_device_is_an_empty_file(tmp_path: Path) -> None:
     found = load(paths, environment={"COMPOSE_ENV_FILES": "/dev/null"})
     (api,) = found.app.services
     assert (api.task.container.image, found.contents) == ("api:1", (b"",))
+
+
+@pytest.mark.parametrize("key", ["pre_start", "post_start", "pre_stop"])
+@pytest.mark.parametrize("names", ["[A]", "{A: null}"])
+def test_a_hook_that_repeats_an_included_one_runs_once(
+    tmp_path: Path, key: str, names: str
+) -> None:
+    text = f"services:\n  web:\n    image: a\n    {key}: [{{command: go, environment: {names}}}]\n"
+    include = "include: [inner/compose.yaml]\n"
+    write(tmp_path, inner__compose=text, once=include, twice=include + text)
+    (tmp_path / "inner/.env").write_text("A=1\n")
+    once, twice = (load([tmp_path / f"{name}.yaml"], environment={}) for name in ("once", "twice"))
+    assert twice.app == once.app
