@@ -3,8 +3,8 @@
 Orb's containers have other bridges and addresses, so an app would lose that limit when it moves.
 """
 
-from collections.abc import Mapping, Sequence
-from typing import Final
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, NamedTuple
 
 from agent.network.filter_rules import COMPOSE_BRIDGE, COMPOSE_SUBNET, Condition, Rule, is_within
 from agent.runtime.firewall import FORWARDING
@@ -15,35 +15,77 @@ WARNING: Final = (
     f"`iptables -I {FORWARDING} -i orb-+`"
 )
 _FOR_ORB: Final = Condition(is_negated=False, option="-i", value="orb-+")
-_END: Final = Rule((), "RETURN")
-"""Many engines end the chain with it, so an appended rule has no effect."""
 _DOCKER_POOL: Final = "172.0.0.0/8"
 """A rule for a wider network is not about containers. Many write this for 172.16.0.0/12."""
 
 
-def are_missed(chains: Mapping[str, Sequence[Rule]], checked: Sequence[Rule]) -> bool:
-    """Whether a rule stops packets because they come from Compose, and none names Orb's bridges.
+class _Sender(NamedTuple):
+    """The containers of Compose, or those of Orb."""
+
+    bridges: str
+    """The start of the names."""
+    network: str
+
+
+_COMPOSE: Final = _Sender("br-", "172.16.0.0/12")
+_Chains = Mapping[str, Sequence[Rule]]
+
+
+def are_missed(chains: _Chains, checked: Sequence[Rule], network: str) -> bool:
+    """Whether a rule stops packets because they come from Compose, and none that the packets of
+    Orb's containers reach names their bridges.
 
     *checked* has the rules that the operator has marked to end a warning; *chains* lacks them.
+    *network* is the container network; empty if there is none.
     """
-    if any(_FOR_ORB in rule.conditions for rule in checked):
+    without_effect = (rule for rule in chains.get(FORWARDING, ()) if not rule.target)
+    if any(_FOR_ORB in rule.conditions for rule in (*checked, *without_effect)):
         return False
-    is_limited = False
+    return any(
+        is_chosen and rule.target in {"DROP", "REJECT"} and all(map(_may_hold, rule.conditions))
+        for rule, is_chosen in _reached(chains, _COMPOSE)
+    ) and not any(
+        _FOR_ORB in rule.conditions and not is_chosen
+        for rule, is_chosen in _reached(chains, _Sender("orb-", network))
+    )
+
+
+def _reached(chains: _Chains, sender: _Sender) -> Iterator[tuple[Rule, bool]]:
+    """The rules that a new connection may reach, each with whether it is only for Compose."""
     waiting, seen = [(FORWARDING, False)], set[tuple[str, bool]]()
     while waiting:
         name, is_chosen = waiting.pop()
-        is_limited = is_limited or (is_chosen and name in {"DROP", "REJECT"})
+        gone: set[frozenset[Condition]] = set()  # the conditions under which it has left the chain
         for rule in chains.get(name, ()):
-            if rule == _END:
-                break
-            is_for_compose = any(map(_chooses_compose, rule.conditions))
-            if _FOR_ORB in rule.conditions and not is_for_compose:
-                return False
-            step = rule.target, is_chosen or is_for_compose
+            left = frozenset(one for one in rule.conditions if not _always_holds(one, sender))
+            if frozenset() in gone or left in gone:
+                continue
+            if rule.target in {"RETURN", "ACCEPT"}:
+                gone.add(left)
+            is_for_compose = is_chosen or any(map(_chooses_compose, rule.conditions))
+            yield rule, is_for_compose
+            step = rule.target, is_for_compose
             if step not in seen and all(map(_may_hold, rule.conditions)):
                 seen.add(step)
                 waiting.append(step)
-    return is_limited
+
+
+def _always_holds(condition: Condition, sender: _Sender) -> bool:
+    """Whether it holds for every new connection of these containers."""
+    is_negated, option, value = condition
+    start = value.removesuffix("+")
+    match option:
+        case "-i":
+            has_all = start != value and sender.bridges.startswith(start)
+            return not (has_all or start.startswith(sender.bridges)) if is_negated else has_all
+        case "-s":
+            has_all = is_within(sender.network, value)
+            has_some = has_all or not sender.network or is_within(value, sender.network)
+            return not has_some if is_negated else has_all
+        case "--ctstate" | "--state":
+            return _may_hold(condition)
+        case _:
+            return False
 
 
 def _chooses_compose(condition: Condition) -> bool:

@@ -155,7 +155,7 @@ def make(
             direct=lambda: meshing.direct,
             has_route=has_route,
             servers=ServerPorts(config.servers),
-            skipped=SkippedRules(firewall),
+            skipped=_skipped_rules(config, firewall, blocks),
             kernel=kernel,
         )
     )
@@ -183,6 +183,11 @@ def make(
 def _blocks(servers: Sequence[str], reporter: Reporter) -> Blocks:
     """No block may hide a server, also if only the default route leads there."""
     return Blocks(reporter.wake.set, lambda: (*reached(), *map(IPv4Network, networks_of(servers))))
+
+
+def _skipped_rules(config: AgentConfig, firewall: Firewall | None, blocks: Blocks) -> SkippedRules:
+    own = next(iter(config.container_ranges), "")  # for a cluster without a container network
+    return SkippedRules(firewall, network=lambda: blocks.network or own, aside=asyncio.to_thread)
 
 
 def _without_proxy(folder: Path, contents: Contents, blocks: Blocks) -> Made:

@@ -7,8 +7,9 @@ unknown client is followed through both chains, and the clients that each one st
 import contextlib
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
+from functools import partial
 from typing import Final, NamedTuple, Protocol
 
 from agent.network import missed_containers
@@ -35,8 +36,8 @@ READ_SECONDS: Final = 30.0
 LISTED_MAX: Final = 200
 """The rules for certain clients that are read of each chain. They stand for a longer blocklist."""
 STEPS_MAX: Final = 100_000
-"""Comparisons with rules until the firewall changes. They take 0.3 s, in which the agent does
-nothing else."""
+"""Comparisons with rules until the firewall changes. They take up to a second. Those for a new
+port hold up the agent."""
 DEPTH_MAX: Final = 16
 """Jumps from chain to chain; nftables allows no more."""
 CHECKED: Final = "orb-checked"
@@ -87,9 +88,9 @@ class _Packet(NamedTuple):
 
 
 class Filter:
-    """The table `filter` in the output of `iptables-save`."""
+    """The table `filter` in the output of `iptables-save`. *network* is the container network."""
 
-    def __init__(self, table: str = "") -> None:
+    def __init__(self, table: str = "", network: str = "") -> None:
         self._chains: dict[str, list[Rule]] = {}
         self._is_closed = ":INPUT DROP " in table
         self._has_rates = any(option in table for option in _RATES)
@@ -102,7 +103,7 @@ class Filter:
                 self._chains.setdefault(name, []).append(parsed(text))
         self._chains = _followed(self._chains)
         checked = self._chains.get(CHECKED, ())
-        self.misses_containers = missed_containers.are_missed(self._chains, checked)
+        self.misses_containers = missed_containers.are_missed(self._chains, checked, network)
         found = (one for rules in self._chains.values() for r in rules for one in r.conditions)
         self._lists = {one.value: _ranges(one.value) for one in found if one.option in _PORTS}
         self._known: dict[_Packet, bool] = {}
@@ -244,14 +245,31 @@ def _has_client_port(ports: str) -> bool:
     return any(CLIENT_PORT in one for one in _ranges(ports))
 
 
+def _prepared(table: str, network: str, ports: Sequence[tuple[str, str, Listen]]) -> Filter:
+    """A filter that already knows its answers for these ports."""
+    rules = Filter(table, network)
+    for port in ports:
+        rules.is_skipped(*port)
+    return rules
+
+
+async def _at_once(work: Callable[[], Filter]) -> Filter:
+    return work()
+
+
 class SkippedRules:
-    """Those of one machine. *cards* returns the interfaces of clients, with their addresses."""
+    """Those of one machine. *cards* returns the interfaces of clients, with their addresses, and
+    *network* the container network. *aside* runs work outside the event loop."""
 
     def __init__(
         self,
         firewall: FirewallReader | None = None,
         cards: Callable[[], Sequence[tuple[str, str]]] = client_cards,
+        network: Callable[[], str] = lambda: "",
+        aside: Callable[[Callable[[], Filter]], Awaitable[Filter]] = _at_once,
     ) -> None:
+        self._network, self._aside = network, aside
+        self._asked: list[tuple[str, str, Listen]] = []
         self._firewall, self._cards = firewall, cards
         self._table, self._filter = "", Filter()
         self.have_changed = False
@@ -259,16 +277,18 @@ class SkippedRules:
 
     async def run(self, clock: Clock) -> None:
         """Read the rules until cancelled."""
+        known = self._table, ""
         while True:
             with contextlib.suppress(RuntimeFailure):
                 table = _filter_in(await self._firewall.saved()) if self._firewall else ""
-                if table != self._table:
-                    self._table, self._filter, self.have_changed = table, Filter(table), True
+                if (found := (table, table and self._network())) != known:
+                    self._filter = await self._aside(partial(_prepared, *found, tuple(self._asked)))
+                    known, self._table, self.have_changed = found, table, True
             await clock.sleep(READ_SECONDS)
 
     def troubles(self, table: Table, machine: Machine) -> Iterator[Trouble]:
         """One for each service with such ports, and one if rules miss what containers send."""
-        self.have_changed = False
+        self.have_changed, self._asked = False, []
         cards = self._cards() if self._table else ()
         if _ALL_OF_IPV4 not in machine.addresses:
             cards = [one for one in cards if one[1] in machine.addresses]
@@ -278,12 +298,16 @@ class SkippedRules:
                 for listen in _published(table.routes[service], machine)
                 for card, address in cards
                 if listen.host_ip in {"", address, *EVERYWHERE}
-                and self._filter.is_skipped(card, address, listen)
+                and self._is_skipped(card, address, listen)
             }
             if skipped:
                 yield Trouble(service=service, message=warning(*min(skipped)))
         if self._filter.misses_containers:
             yield Trouble(service=NO_SERVICE, message=missed_containers.WARNING)
+
+    def _is_skipped(self, card: str, address: str, listen: Listen) -> bool:
+        self._asked.append((card, address, listen))
+        return self._filter.is_skipped(card, address, listen)
 
 
 def _filter_in(saved: str) -> str:

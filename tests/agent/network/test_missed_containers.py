@@ -67,3 +67,34 @@ def test_the_rule_that_ends_the_warning_may_have_the_comment_of_that_for_ports()
     comment = "-m comment --comment orb-checked"
     assert told(f"{USER} -i orb-+ {comment}", BY_BRIDGE) == []
     assert told(f"INPUT {comment}", BY_BRIDGE) == [WARNING]
+
+
+@pytest.mark.parametrize("verdict", ["RETURN", "ACCEPT"])
+@pytest.mark.parametrize(
+    ("condition", "takes_compose", "takes_orb"),
+    [
+        ("-s 172.16.0.0/12", True, False),
+        ("-i br-+", True, False),
+        ("-s 10.0.0.0/8", False, True),
+        ("! -s 172.16.0.0/12", False, True),
+        ("! -i br-+", False, True),
+        ("! -i eth0", True, True),
+        (LAN, True, True),
+        ("-s 172.18.0.0/16", False, False),
+        ("-s 10.0.0.0/24", False, False),
+        ("-i br-+ -p udp", False, False),
+        ("-d 192.168.0.1/32", False, False),
+        ("-m conntrack --ctstate RELATED,ESTABLISHED", False, False),
+    ],
+)
+def test_a_rule_does_not_count_if_an_earlier_one_takes_its_packets(
+    verdict, condition, takes_compose, takes_orb
+):
+    earlier = f"{USER} {condition} -j {verdict}"
+    assert (WARNING not in told(earlier, BY_BRIDGE)) == takes_compose
+    assert (WARNING in told(BY_BRIDGE, earlier, f"{USER} {LAN} -i orb-+ -j DROP")) == takes_orb
+    assert WARNING not in told(BY_BRIDGE, earlier, f"{USER} -i orb-+")
+
+
+def test_a_rule_for_orb_in_a_chain_for_compose_does_not_end_the_warning():
+    assert told(f"{USER} -i br-+ -j out", "out -i orb-+ -j DROP", "out -j DROP") == [WARNING]

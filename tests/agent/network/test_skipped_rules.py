@@ -2,7 +2,7 @@
 
 import asyncio
 from ipaddress import IPv4Address
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from hypothesis import given, seed
@@ -55,7 +55,8 @@ ROUTES = (
 def told(*rules: str, policy: str = "ACCEPT", proxy_address: str = "", nat: str = "") -> list[str]:
     lines = ("*filter", f":INPUT {policy} [3:180]", *(f"-A {rule}" for rule in rules), "COMMIT")
     cards = [("eth0", ANYWHERE), ("eth1", "10.0.0.9")]
-    skipped = SkippedRules(Saved("\n".join((*lines, "*nat", nat, "COMMIT"))), lambda: cards)
+    saved = Saved("\n".join((*lines, "*nat", nat, "COMMIT")))
+    skipped = SkippedRules(saved, lambda: cards, lambda: "10.216.0.0/13")
 
     async def read() -> None:
         await run_until_first_ends(skipped.run(LoopClock()), asyncio.sleep(1))
@@ -275,3 +276,28 @@ def test_containers_of_the_engine_are_no_clients(bridge: str, ports: list[int]) 
 
     assert told(f"{USER} -s 172.17.0.0/16 -j DROP", nat=nat) == [warning("tcp", x) for x in ports]
     assert told(f"{USER} ! -s 172.17.0.0/16 -j DROP", nat=nat) == told(ONLY_OFFICE)
+
+
+def test_changed_rules_are_parsed_and_compared_outside_the_event_loop(monkeypatch):
+    steps = Mock()
+    for name in ("parsed", "_clients"):
+        steps.attach_mock(spy := Mock(side_effect=getattr(skipped_rules, name)), name)
+        monkeypatch.setattr(skipped_rules, name, spy)
+    tables = [
+        f"*filter\n:{USER} -\n-A {rule}\nCOMMIT" for rule in (f"{USER} -j RETURN", ONLY_OFFICE)
+    ]
+    outside = []
+
+    async def aside(work):
+        before = len(steps.mock_calls)
+        done = work()
+        outside.append(len(steps.mock_calls) - before)
+        return done
+
+    firewall = Mock(saved=AsyncMock(side_effect=tables))
+    skipped = SkippedRules(firewall, lambda: [("eth0", ANYWHERE)], aside=aside)
+    for count in (0, 2):
+        steps.reset_mock()
+        run(run_until_first_ends(skipped.run(LoopClock()), asyncio.sleep(1)))
+        assert len([*skipped.troubles(a_table(*ROUTES), Machine(addresses=(ANYWHERE,)))]) == count
+    assert len(steps.mock_calls) == outside[-1] > 0
