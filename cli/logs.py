@@ -33,6 +33,8 @@ ORB: Final = "orb"
 """The stream name of Orb's own messages, which go to stderr."""
 END: Final = "end"
 """The stream name of the marker between the output of a task and that of its successor."""
+_POSIX_CLASS: Final = re.compile(r"(?<!\\)\[[^]]*?(?<!\\)(\[:[a-z]{5,6}:])")
+"""As in `[[:digit:]]`. Python reads that as other characters, so a search would find nothing."""
 
 
 class Lines(click.IntRange):
@@ -149,6 +151,11 @@ class LineFilter:
     def __init__(self, pattern: str, *, ignore_case: bool) -> None:
         """Raises InvalidInput for an invalid regular expression."""
         self._ignore_case = ignore_case
+        if found := _POSIX_CLASS.search(pattern):
+            raise InvalidInput(
+                f"--grep does not support classes such as {found[1]}",
+                remedy=r"write \d for a digit, \s for a space, or a range such as [a-z]",
+            )
         try:
             self._pattern = re.compile(pattern, re.IGNORECASE if ignore_case else 0)
         except (re.error, OverflowError, RecursionError) as error:
