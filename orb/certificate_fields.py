@@ -1,4 +1,4 @@
-"""Extensions of the cluster's certificates. Like `orb.tls`, it wraps the cryptography library."""
+"""Extensions and keys of certificates. Like `orb.tls`, it wraps the cryptography library."""
 
 import datetime as dt
 import re
@@ -10,6 +10,7 @@ if TYPE_CHECKING:
 _CREATED: Final = re.compile(r"urn:orb:created:([0-9]{1,12})")
 """An alternative name with the time of creation in seconds. As a DNS name, `orbctl` of 0.1 would
 take it for an address of the server."""
+_COMMON_CURVES: Final = frozenset({"secp256r1", "secp384r1", "secp521r1"})
 
 
 def key_usage(*, sign_certificates: bool) -> "x509.KeyUsage":
@@ -46,3 +47,26 @@ def named_creation(certificate: "x509.Certificate") -> int | None:
                 if found := _CREATED.fullmatch(name):
                     return int(found[1])
     return None
+
+
+def rare_key(key: object) -> str:
+    """The kind of a public key with which the handshakes of common clients fail; else empty."""
+    from cryptography.hazmat.primitives.asymmetric import ec, ed448
+
+    if isinstance(key, ec.EllipticCurvePublicKey):
+        return "" if key.curve.name in _COMMON_CURVES else key.curve.name
+    if isinstance(key, ed448.Ed448PublicKey):
+        return "Ed448"
+    return "DSA" if hasattr(key, "parameters") else ""  # the library deprecates that class
+
+
+def is_for_servers(certificate: "x509.Certificate") -> bool:
+    """Whether it names no purposes, or that of a server among them."""
+    from cryptography import x509
+    from cryptography.x509.oid import ExtendedKeyUsageOID
+
+    purposes = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
+    return not any(
+        isinstance(one.value, x509.ExtendedKeyUsage) and purposes.isdisjoint(one.value)
+        for one in certificate.extensions
+    )

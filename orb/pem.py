@@ -10,10 +10,10 @@ import hashlib
 import ipaddress
 import json
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from orb.certificate_fields import key_usage
+from orb.certificate_fields import is_for_servers, key_usage, rare_key
 from orb.certificates import AUTHORITY_DAYS, DAY_MS, OWN_DAYS, Span
 from orb.errors import InvalidInput
 from orb.ids import Millis
@@ -53,6 +53,9 @@ class Chain:
     span: Span
     names: tuple[str, ...]
     issuer: str
+    rare_key: str = ""
+    """The kind of its key, if clients do not support that. Only `read` sets this and the next."""
+    is_for_servers: bool = True
 
     def covers(self, host: str) -> bool:
         """Whether it is valid for the host; `*.example.com` covers all names one level below."""
@@ -86,7 +89,7 @@ def read(pem: bytes) -> Chain:
         raise InvalidInput(
             "it has a `-----BEGIN` that is not at the start of a line", remedy=remedy
         )
-    return _chain(first)
+    return replace(_chain(first), rare_key=rare_key(key), is_for_servers=is_for_servers(first))
 
 
 def read_certificate(pem: bytes) -> Chain:

@@ -277,6 +277,8 @@ def _of_secret(look: Look, host: str, name: str, key: ServiceKey) -> Certificate
     digest, read = _in_secret(look.state, name, key)
     if isinstance(read, str):
         why, status, expires_at = read, "invalid", None
+    elif why := _why_rejected(read, look.now):
+        status, expires_at = "invalid", read.span.not_after
     else:
         one = Certificate(host=host, digest=digest, span=read.span)
         why = "" if read.covers(host) else f"it is for {', '.join(read.names[:3])}"
@@ -293,6 +295,15 @@ def _of_secret(look: Look, host: str, name: str, key: ServiceKey) -> Certificate
         users=(f"{key.app}.{key.service}",),
         message=why,
     )
+
+
+def _why_rejected(chain: pem.Chain, now: Millis) -> str:
+    """Why clients reject a certificate for every host; empty if they do not, or for its age."""
+    if chain.rare_key:
+        return f"clients do not support its {chain.rare_key} key"
+    if now + pem.SLACK_MS < chain.span.not_before:
+        return f"it is not valid yet, and starts on {day(chain.span.not_before)}"
+    return "" if chain.is_for_servers else "its extended key usage lacks `serverAuth`"
 
 
 def _chain(digest: str, content: bytes) -> pem.Chain | str:

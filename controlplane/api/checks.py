@@ -306,7 +306,9 @@ def _read_as_nodes_do(content: bytes) -> None:
         why = "it has explicit curve parameters, which clients reject"
         remedy = "Convert the key with `openssl ec -param_enc named_curve`; get a new certificate."
         raise InvalidInput(why, remedy=remedy)
-    pem.read(content)
+    if kind := pem.read(content).rare_key:
+        remedy = "Get a certificate for an RSA key, or for an ECDSA key with P-256 or P-384."
+        raise InvalidInput(f"clients do not support its {kind} key", remedy=remedy)
     if why := objection_to(content):
         remedy = "Use the complete PEM files, with RSA keys of at least 2048 bits or ECDSA keys."
         raise InvalidInput(why, remedy=remedy)
