@@ -11,7 +11,7 @@ import docker.errors
 import pytest
 
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.containers import postgres_folders, postgres_twins
+from agent.runtime.containers import postgres_conflicts, postgres_folders, postgres_twins
 from agent.runtime.containers.runtime import DockerRuntime
 from orb.ids import ReplicaKey, TaskId
 from orb.spec import Mount, MountKind, VolumeSpec
@@ -314,6 +314,43 @@ def test_a_script_gives_its_twin_time_to_start_a_server(
         assert [said[1 - first], await outcome(runtime, tasks[1 - first])] == [waits] * 2
         monkeypatch.setattr(postgres_folders, "SCRIPT_SECONDS_MAX", 0)
         assert await outcome(runtime, tasks[1 - first]) == "starts"
+
+    on(cluster, steps)
+
+
+def test_two_servers_in_one_folder_are_reported(
+    engine: docker.DockerClient,
+    cluster: str,
+    image: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(postgres_conflicts, "LOOK_SECONDS_MIN", 0)
+    monkeypatch.setattr(postgres_conflicts, "WAIT_SECONDS_MAX", 60)
+    for name in "ab":
+        (tmp_path / name / "main").mkdir(parents=True)
+        (tmp_path / name / "main/PG_VERSION").touch()
+    a, b = bind(tmp_path / "a"), bind(tmp_path / "b")
+    harmless = [
+        scripted(1, image, a),
+        scripted(2, image, b),
+        scripted(3, image, a, environment={"BACKUP": "1"}),
+        *(scripted(n, image, a, environment={"FOLDER": DATA, "N": str(n)}) for n in (4, 5)),
+    ]
+    second = scripted(6, image, bind(tmp_path, "/all"), environment={"FOLDER": "/all/a/main"})
+
+    async def steps(runtime: DockerRuntime) -> None:
+        async def trouble() -> str:
+            await runtime.list()
+            return runtime.trouble.partition(" run PostgreSQL in the same folder")[0]
+
+        for task in harmless:
+            await run_script(runtime, engine, task)
+        assert not await trouble()
+        await run_script(runtime, engine, second)
+        assert await trouble() == "default/app1/db/1 and default/app6/db/1"
+        await runtime.stop(second.task, "SIGKILL", 0)
+        assert not await trouble()
 
     on(cluster, steps)
 

@@ -8,7 +8,6 @@ have one role, so they stay twins while a release changes their settings.
 import contextlib
 import filecmp
 import re
-from collections import Counter
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -29,18 +28,24 @@ _TAKES_TURNS: Final = re.compile(r"flock|postmaster\.pid")
 _SECRETS: Final = "/run/secrets/"
 
 
-def running_servers(proc: Path = Path("/proc")) -> Mapping[str, set[str]]:
-    """The data folders of the servers that run now, by container and as paths in it. A server
-    has several processes there; a single one, as of `initdb`, may work anywhere. None of these
+def server_processes(proc: Path) -> Mapping[tuple[str, str], Path]:
+    """A process of each server that runs now, by its container and its data folder there. A server
+    has several processes in it; a single one, as of `initdb`, may work anywhere. None of these
     reads waits for the engine or a file server."""
-    counts: Counter[tuple[str, str]] = Counter()
+    found: dict[tuple[str, str], list[Path]] = {}
     for path in proc.glob("[0-9]*"):
         with contextlib.suppress(OSError):
             if (path / "comm").read_bytes() in _PROGRAMS:
                 for identity in _CONTAINER.findall((path / "cgroup").read_bytes())[-1:]:
-                    counts[identity.decode(), str((path / "cwd").readlink())] += 1
+                    key = identity.decode(), str((path / "cwd").readlink())
+                    found.setdefault(key, []).append(path)
+    return {key: paths[0] for key, paths in found.items() if len(paths) > 1}
+
+
+def running_servers(proc: Path = Path("/proc")) -> Mapping[str, set[str]]:
+    """The data folders of the servers that run now, by container and as paths in it."""
     found: dict[str, set[str]] = {}
-    for container, folder in (key for key, count in counts.items() if count > 1):
+    for container, folder in server_processes(proc):
         found.setdefault(container, set()).add(folder)
     return found
 

@@ -50,6 +50,7 @@ from agent.runtime.containers.other_writers import OtherWriters
 from agent.runtime.containers.outside_volumes import outside_volumes
 from agent.runtime.containers.past_the_node import DefaultRoutes
 from agent.runtime.containers.pauses import pauses_of
+from agent.runtime.containers.postgres_conflicts import PostgresConflicts
 from agent.runtime.containers.postgres_folders import PostgresFolders
 from agent.runtime.containers.remapped_users import remap_owners
 from agent.runtime.containers.removals import Removals
@@ -105,7 +106,7 @@ class DockerRuntime:
         self.images: ImageStore = self._images
         self._volumes = Volumes(self._engine, owner, places.volumes if places else None)
         self._reach, self._writers = HiddenReach(), OtherWriters(self._engine, owner, self._images)
-        self._postgres = PostgresFolders(self._engine)
+        self._postgres, self._conflicts = PostgresFolders(self._engine), PostgresConflicts()
         self._containers = TaskContainers(self._engine, owner, self._images)
         self._removals = Removals(self._engine, self._containers)
         self.callers = Callers(self._engine, owner, self._images, has.blocks.zones, resolving)
@@ -122,7 +123,7 @@ class DockerRuntime:
         """A problem of this machine although the engine answers; empty if there is none."""
         rules, wider = (self._rules.trouble, self._rules.wider) if self._rules else ("", "")
         worst = self._volumes.trouble or rules or self._former.trouble or self._differing
-        return "; also, ".join(filter(None, (self._pauses, worst, wider)))
+        return "; also, ".join(filter(None, (self._conflicts.trouble, self._pauses, worst, wider)))
 
     async def facts(self) -> tuple[str, Sequence[str]]:
         """The Engine's version, and the tracked volumes on it."""
@@ -205,6 +206,7 @@ class DockerRuntime:
         """All containers of this agent on the engine."""
         found = await self._containers.all()
         self._pauses = pauses_of(found.values())
+        await self._conflicts.check(found.values())
         known = {container["Id"] for container in found.values()}
         self._shown = {key: value for key, value in self._shown.items() if key in known}
         self._images.keep(container["ImageID"] for container in found.values())
