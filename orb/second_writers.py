@@ -4,8 +4,9 @@ After a rename, one version has the old name and the other the new one. Together
 services that share the data, but two databases on the same files destroy them.
 """
 
+import re
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from orb.data_folders import database_mounts
 from orb.images import repository_of
@@ -14,6 +15,11 @@ from orb.volumes import DATABASE, binds_data, is_for_database, keeps_data
 
 _Data = tuple[str, str]
 """A volume or a path of the node, and the folder in it."""
+_BESIDE_DATA: Final = re.compile(
+    r".*[-_/](files|backups?|dumps?|imports?|exports?|snapshots?|plugins|certs)"
+    r"|/(backups?|dumps?|certs)/.*"
+)
+"""Folders that servers may share although they have a database's name: `/var/lib/mysql-files`."""
 
 
 class SecondWriter(NamedTuple):
@@ -40,7 +46,8 @@ def doubled_databases(spec: AppSpec) -> Iterator[SecondWriter]:
     for service in _lasting(spec).services:
         task = service.task
         pgdata = task.container.environment.get("PGDATA", "")
-        for data in map(_data, database_mounts(task)):
+        mounts = (one for one in database_mounts(task) if not _BESIDE_DATA.fullmatch(one.target))
+        for data in map(_data, mounts):
             key = data, pgdata, _program(service), frozenset(task.placement.constraints)
             first = firsts.setdefault(key, service)
             has_placeholder = any("{{" in text for text in (*data, pgdata))

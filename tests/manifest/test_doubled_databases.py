@@ -46,3 +46,20 @@ def test_another_role_or_place_gets_none(tmp_path: Path, changes: dict[str, obje
 @pytest.mark.parametrize("mount", ["data:/backups", "/srv/{{.Service.Name}}:" + DATA])
 def test_other_folders_get_none(tmp_path: Path, mount: str) -> None:
     assert warnings(tmp_path, mount) == []
+
+
+@pytest.mark.parametrize(
+    ("target", "count"),
+    [
+        ("/var/lib/mysql", 1),
+        ("/var/lib/mysql-data", 1),
+        ("/var/lib/mysql-files", 0),
+        ("/var/lib/mysql-files/", 0),
+        ("/var/lib/mysql_backup", 0),
+        ("/backups/mysql", 0),
+    ],
+)
+def test_servers_may_share_imports_and_backups(tmp_path: Path, target: str, count: int) -> None:
+    services = {name: {"image": "mysql:8", "volumes": [f"both:{target}"]} for name in "ab"}
+    manifest = yaml.safe_dump({"services": services, "volumes": {"both": {}}})
+    assert len(loaded(tmp_path, manifest).warnings) == count
