@@ -7,6 +7,7 @@
 """
 
 from collections.abc import Collection, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final, TypeVar, cast
 
@@ -87,7 +88,7 @@ async def check_undo(state: State, command: UndoRelease) -> None:
     check_successors(state, command.app, found.spec)
     spec = restored.undone_spec(state, command, found)
     for name, content in _new_certificates(state, command.app, spec).items():
-        await _check(name, content)
+        await _check(state, command.app, name, content)
 
 
 def _new_certificates(state: State, app: AppKey, spec: AppSpec) -> dict[str, bytes]:
@@ -266,7 +267,7 @@ async def check_app(state: State, command: ApplyApp) -> None:
             digest = "" if stored is None else stored.digest
         content = brought.get(digest) or state.blobs.get(digest)
         if content is not None and digest not in shown:
-            await _check(secret.name, content)
+            await _check(state, app_named(command), secret.name, content)
 
 
 async def check_stored(state: State, environment: str, name: str, content: bytes) -> None:
@@ -275,7 +276,7 @@ async def check_stored(state: State, environment: str, name: str, content: bytes
         if app.key.environment == environment:
             spec = state.releases[app.key][app.release].spec
             if any(externals.is_stored_as(one, name) for one in _certificates(spec)):
-                await _check(name, content)
+                await _check(state, app.key, name, content)
                 return
 
 
@@ -293,20 +294,28 @@ def _named(spec: AppSpec) -> Iterator[str]:
                 yield one.tls
 
 
-async def _check(name: str, content: bytes) -> None:
+async def _check(state: State, app: AppKey, name: str, content: bytes) -> None:
+    shown = [state.blobs.get(digest, b"") for digest in _shown(state, app)]
     try:
-        await off_the_loop(lambda: _read_as_nodes_do(content))
+        await off_the_loop(lambda: _read_as_nodes_do(content, shown))
     except InvalidInput as error:
         what = f"the secret {name} is the certificate of a host, but {error.message}"
         raise InvalidInput(what, remedy=error.remedy) from None
 
 
-def _read_as_nodes_do(content: bytes) -> None:
+def _rare_keys(shown: Collection[bytes]) -> Iterator[str]:
+    """Those that an app uses already. Its clients may support them, so a renewal must pass."""
+    for content in shown:
+        with suppress(InvalidInput):
+            yield pem.read(content).rare_key
+
+
+def _read_as_nodes_do(content: bytes, shown: Collection[bytes]) -> None:
     if pem.has_explicit_curve(content):
         why = "it has explicit curve parameters, which clients reject"
         remedy = "Convert the key with `openssl ec -param_enc named_curve`; get a new certificate."
         raise InvalidInput(why, remedy=remedy)
-    if kind := pem.read(content).rare_key:
+    if (kind := pem.read(content).rare_key) and kind not in _rare_keys(shown):
         remedy = "Get a certificate for an RSA key, or for an ECDSA key with P-256 or P-384."
         raise InvalidInput(f"clients do not support its {kind} key", remedy=remedy)
     if why := objection_to(content):

@@ -1,15 +1,19 @@
 """Certificates in secrets that the proxy can load, but clients reject."""
 
+import asyncio
 import subprocess
 
 import pytest
 
+from controlplane.api.checks import check_stored
+from controlplane.state.commands import ApplyApp, SetSecret
+from controlplane.state.tables import State
 from orb import pem
 from orb.certificates import DAY_MS
 from orb.contents import SecretSpec, digest_of
 from orb.errors import InvalidInput
 from orb.traffic import Ingress
-from tests.api.test_certificates import HOST, PAIR, a_state, applied, shop, told
+from tests.api.test_certificates import HOST, PAIR, a_state, applied, do, shop, told
 from tests.factories import NOW
 
 CURVE = "ec -pkeyopt ec_paramgen_curve:"
@@ -56,3 +60,23 @@ def test_a_dsa_key_is_refused(tmp_path) -> None:
     subprocess.run(command, capture_output=True, check=True)
     with pytest.raises(InvalidInput, match="clients do not support its DSA key"):
         applied(made(f"dsa:{tmp_path}/dsa"))
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+def test_a_certificate_with_a_rare_key_that_is_in_use_can_be_renewed(*, is_stored: bool) -> None:
+    old, new = (made(f"{CURVE}brainpoolP256r1") for _ in range(2))
+    secret = SecretSpec(name="cert", external=True)
+    spec = shop(Ingress(host=HOST, tls="cert"), secrets=(secret,))
+    stored = SetSecret(environment="default", name="cert", content=old)
+    state = do(State(), stored, ApplyApp(environment="default", spec=spec))
+
+    def renew(content: bytes) -> None:
+        if is_stored:
+            asyncio.run(check_stored(state, "default", "cert", content))
+        else:
+            applied(content, state=state)
+
+    renew(old)
+    renew(new)
+    with pytest.raises(InvalidInput, match="its secp256k1 key"):
+        renew(made(f"{CURVE}secp256k1"))
