@@ -5,13 +5,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
 
-from cli import contexts
 from cli.completion import completes
-from cli.contexts import SERVERS_PER_CONTEXT_MAX, Context
+from cli.context_servers import remaining, store_servers, update_context, with_new
 from cli.formatting import coloured, count
 from cli.output import document_option, listing, print_document
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
-from cli.screen import Screen, note
+from cli.screen import Screen
 from cli.tables import table
 from orb.cluster import ServerView, StatusView
 from orb.config_kinds import NAME, ServerAddress, parse_server
@@ -81,7 +80,7 @@ def add(scope: Scope, *, new: str, timeout: float) -> None:
 
     async def work(client: "Client") -> None:
         address = await _join_in_time(client, chosen, "", timeout)
-        _update_context(client.context, "", address)
+        update_context(client.context, with_new(client.context, address))
 
     scope.run(work)
 
@@ -100,7 +99,7 @@ def remove(scope: Scope, *, name: str, yes: bool) -> None:
 
     async def work(client: "Client") -> None:
         await client.remove_server(name)
-        _update_context(client.context, gone.address, "")
+        update_context(client.context, remaining(client.context, view, gone.address))
 
     scope.run(work)
     click.echo(f"server {name} is removed; its data folder can be deleted")
@@ -146,7 +145,8 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
             click.echo(f"server {old} is removed")
         leaves = old if gone is not None and old != chosen.name else ""
         address = await _join_in_time(client, chosen, leaves, timeout)
-        _update_context(client.context, gone.address if gone else "", address)
+        listed = with_new(client.context, address, gone.address if gone else "")
+        update_context(client.context, listed)
 
     scope.run(work)
 
@@ -156,9 +156,8 @@ async def _remove_old(client: "Client", view: StatusView, name: str, reused: str
     unless it is *reused*: a repeated command would not know it."""
     is_changed = await client.remove_server(name)
     if (gone := _find(view, name)) and gone.address != reused:
-        others = tuple(one for one in client.context.servers if one != gone.address)
         with suppress(OSError):  # a read-only context must not stop the change halfway
-            _store(client.context, others)
+            store_servers(client.context, remaining(client.context, view, gone.address))
     return is_changed
 
 
@@ -367,26 +366,3 @@ def _consequence(view: StatusView, gone: ServerView) -> str:
     state = "answers and will stop" if gone.healthy else "does not answer"
     left = _may_fail(view, 0 if gone.role == "learner" else -1, gone.name)
     return f"{gone.name} {state}; {left}. To add it again, start it with an empty folder."
-
-
-def _update_context(context: Context, gone: str, new: str) -> None:
-    """Update the addresses in a stored context; all other lists must be updated by hand."""
-    listed = tuple(one for one in context.servers if one != gone)
-    if new and new not in listed:
-        listed = (*listed, new)
-    if _store(context, listed) and listed != context.servers:
-        note(f"the context {context.name} now lists {', '.join(listed)}")
-    note("update `servers` in the files of all servers and agents, and in other users' contexts")
-
-
-def _store(context: Context, servers: tuple[str, ...]) -> bool:
-    """Set the servers of a context; returns whether it is a stored one that can list them."""
-    from dataclasses import replace as changed
-
-    if context.name == contexts.FROM_VARIABLES:
-        return False
-    stored = {one.name: one.servers for one in contexts.all_contexts()}
-    is_possible = context.name in stored and 0 < len(servers) <= SERVERS_PER_CONTEXT_MAX
-    if is_possible and servers != stored[context.name]:
-        contexts.save(changed(context, servers=servers))
-    return is_possible

@@ -98,3 +98,31 @@ def test_a_repeated_replacement_leaves_no_old_address_in_the_context(
     cluster.status = a_status(servers=(leader, new))
     assert orbctl(*words).exit_code == 0
     assert [one.servers for one in contexts.all_contexts()] == [(first, new.address)]
+
+
+@pytest.mark.parametrize("dead", [(), ("127.0.0.2:1",)])
+@pytest.mark.parametrize("words", [("remove", "s3"), ("replace", "s3", "s3=127.0.0.4")])
+def test_a_context_keeps_a_server_that_answers(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    words: tuple[str, ...],
+    dead: tuple[str, ...],
+) -> None:
+    certs, first = os.environ["ORB_CERTS"], os.environ["ORB_SERVERS"]
+    monkeypatch.delenv("ORB_SERVERS")
+    monkeypatch.delenv("ORB_CERTS")
+    orbctl(
+        "context", "add", "prod", "--certs", certs, *(f"--server={one}" for one in (first, *dead))
+    )
+    leader = replace(a_server("s1", "leader"), address="127.0.0.3:1")
+    silent = replace(a_server("s2", healthy=False), address="127.0.0.2:1")
+    cluster.status = a_status(servers=(leader, silent, replace(a_server("s3"), address=first)))
+
+    async def remove_server(_client: Client, _name: str) -> bool:
+        cluster.status = a_status(servers=(leader, silent))
+        return True
+
+    monkeypatch.setattr(Client, "remove_server", remove_server)
+    orbctl("server", *words, "-y")
+    assert [one.servers for one in contexts.all_contexts()] == [(*dead, leader.address)]
