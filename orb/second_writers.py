@@ -46,7 +46,11 @@ def doubled_databases(spec: AppSpec) -> Iterator[SecondWriter]:
     for service in _lasting(spec).services:
         task = service.task
         pgdata = task.container.environment.get("PGDATA", "")
-        mounts = (one for one in database_mounts(task) if not _BESIDE_DATA.fullmatch(one.target))
+        mounts = (
+            one
+            for one in database_mounts(task)
+            if f"{pgdata}/".startswith(f"{one.target}/") or not _BESIDE_DATA.fullmatch(one.target)
+        )
         for data in map(_data, mounts):
             key = data, pgdata, _program(service), frozenset(task.placement.constraints)
             first = firsts.setdefault(key, service)

@@ -63,3 +63,10 @@ def test_servers_may_share_imports_and_backups(tmp_path: Path, target: str, coun
     services = {name: {"image": "mysql:8", "volumes": [f"both:{target}"]} for name in "ab"}
     manifest = yaml.safe_dump({"services": services, "volumes": {"both": {}}})
     assert len(loaded(tmp_path, manifest).warnings) == count
+
+
+@pytest.mark.parametrize("target", ["/pg-files", "/backup/pg"])
+def test_the_folder_of_pgdata_has_data_whatever_its_name(tmp_path: Path, target: str) -> None:
+    one = {"image": "postgres:15", "environment": {"PGDATA": target}, "volumes": [f"v:{target}"]}
+    manifest = yaml.safe_dump({"services": {"a": one, "b": one}, "volumes": {"v": {}}})
+    assert len(loaded(tmp_path, manifest).warnings) == 1
