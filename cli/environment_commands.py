@@ -130,6 +130,8 @@ def set_(
             f"{name} starts with a byte order mark, which programs may read as a part of it: "
             "save it as UTF-8 without one"
         )
+    if b"PRIVATE KEY-----" in content:  # a bundle of authorities may well have an expired one
+        _warn_if_expired(name, content)
     environment = scope.environment
 
     async def work(client: "Client") -> tuple[bool, tuple[str, ...]]:
@@ -165,6 +167,16 @@ def rm(scope: Scope, *, name: str, yes: bool) -> None:
     scope.confirm(f"This deletes the secret {name} of {environment}.", yes=yes)
     scope.run(lambda client: client.remove_secret(environment, name))
     click.echo(f"{name} is removed")
+
+
+def _warn_if_expired(name: str, content: bytes) -> None:
+    from cli.formatting import now
+    from orb import pem
+    from orb.tls_renewal import day
+
+    with suppress(Exception):  # any content may be stored, whatever the parser makes of it
+        if (end := pem.read_certificate(content).span.not_after) <= now():
+            note(f"warning: the certificate in {name} expired on {day(end)}")
 
 
 def _content(file: Path | None, variable: str | None) -> bytes:
