@@ -40,7 +40,8 @@ COLOURS: Final[Mapping[str, str]] = {
     "unreachable": "red",
 }
 _UNITS: Final = (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000))
-_DURATION: Final = re.compile(r"(?:(\d+)d)?(?:(\d+)h)?(?:(\d+)m)?(?:(\d+(?:\.\d+)?)s?)?")
+_NUMBER: Final = r"(\d+(?:\.\d+)?)"
+_DURATION: Final = re.compile(f"(?:{_NUMBER}d)?(?:{_NUMBER}h)?(?:{_NUMBER}m)?(?:{_NUMBER}s?)?")
 LENGTH_MS_MAX: Final = 36_500 * 86_400_000
 """A hundred years; a longer duration is refused."""
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]+")
@@ -145,7 +146,7 @@ def clock_time(at: int) -> str:
 
 
 def parse_duration(text: str) -> Millis:
-    """Parse `90`, `90s`, `1h30m` or `2d`; a bare number is in seconds. Raises InvalidInput."""
+    """Parse `90`, `90s`, `1h30m` or `1.5d`; a bare number is in seconds. Raises InvalidInput."""
     found = _DURATION.fullmatch(text.strip())
     if found is None or not any(found.groups()):
         raise InvalidInput(f"{text!r} is not a duration", remedy="write it as 90s, 10m or 1h30m")

@@ -213,3 +213,11 @@ def test_the_search_for_passwords_takes_linear_time(part: str) -> None:
 def test_a_high_rate_is_written_without_an_exponent() -> None:
     rates = (None, 12.54, 999.7, 12_345.6)
     assert [per_second(rate) for rate in rates] == ["-", "12.5/s", "1000/s", "12346/s"]
+
+
+def test_every_unit_may_have_a_fraction() -> None:
+    assert [parse_duration(one) for one in ("1.5h", "0.5d", "2.5m")] == [
+        5_400_000,
+        43_200_000,
+        150_000,
+    ]
