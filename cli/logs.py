@@ -33,7 +33,7 @@ ORB: Final = "orb"
 """The stream name of Orb's own messages, which go to stderr."""
 END: Final = "end"
 """The stream name of the marker between the output of a task and that of its successor."""
-_POSIX_CLASS: Final = re.compile(r"(?<!\\)\[[^]]*?(?<!\\)(\[:[a-z]{5,6}:])")
+_POSIX_CLASS: Final = re.compile(r"(?<!\\)\[[^]]*?(?<!\\)(\[:[a-z]{4,6}:])")
 """As in `[[:digit:]]`. Python reads that as other characters, so a search would find nothing."""
 
 

@@ -593,6 +593,7 @@ def test_followed_lines_are_filtered_here(orbctl: Orbctl, cluster: FakeCluster) 
         (("--grep", "("), "is not a valid regular expression"),
         (("--grep", "a{99999999999}"), "is not a valid regular expression"),
         (("--grep", "5[[:digit:]]+"), "does not support classes such as [:digit:]"),
+        (("--grep", "[[:word:]]"), "does not support classes such as [:word:]"),
         (("--grep", "[^_[:space:]]"), "does not support classes such as [:space:]"),
         (("-f", "--grep", "x"), "name a service"),
     ],
