@@ -15,8 +15,8 @@ from cli.output import (
     as_json,
     document_option,
     output_option,
-    print_compact,
     print_views,
+    print_watched,
     watch_option,
     watch_views,
 )
@@ -233,8 +233,8 @@ async def _for_ever(client: "Client", query: Query, output: str) -> None:
             if view.sequence <= newest:
                 continue
             newest = view.sequence
-            if output == "json":
-                print_compact(as_json(view))
+            if output in {"json", "yaml"}:
+                print_watched(as_json(view), output)
             else:
                 click.echo(line(view))
 

@@ -107,6 +107,15 @@ def print_compact(document: Json) -> None:
     click.echo(escaped(json.dumps(document, ensure_ascii=False, separators=(",", ":"))))
 
 
+def print_watched(document: Json, output: str) -> None:
+    """Print one of several documents: JSON on one line, YAML behind a separator."""
+    if output == "yaml" and isinstance(document, dict):
+        click.echo("---")
+        print_document(document, output)
+    else:
+        print_compact(document)
+
+
 def print_views(kind: str, views: Sequence[View], output: str) -> None:
     """Print the objects of one kind for `get`."""
     if output in {"json", "yaml"}:
@@ -125,8 +134,8 @@ async def watch_views(kind: str, looks: AsyncIterator[tuple[View, ...]], output:
     """Print every result: redrawn on a terminal; as JSON, one compact document per line."""
     screen = Screen()
     async for views in looks:
-        if output == "json":
-            print_compact(listing(kind, views))
+        if output in {"json", "yaml"}:
+            print_watched(listing(kind, views), output)
         elif output in {"table", "wide"}:
             screen.draw(view_table(kind, views, now(), wide=output == "wide"))
         else:

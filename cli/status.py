@@ -7,7 +7,7 @@ import click
 
 from cli.columns import name_of, view_table
 from cli.formatting import coloured, count, duration, now, plain, share
-from cli.output import output_option, print_compact, print_document, single, watch_option
+from cli.output import output_option, print_document, print_watched, single, watch_option
 from cli.queries import Query, View
 from cli.scope import Scope, with_scope
 from cli.screen import Screen
@@ -49,10 +49,8 @@ def status(scope: Scope, *, output: str, watch: bool, stale: bool) -> None:
     async def for_ever(client: "Client") -> None:
         screen = Screen()
         async for view in client.watch_status():
-            if output == "json":
-                print_compact(single("status", view))
-            elif output == "yaml":
-                print_document(single("status", view), output)
+            if output in {"json", "yaml"}:
+                print_watched(single("status", view), output)
             else:
                 screen.draw(await _summary_lines(client, view, output, stale=False))
 

@@ -15,9 +15,9 @@ from cli.output import (
     Json,
     as_json,
     headings,
-    print_compact,
     print_document,
     print_sheet,
+    print_watched,
     rfc3339,
     sheet_option,
     watch_option,
@@ -184,8 +184,8 @@ def top(scope: Scope, *, what: str, name: str, output: str, watch: bool, node: s
                 moment = rfc3339(now())
                 rows = ({"time": moment, **item} for item in _items(views))
                 print_sheet(("time", *headings(USES[what])), rows, with_headings=is_first)
-            elif output == "json":
-                print_compact(_document(what, views))
+            elif output in {"json", "yaml"}:
+                print_watched(_document(what, views), output)
             else:
                 _print(what, views, output)
             sys.stdout.flush()
