@@ -64,7 +64,7 @@ async def _fitting(
         return _on_all_nodes(owner, assignment, volume, f"{volume.driver} ")
     found = await _inspect(engine, usual)
     wanted = (LOCAL, volume.driver_opts)
-    if found is None or (found.get("Labels") or {}).get(LABEL_OWNER) != owner.label:
+    if found is None or not _is_of_cluster(found, owner):
         return usual
     if volume.outside_name and not volume.driver_opts:
         return usual  # another app may have declared the place of the data that they share
@@ -73,6 +73,11 @@ async def _fitting(
         return usual
     digest = sha256(json.dumps(sorted(volume.driver_opts.items())).encode()).hexdigest()
     return f"{usual[: FILE_NAME_MAX - DIGITS - 1]}-{digest[:DIGITS]}"
+
+
+def _is_of_cluster(volume: Volume, owner: Owner) -> bool:
+    """Whether an agent has created it, perhaps under a former name of its node."""
+    return str((volume.get("Labels") or {}).get(LABEL_OWNER)).startswith(f"{owner.cluster}/")
 
 
 def _on_all_nodes(owner: Owner, assignment: Assignment, volume: VolumeSpec, driver: str) -> str:

@@ -10,14 +10,13 @@ import datetime as dt
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from shlex import quote
 from typing import Any, Final
 
 import docker.errors
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.anonymous_volumes import Container
-from agent.runtime.containers.body import LABEL_OWNER, Owner
+from agent.runtime.containers.body import LABEL_OWNER
 from agent.runtime.containers.engine import Engine
 from agent.runtime.strict_paths import exists, is_dir
 from orb.logs import Logger
@@ -62,31 +61,11 @@ def check_folder(volume: Volume) -> None:
         )
 
 
-def check_former_names(
-    book: Mapping[str, str], owner: Owner, full: str, root: Path | None, name: str
-) -> None:
-    """Raise RuntimeFailure if the *book* has the new volume *name* under a former name of the node,
-    with data. The node reports that one, so replicas come here for it."""
-    start, end = f"orb-{owner.cluster[:6]}-", f"-{full.replace('.', '-', 2)}"
-    if root is None or not (name.startswith(start) and name.endswith(end)):
-        return  # the engine stores it, or the manifest gives it a `name`
-    for former, its in reversed(list(book.items())):
-        is_former = its == full and former.startswith(start) and former.endswith(end)
-        if is_former and _has_files(root / former):
-            old, new = quote(str(root / former)), quote(str(root / name))
-            raise RuntimeFailure(
-                "this node has data of the volume from before it was renamed; if that is the "
-                f"newest, `mv -T {old} {new}` there continues with it. `mkdir {new}` lets it start "
-                "empty",
-                temporary=True,
-            )
-
-
 def hides(volume: Volume, folder: Path) -> bool:
     """Whether the engine stores the volume itself, and it is empty, although *folder* has data.
     After a prune, `docker run -v NAME:/data` creates such a volume, as backups do."""
     return (
-        is_stored_by_engine(volume) and _has_files(folder) and _is_empty(Path(volume["Mountpoint"]))
+        is_stored_by_engine(volume) and has_files(folder) and _is_empty(Path(volume["Mountpoint"]))
     )
 
 
@@ -151,7 +130,7 @@ def _former_place(volume: Volume, folder: Path) -> Path | None:
 def _copied_at(folder: Path, former: Path) -> float | None:
     """When *folder* was copied from the *former* one, in seconds since the epoch; infinite if that
     was moved instead, and None if *folder* cannot stand for it."""
-    if not is_dir(folder) or (_has_files(former) and not _has_files(folder)):
+    if not is_dir(folder) or (has_files(former) and not has_files(folder)):
         return None
     is_moved = is_dir(former.parent) and not exists(former)
     return math.inf if is_moved else folder.stat().st_ctime
@@ -174,5 +153,6 @@ def _is_empty(folder: Path) -> bool:
         return False
 
 
-def _has_files(folder: Path) -> bool:
+def has_files(folder: Path) -> bool:
+    """Whether the folder exists and is not empty."""
     return is_dir(folder) and any(folder.iterdir())

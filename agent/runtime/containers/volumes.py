@@ -34,6 +34,7 @@ from agent.runtime.containers.body import (
     own_volumes,
 )
 from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.former_names import FormerNames, former_names
 from agent.runtime.containers.mounts import OwnVolumes
 from agent.runtime.containers.moving import moved
 from agent.runtime.containers.plugin_volumes import with_folders_only_here
@@ -44,7 +45,6 @@ from agent.runtime.containers.volume_options import with_fitting_volumes
 from agent.runtime.containers.volume_places import (
     Volume,
     check_folder,
-    check_former_names,
     create_in_engine,
     hides,
     left_behind,
@@ -153,7 +153,10 @@ class Volumes:
         user = self._user(usual, found)
         if apart in self._book or (user not in {"", full} and await self._is_there(apart)):
             return apart
-        if user in {"", full}:
+        if not user:
+            former = former_names(self._book, self._owner, full, await self._folders(), usual)
+            return await former.to_use(self._inspect)
+        if user == full:
             return usual
         if await self._shares(usual, full):
             log.warning("two apps share a volume", volume=usual, apps=f"{user} and {full}")
@@ -208,17 +211,19 @@ class Volumes:
             found = None
         elif found and root is not None and await self._has_moved(found, root / name):
             found = None
+        former = former_names(self._book, self._owner, labels[LABEL_VOLUME], root, name)
+        former.check_moved(found)
         if found:
             if root is not None:  # else only the engine knows the volumes
                 check_folder(found)
         else:
             if root is None or not is_dir(root / name):
-                self._check_new(name, labels[LABEL_VOLUME], root)
+                self._check_new(name, labels[LABEL_VOLUME], root, former)
             if root is None or not await self._bound(name, root, labels):
                 await create_in_engine(self._engine, name, labels)
         self._remember({name: self._book.get(name, labels[LABEL_VOLUME])})
 
-    def _check_new(self, name: str, full: str, root: Path | None) -> None:
+    def _check_new(self, name: str, full: str, root: Path | None, former: FormerNames) -> None:
         """Raise RuntimeFailure if the node had this volume, whose data is not here."""
         if name in self._book or name in _read(self._file):  # a late disk brings its own book
             why = (
@@ -227,8 +232,7 @@ class Volumes:
             )
         elif self._file is not None and full in FormerVolumes(self._file.parent).names():
             why = NOT_HERE
-        else:
-            check_former_names(self._book, self._owner, full, root, name)
+        elif not (why := former.why_lost()):
             return
         command = f"mkdir -p {quote(str(root / name))}" if root else f"docker volume create {name}"
         raise RuntimeFailure(
