@@ -4,6 +4,7 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.state import events, forgotten, indexes, tasks
+from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.commands import Answer, Applied, Refused, RenameNode
 from controlplane.state.events import About
 from controlplane.state.kept_databases import is_on_each_node
@@ -25,7 +26,7 @@ def rename(state: State, stamp: Stamp, command: RenameNode) -> Answer:
         return Applied(changed=False)
     if node is None:
         return Refused(f"there is no node {old}", missing=True)
-    if why := _why_taken(state, old, new) or _why_in_use(state, node):
+    if why := _why_taken(state, old, new) or _why_too_old(state, node) or _why_in_use(state, node):
         return Refused(why)
     tasks.lose_these(state, stamp, state.tasks_at(old), f"{old} was renamed to {new}")
     renamed = _with_name(state.nodes[old], new)
@@ -45,12 +46,18 @@ def _present_name(state: State, former: str) -> NodeName | None:
 
 
 def why_refused(state: State, former: str) -> str:
-    """What to tell of an agent with a former name of its node; empty if it has no such name."""
+    """What to tell of an agent whose certificate is from before a rename; else empty."""
+    if (node := state.nodes.get(NodeName(former))) is not None and node.former_names:
+        return (
+            f"an agent has called with a certificate of an earlier node {former}. If its machine "
+            f"is the one that was renamed from {node.former_names[-1]} to {former}, it needs a new "
+            f"one: `orbctl init --renew --node {former}`. Otherwise stop it"
+        )
     if (name := _present_name(state, former)) is None:
         return ""
     return (
-        f"{former} was renamed to {name}, but its agent still has the old name: stop it, and "
-        "follow `Add and remove nodes` in docs/install.md"
+        f"{former} was renamed to {name}, but an agent has called with the old name in the last "
+        "minute: if it still has that name, follow `Add and remove nodes` in docs/install.md"
     )
 
 
@@ -70,6 +77,15 @@ def _why_taken(state: State, old: NodeName, new: NodeName) -> str:
 
 def _nodes_with_data(replica: Replica) -> tuple[NodeName | None, ...]:
     return replica.home, replica.bound, replica.returns_to
+
+
+def _why_too_old(state: State, node: Node) -> str:
+    if has_first_agent(state, node.name) and node.facts.runtime == "docker" and node.facts.volumes:
+        return (
+            f"the agent of {node.name} runs Orb 0.1, and would start with empty volumes under "
+            "another name; upgrade it, and let it connect with the old name first"
+        )
+    return ""
 
 
 def _why_in_use(state: State, node: Node) -> str:

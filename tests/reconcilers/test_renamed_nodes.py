@@ -6,7 +6,7 @@ from typing import get_type_hints
 import pytest
 
 from controlplane.api.renamed_nodes import warnings_of_name
-from controlplane.state import indexes, node_names
+from controlplane.state import indexes, node_names, snapshots
 from controlplane.state.apply import apply
 from controlplane.state.commands import (
     Applied,
@@ -154,3 +154,21 @@ def test_services_that_depend_on_the_name_are_named() -> None:
             "rename that before db1 starts them empty"
         ),
     ]
+
+
+@pytest.mark.parametrize("runtime", ["docker", "process"])
+@pytest.mark.parametrize("volumes", [(), ("default.shop.data",)])
+def test_the_first_agent_would_not_find_its_docker_volumes(runtime, volumes) -> None:
+    toy = Real(nodes=1)
+    facts = replace(toy.state.nodes["n1"].facts, agent_version="0.1.0")
+    toy.do(RegisterNode(facts=replace(facts, runtime=runtime, volumes=volumes)))
+    silence(toy, "n1")
+    assert isinstance(answer(toy, "n1", "db1"), Refused) == bool(runtime == "docker" and volumes)
+
+
+def test_after_a_swap_of_names_only_the_right_machine_is_to_get_a_certificate() -> None:
+    toy = Real(nodes=2)
+    for old, new in (("n1", "spare"), ("n2", "n1"), ("spare", "n2")):
+        rename(toy, old, new)
+    state = snapshots.restored(snapshots.chunks(toy.state))
+    assert "the one that was renamed from n2 to n1," in node_names.why_refused(state, "n1")
