@@ -326,16 +326,21 @@ def common_name(connection: ssl.SSLObject | ssl.SSLSocket) -> str:
     return next((value for group in subject for key, value in group if key == "commonName"), "")
 
 
-def _name(common_name: str) -> "x509.Name":
-    from cryptography import x509
-    from cryptography.x509.oid import NameOID
-
+def check_length(common_name: str) -> None:
+    """Raise InvalidInput if no certificate can have this name."""
     if len(common_name) > COMMON_NAME_MAX:
         kind, _, name = common_name.partition(":")
         raise InvalidInput(
             f"the name {name!r} is too long for a certificate",
             remedy=f"use at most {COMMON_NAME_MAX - len(kind) - 1} characters",
         )
+
+
+def _name(common_name: str) -> "x509.Name":
+    from cryptography import x509
+    from cryptography.x509.oid import NameOID
+
+    check_length(common_name)
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 

@@ -7,6 +7,7 @@ from orb.config_kinds import NAME
 from orb.constraints import check_label
 from orb.errors import InvalidInput
 from orb.ids import NodeName
+from orb.tls import Identity, check_length
 from orb.v1 import control_pb2 as pb
 
 LABELS_MAX: Final = 200
@@ -32,4 +33,5 @@ def rename_command(request: pb.RenameNodeRequest) -> RenameNode:
             NAME.parse(name[:SHOWN_CHARACTERS_MAX])
         except ValueError as error:
             raise InvalidInput(str(error)) from error
+    check_length(str(Identity("node", request.name)))
     return RenameNode(node=NodeName(request.node), name=NodeName(request.name))

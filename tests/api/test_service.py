@@ -172,6 +172,8 @@ def test_scale_delete_and_the_verbs_on_nodes(tmp_path: Path) -> None:
         ),
         ("RemoveNode", pb.RemoveNodeRequest(node="n9"), "NotFound", "there is no node n9"),
         ("RenameNode", pb.RenameNodeRequest(node="n9", name="a"), "NotFound", "no node n9"),
+        ("RenameNode", pb.RenameNodeRequest(node="n9", name="a" * 59), "NotFound", "no node n9"),
+        ("RenameNode", pb.RenameNodeRequest(node="n9", name="a" * 60), "InvalidInput", "too long"),
         ("RenameNode", pb.RenameNodeRequest(node="n1"), "InvalidInput", "is not a valid name"),
         (
             "RenameNode",
