@@ -126,6 +126,9 @@ def _silent_for(survey: Survey, node: Node) -> Millis:
     heard = view.heard.get(node.name)
     if heard is None:
         heard = _all_connected_at(view, view.leading_since)
+        is_renamed = node.former_names and node.status is NodeStatus.SUSPECT
+        if is_renamed and node.status_since <= survey.now:  # it was heard under another name
+            heard = max(heard, Millis(node.status_since - SUSPECT_AFTER_MS))
     newest = max(heard, view.leading_since)
     if node.status is NodeStatus.READY:
         newest = max(newest, view.arrived_at)  # its first call may have timed out

@@ -67,6 +67,16 @@ def test_a_suspect_node_is_down_after_fifteen_seconds() -> None:
     ]
 
 
+def test_the_silence_of_a_renamed_node_does_not_begin_with_the_leader() -> None:
+    def after(suspect_ms: int) -> list[Single]:
+        node = replace(a_node("db1", status=S.SUSPECT), former_names=(NodeName("old"),))
+        node = replace(node, status_since=Millis(LATER - suspect_ms))
+        return judged(node, *some_nodes(3), silent_ms={"db1": -1})
+
+    assert after(12_001) == [status("db1", S.SUSPECT, S.DOWN, "nothing heard for 15 s")]
+    assert after(1_000) == []
+
+
 def test_no_node_is_down_before_it_was_suspect() -> None:
     assert judged(*some_nodes(3), silent_ms={"n2": 60_000}) == [
         status("n2", S.READY, S.SUSPECT, "nothing heard for 60 s")
