@@ -3,15 +3,18 @@
 The node still reports them, so replicas come here for their data, and must not start empty.
 """
 
+import re
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from shlex import quote
 
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.containers.body import Owner
-from agent.runtime.containers.volume_places import Volume, has_files, is_folder_of_ours
+from agent.runtime.containers.body import ENDS_KEPT, LABEL_OWNER, Owner
+from agent.runtime.containers.volume_places import SHARED, Volume, has_files, is_folder_of_ours
 from agent.runtime.strict_paths import is_dir
+
+_Inspect = Callable[[str], Awaitable[Volume | None]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +26,7 @@ class FormerNames:
     names: tuple[str, ...]
     root: Path | None
 
-    async def to_use(self, inspect: Callable[[str], Awaitable[Volume | None]]) -> str:
+    async def to_use(self, inspect: _Inspect) -> str:
         """The name for tasks. A volume without a folder of ours keeps its former one: the engine
         cannot rename it. Raises RuntimeFailure."""
         if not self.names or self._has_folder(self.name, *self.names) or await inspect(self.name):
@@ -64,10 +67,46 @@ def former_names(
     book: Mapping[str, str], owner: Owner, full: str, root: Path | None, name: str
 ) -> FormerNames:
     """Those that the *book* has for the volume *name*, whose full name is *full*."""
-    start, end = f"orb-{owner.cluster[:6]}-", f"-{full.replace('.', '-', 2)}"
+    mine = (one for one, its in reversed([*book.items()]) if its == full and one != name)
+    others = tuple(one for one in mine if _is_usual(owner, full, one))
+    return FormerNames(name, others if others and _is_usual(owner, full, name) else (), root)
 
-    def is_usual(one: str) -> bool:  # else the manifest gives it a `name`
-        return one.startswith(start) and one.endswith(end)
 
-    others = [one for one, its in book.items() if its == full and one != name and is_usual(one)]
-    return FormerNames(name, tuple(reversed(others)) if is_usual(name) else (), root)
+async def kept_name(book: Mapping[str, str], owner: Owner, full: str, inspect: _Inspect) -> str:
+    """The name that a volume keeps after a rename, because its usual one was also that of another
+    app's volume; else empty. Raises RuntimeFailure."""
+    start, usual = f"orb-{owner.cluster[:6]}-", _usual(owner, full)
+    rivals = (its for its in book.values() if its != full and _usual(owner, its) == usual)
+    if book.get(usual) == full or not any(rivals):
+        return ""
+    end = re.escape(full.replace(".", "-", 2)[-ENDS_KEPT:])
+    for name in reversed([one for one, its in book.items() if its == full]):
+        if apart := re.fullmatch(f"{start}([0-9a-f]{{16}})-{end}", name):
+            labels = (await inspect(name) or {}).get("Labels") or {}
+            is_name_of_node = labels.get(LABEL_OWNER) == replace(owner, node=apart[1]).label
+            return "" if is_name_of_node else name
+        if _is_usual(owner, full, name):
+            return ""
+    shared = book.get(f"{SHARED}{full}", "")
+    return shared if shared != usual and _is_usual(owner, full, shared) else ""
+
+
+def is_promised(book: Mapping[str, str], owner: Owner, full: str) -> bool:
+    """Whether a rename gives the usual name of a new volume to the folder of another app."""
+    usual = _usual(owner, full)
+    alike = ((name, its) for name, its in book.items() if _usual(owner, its) == usual)
+    users = {its for name, its in alike if _is_usual(owner, its, name)}
+    return bool(users) and full not in users
+
+
+def _usual(owner: Owner, full: str) -> str:
+    environment, _, rest = full.partition(".")
+    app, _, volume = rest.partition(".")
+    return owner.volume(environment, app, volume)
+
+
+def _is_usual(owner: Owner, full: str, name: str) -> bool:
+    """Whether some node calls the volume so, perhaps shortened. A manifest may give it another."""
+    words = name.split("-")[2:]
+    nodes = ("-".join(words[:count]) for count in range(1, len(words)))
+    return any(_usual(replace(owner, node=node), full) == name for node in nodes)

@@ -26,6 +26,8 @@ Volume = Mapping[str, Any]
 """A volume as the engine lists or inspects it."""
 NOT_PRUNED: Final = {"size": "0b"}
 """Options without an effect: 0 is no limit. The engine prunes only volumes without options."""
+SHARED: Final = "shared by "
+"""In the book of volumes, the prefix of one whose data is in that of another app."""
 _ENDED: Final = frozenset({"exited", "dead"})
 
 log = Logger("volumes")

@@ -34,7 +34,7 @@ from agent.runtime.containers.body import (
     own_volumes,
 )
 from agent.runtime.containers.engine import Engine
-from agent.runtime.containers.former_names import FormerNames, former_names
+from agent.runtime.containers.former_names import FormerNames, former_names, is_promised, kept_name
 from agent.runtime.containers.mounts import OwnVolumes
 from agent.runtime.containers.moving import moved
 from agent.runtime.containers.plugin_volumes import with_folders_only_here
@@ -43,6 +43,7 @@ from agent.runtime.containers.volume_folders import is_made
 from agent.runtime.containers.volume_list import all_volumes
 from agent.runtime.containers.volume_options import with_fitting_volumes
 from agent.runtime.containers.volume_places import (
+    SHARED,
     Volume,
     check_folder,
     create_in_engine,
@@ -60,7 +61,6 @@ from orb.work import Assignment
 
 _NOT_PLAIN: Final = ("name=selinux", "name=userns", "name=rootless")
 """Engines that give the folders of volumes a special label or owner."""
-SHARED: Final = "shared by "
 _BOOK: Final = msgspec.json.Decoder(dict[str, str])
 
 log = Logger("volumes")
@@ -153,9 +153,12 @@ class Volumes:
         user = self._user(usual, found)
         if apart in self._book or (user not in {"", full} and await self._is_there(apart)):
             return apart
+        if kept := await kept_name(self._book, self._owner, full, self._inspect):
+            return kept
         if not user:
             former = former_names(self._book, self._owner, full, await self._folders(), usual)
-            return await former.to_use(self._inspect)
+            is_taken = is_promised(self._book, self._owner, full)
+            return apart if is_taken else await former.to_use(self._inspect)
         if user == full:
             return usual
         if await self._shares(usual, full):
