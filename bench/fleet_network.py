@@ -1,10 +1,10 @@
 """The container network of a simulated agent: it sends the reports of a real one, and sets up
 nothing."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from hashlib import sha256
 from ipaddress import IPv4Network
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from agent.network.mesh_base import NoMeshing
 from agent.network.mesh_part import PEERS_MAX
@@ -12,12 +12,10 @@ from agent.runtime.base import Running
 from agent.runtime.blocks import Blocks
 from agent.runtime.fake import FakeRuntime, FakeTimes
 from orb.clock import Clock
+from orb.ids import ReplicaKey, TaskId
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 from orb.work import Assignment
-
-if TYPE_CHECKING:
-    from orb.ids import ReplicaKey, TaskId
 
 PEERS: Final = [
     pb.MeshPeer(name=f"f{number}", handshake_seconds=1, answers=True) for number in range(PEERS_MAX)
@@ -65,22 +63,28 @@ class ReportedNetwork(NoMeshing):
         return pb.MeshPart(version=self._version, same=True) if is_same else self._part()
 
     def _part(self) -> pb.MeshPart:
-        block = IPv4Network(self.blocks.known[0])
-        networks: dict[str, pb.MeshNetwork] = {}
-        for (replica, task), address in zip(self._runtime.started.items(), block, strict=False):
-            empty = pb.MeshNetwork(name=f"{replica.app}-default", subnets=[str(block)])
-            service = types_pb2.ServiceKey(**replica.owner._asdict())
-            networks.setdefault(replica.app, empty).containers.add(
-                service=service, number=replica.number, address=str(address), task=task
-            )
-        return pb.MeshPart(
-            endpoint="192.0.2.1",
-            port=51820,
-            key=self._identity[:44],
-            machine=self._identity[:16],
-            networks=networks.values(),
-            mtu=1420,
-            peers=PEERS,
-            number=len(networks) + 1,
-            version=self._version,
+        return a_part(self._identity, self.blocks.known[0], self._runtime.started, self._version)
+
+
+def a_part(
+    identity: str, addresses: str, tasks: Mapping[ReplicaKey, TaskId], version: int = 0
+) -> pb.MeshPart:
+    block = IPv4Network(addresses)
+    networks: dict[str, pb.MeshNetwork] = {}
+    for (replica, task), address in zip(tasks.items(), block, strict=False):
+        empty = pb.MeshNetwork(name=f"{replica.app}-default", subnets=[str(block)])
+        service = types_pb2.ServiceKey(**replica.owner._asdict())
+        networks.setdefault(replica.app, empty).containers.add(
+            service=service, number=replica.number, address=str(address), task=task
         )
+    return pb.MeshPart(
+        endpoint="192.0.2.1",
+        port=51820,
+        key=identity[:44],
+        machine=identity[:16],
+        networks=networks.values(),
+        mtu=1420,
+        peers=PEERS,
+        number=len(networks) + 1,
+        version=version,
+    )

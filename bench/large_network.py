@@ -13,6 +13,7 @@ import tempfile
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from statistics import median
 from time import perf_counter
 from typing import Final
 
@@ -67,7 +68,7 @@ async def step(cluster: Cluster, name: str, agents: int, tasks: int) -> AsyncIte
     async with cluster.client() as client:
         yield client
         while passed < (max(STEP_SECONDS, unwell + WELL_SECONDS) if well else STEP_SECONDS_MAX):
-            await asyncio.sleep(LOOK_EVERY_SECONDS)
+            await asyncio.sleep(LOOK_EVERY_SECONDS * max(1, agents / 2_000))  # a look is load too
             asked = perf_counter()
             well, blamed = await look(client, agents, tasks)
             passed, slowest = perf_counter() - began, max(slowest, perf_counter() - asked)
@@ -83,16 +84,31 @@ async def step(cluster: Cluster, name: str, agents: int, tasks: int) -> AsyncIte
     print(f"  {name}: {json.dumps(figures)}", flush=True)
 
 
+async def apply(client: Client, apps: list[AppSpec]) -> None:
+    """Apply one after the other, and print how long that takes. Repeats those that fail."""
+    times, failed = [], 0
+    while apps:
+        began = perf_counter()
+        try:
+            await client.apply("default", apps[-1])
+            apps.pop()
+        except OrbError:
+            if (failed := failed + 1) > APPS:
+                raise
+        times.append(perf_counter() - began)
+        await asyncio.sleep(0.2)
+    figures = f"median {median(times):.2f} s, slowest {max(times):.1f} s, {failed} failed"
+    print(f"  apply: {figures}", flush=True)
+
+
 async def steps(cluster: Cluster, agents: int) -> None:
     async with step(cluster, "all nodes join", agents, 0):
         pass
     async with step(cluster, f"{APPS} apps start", agents, 10 * APPS) as client:
-        for number in range(APPS):
-            await client.apply("default", an_app(f"app{number}", Mode.REPLICATED))
-            await asyncio.sleep(0.2)
+        await apply(client, [an_app(f"app{number}", Mode.REPLICATED) for number in range(APPS)])
     tasks = 10 * APPS + agents
     async with step(cluster, "a global service starts", agents, tasks) as client:
-        await client.apply("default", an_app("everywhere", Mode.GLOBAL))
+        await apply(client, [an_app("everywhere", Mode.GLOBAL)])
     async with step(cluster, f"the leader stalls for {STALL_SECONDS} s", agents, tasks):
         process = cluster.processes[await cluster.leader()]
         process.send_signal(signal.SIGSTOP)
