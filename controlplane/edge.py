@@ -6,7 +6,8 @@ wrapper around each method refuses.
 """
 
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from functools import cache
 from typing import Final, NamedTuple, TypeAlias, TypeVar, cast
 from urllib.parse import unquote
 
@@ -238,6 +239,20 @@ async def _readable(requests: AsyncIterator[Message | _Unreadable]) -> AsyncIter
         yield request
 
 
+class _LazyEnds(Mapping[str, Millis]):
+    def __init__(self, find: Callable[[], Mapping[str, Millis]]) -> None:
+        self._found = cache(find)
+
+    def __getitem__(self, who: str) -> Millis:
+        return self._found()[who]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._found())
+
+    def __len__(self) -> int:
+        return len(self._found())
+
+
 class CertificateExpiries:
     """Remembers when the newest certificate of each party expires."""
 
@@ -262,6 +277,11 @@ class CertificateExpiries:
     def known(self) -> dict[str, Millis]:
         """When the certificate of each party expires."""
         return {who: ends_at for who, (ends_at, _) in self._of.items()}
+
+    def when_read(self, state: State) -> Mapping[str, Millis]:
+        """The result of `accepted` at its first use. Most requests do not need it, and it has an
+        entry for each node."""
+        return _LazyEnds(lambda: self.accepted(state))
 
     def accepted(self, state: State) -> dict[str, Millis]:
         """Like `known`, without withdrawn certificates of people: nobody must renew these.

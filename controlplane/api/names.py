@@ -127,7 +127,8 @@ def _unknown(state: State, asked: Asked) -> NotFound:
             remedy=f"there is one in {', '.join(elsewhere)}: add -e {elsewhere[0]}",
         )
     known = {key.service for key in state.services} | {key.app for key in state.apps}
-    known |= {f"{key.app}.{key.service}" for key in state.services} | set(state.nodes)
+    known |= {f"{key.app}.{key.service}" for key in state.services}
+    known.update(state.nodes if asked.kind in {"", "node"} else ())
     stem = asked.name.partition("/")[0]
     what = asked.kind or "service, replica, node or app"
     where = f" in the environment {asked.environment!r}" if asked.environment else ""

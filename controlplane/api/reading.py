@@ -148,7 +148,7 @@ class Reading:
             ahead=parts.dispatcher.lost.nodes,
             forgotten=parts.dispatcher.belonging.forgotten,
             twins=parts.dispatcher.names.twins,
-            ends=parts.ends.accepted(parts.state),
+            ends=parts.ends.when_read(parts.state),
             renewals=parts.renewals,
             age_ms=age_ms,
         )

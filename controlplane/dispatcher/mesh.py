@@ -79,9 +79,11 @@ class Mesh:
     def catch_up(self) -> bool:
         """Read the nodes and their blocks from the state. Returns whether anything changed."""
         before, nodes = self.version, self._state.nodes
-        for name in nodes:
+        seen, down = self._seen.get, NodeStatus.DOWN  # this runs ten times a second
+        for name in [n for n, node in nodes.items() if seen(n) is not node or node.status is down]:
             self._look_at(name)
-        for name in [name for name in self._seen if name not in nodes]:
+        is_any_gone = len(self._seen) > len(nodes)
+        for name in [name for name in self._seen if name not in nodes] if is_any_gone else ():
             del self._seen[name]
             known = self._known.pop(name, None)
             if known is not None:

@@ -56,10 +56,11 @@ assert DOWN_AFTER_MS > 2 * SUSPECT_AFTER_MS  # noqa: S101 - stand-ins come well 
 
 def node_health(survey: Survey) -> Iterator[SetBrake | SetNodeStatus]:
     """Update the status of every node; pause evictions when most fall silent together."""
-    brake = should_brake(survey)
+    doubtful = _doubtful(survey)
+    brake = _should_brake(survey, doubtful)
     if brake is not (survey.state.brake_since is not None):
         yield SetBrake(on=brake, reason=_brake_reason(survey, on=brake))
-    for node in _doubtful(survey):
+    for node in doubtful:
         verdict = _verdict(survey, node, brake=brake)
         if verdict is not node.status:
             reason = _reason(survey, node, verdict)
@@ -69,16 +70,24 @@ def node_health(survey: Survey) -> Iterator[SetBrake | SetNodeStatus]:
 def should_brake(survey: Survey) -> bool:
     """Whether more than half of the nodes that were not down fell silent together. That must also
     hold without the nodes that a drain has emptied: they may have been switched off."""
-    return _are_most_silent(survey) and _are_most_silent(survey, without=_emptied(survey))
+    return _should_brake(survey, _doubtful(survey))
 
 
-def _are_most_silent(survey: Survey, without: Collection[NodeName] = ()) -> bool:
+def _should_brake(survey: Survey, doubtful: list[Node]) -> bool:
+    if not _are_most_silent(survey, doubtful):
+        return False
+    return not (emptied := _emptied(survey)) or _are_most_silent(survey, doubtful, emptied)
+
+
+def _are_most_silent(
+    survey: Survey, doubtful: list[Node], without: Collection[NodeName] = ()
+) -> bool:
     """Whether more than half of the other nodes that are not down are silent.
 
     Once the brake is on, nodes that returned less than DOWN_AFTER_MS ago count too: while a network
     recovers, the first half that answers must not cause the loss of the other half's tasks.
     """
-    nodes, doubtful = survey.state.nodes.values(), _doubtful(survey)
+    nodes = survey.state.nodes.values()
     gone = {*without, *(node.name for node in doubtful if node.status is NodeStatus.DOWN)}
     asked = len(nodes) - len(gone)
     silences = [silence_of(survey, node) for node in doubtful if node.name not in gone]
