@@ -27,7 +27,7 @@ from tests.cluster.harness import Cluster, a_cluster
 STEP_SECONDS: Final = 30.0
 """Each step is watched for this long, and until the cluster has been well for WELL_SECONDS."""
 WELL_SECONDS: Final = 15.0
-STEP_SECONDS_MAX: Final = 300.0
+STEP_SECONDS_MAX: Final = 600.0
 LOOK_EVERY_SECONDS: Final = 2.0
 STALL_SECONDS: Final = 2
 APPS: Final = 50

@@ -252,18 +252,21 @@ class _SessionStream:
     async def speak(self, context: Context) -> None:
         """Send the agent each change until the session ends. Raises the reason."""
         dispatcher, session = self._dispatcher, self._session
+        traffic = dispatcher.traffic
+        session.on_urgent = traffic.turns.hurry
         while session.ended is None:
             session.wake.clear()
-            traffic = dispatcher.traffic
+            session.is_urgent = False
             for message in session.messages(
                 dispatcher.state, dispatcher.encoder, traffic, dispatcher.mesh
             ):
                 if message.HasField("assignments"):
                     message.assignments.index = dispatcher.state.index
-                await _write(context, message, dispatcher.pace.patience)
-                await traffic.turns.take()  # many writes end at once, and the next is built then
+                with traffic.turns.writing():
+                    await _write(context, message, dispatcher.pace.patience)
+                await traffic.turns.take(is_urgent=True)  # many writes may end at once
             await session.wake.wait()
-            await traffic.turns.take()
+            await traffic.turns.take(session, is_urgent=session.is_urgent)
         raise session.ended
 
 

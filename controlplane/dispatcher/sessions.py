@@ -21,7 +21,7 @@ from controlplane.dispatcher.mesh_messages import Told
 from controlplane.dispatcher.messages import NEEDS_MAX, Encoder, answers
 from controlplane.dispatcher.route_messages import RoutesTold
 from controlplane.dispatcher.traffic import Traffic
-from controlplane.dispatcher.welcome import Welcome
+from controlplane.dispatcher.welcome import Welcome, of_cluster
 from controlplane.raft.log import FIRST_RELEASE
 from controlplane.state.forgotten import is_forgotten
 from controlplane.state.tables import State, Task
@@ -49,6 +49,9 @@ class Session:
         self.wake = asyncio.Event()
         """Set when there may be something to send."""
         self.wake.set()
+        self.is_urgent = False
+        """Whether it is more than routes or a welcome."""
+        self.on_urgent: Callable[[Session], None] = lambda _: None
         self.heard_s = 0.0
         """When the agent last sent something, on the monotonic clock."""
         self.facts: NodeFacts | None = None
@@ -77,11 +80,17 @@ class Session:
         self._blocks_told: tuple[tuple[str, ...], str] | None = None
         self.mesh_told = Told()
 
+    def hurry(self) -> None:
+        """Wake it before the sessions that only lack routes or a welcome."""
+        self.is_urgent = True
+        self.wake.set()
+        self.on_urgent(self)
+
     def end(self, error: OrbError) -> None:
         """End the session; the agent receives *error*."""
         if self.ended is None:
             self.ended = error
-            self.wake.set()
+            self.hurry()
 
     @property
     def is_first_release(self) -> bool:
@@ -96,14 +105,14 @@ class Session:
                 remedy="try again later",
             )
         self._commands.append(message)
-        self.wake.set()
+        self.hurry()
 
     def need(self, digests: Iterable[str]) -> None:
         """Queue requests for contents of its tasks; it repeats those beyond the limit."""
         for digest in digests:
             if len(self._needs) < NEEDS_MAX:
                 self._needs[digest] = None
-        self.wake.set()
+        self.hurry()
 
     def is_behind(self, state: State) -> bool:
         """Whether the node's assignments have changed since they were last compared."""
@@ -129,7 +138,7 @@ class Session:
         """Send the changes of the container network. Out of turn, they only go with blocks and
         tasks: routes and questions wake all sessions at once."""
         self.mesh_told.has_turn = True
-        self.wake.set()
+        self.hurry()
 
     def must_clear(self, state: State) -> bool:
         """Whether tasks that the agent keeps for their output have been reaped."""
@@ -138,7 +147,7 @@ class Session:
     def look_again(self) -> None:
         """Compare the assignments again, whatever the state's index is."""
         self._looked_at = -1
-        self.wake.set()
+        self.hurry()
 
     def messages(
         self,
@@ -230,6 +239,9 @@ class Sessions:
         self._of_node: dict[NodeName, Session] = {}
         self._on_leave = on_leave
         self._servers: tuple[str, ...] = ()
+        self._woken_at = 0
+        self._welcomed: tuple[object, ...] = ()
+        """What all welcomes had in common at that index."""
 
     def __contains__(self, node: NodeName) -> bool:
         return node in self._of_node
@@ -313,9 +325,16 @@ class Sessions:
         return len(lacking)
 
     def wake_those_behind(self, state: State) -> None:
-        """Wake the sessions whose assignments have changed."""
-        for session in self._of_node.values():
-            if session.is_behind(state) or session.welcome.is_due(state):
+        """Wake the sessions whose assignments or welcome have changed. This follows each entry, so
+        it must not ask thousands of sessions."""
+        since, self._woken_at = self._woken_at, state.index
+        before, self._welcomed = self._welcomed, (of_cluster(state), self._servers)
+        changed = [node for node, at in state.assigned_at.items() if at >= since]
+        for node in changed if before == self._welcomed else self._of_node:
+            session = self._of_node.get(node)
+            if session and session.is_behind(state):
+                session.hurry()
+            elif session and session.welcome.is_due(state):
                 session.wake.set()
 
     def ask_for_heartbeats(self, every_ms: int) -> None:

@@ -42,5 +42,9 @@ class Welcome:
         return pb.ServerMessage(welcome=welcome)
 
     def _content(self, state: State) -> tuple[object, ...]:
-        patience = starting_factor(len(state.nodes))
-        return state.cluster, state.recoveries, self.servers, self.heartbeat_ms, patience
+        return of_cluster(state), self.servers, self.heartbeat_ms
+
+
+def of_cluster(state: State) -> tuple[object, ...]:
+    """The part of all welcomes that comes from the state."""
+    return state.cluster, state.recoveries, starting_factor(len(state.nodes))

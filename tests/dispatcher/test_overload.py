@@ -113,14 +113,14 @@ def test_few_sessions_send_in_each_turn_and_a_cancelled_one_takes_no_place():
             sent.append(number)
 
         senders = [asyncio.ensure_future(send(number)) for number in range(100)]
-        for _ in range(6):
+        for _ in range(12):
             await asyncio.sleep(0)
             senders[50].cancel()
             counts.append(len(sent))
         await turns.take()
         return sent, sorted(set(counts))
 
-    assert run(story()) == ([*range(50), *range(51, 100)], [40, 80, 99])
+    assert run(story()) == ([*range(50), *range(51, 100)], [*range(10, 100, 10), 99])
 
 
 def test_a_clone_is_listed_although_it_calls_more_often_than_the_first_machine_is_heard():
@@ -199,14 +199,15 @@ def test_sessions_that_are_woken_together_take_turns():
         await asyncio.sleep(1)
         written.clear()
         dispatcher.sessions.ask_for_heartbeats(2_000)
-        for _ in range(8):
+        for _ in range(30):
             await asyncio.sleep(0)
             counts.add(len(written))
         for one in speakers:
             one.cancel()
         return counts
 
-    assert run(story()) == {20, 60, 100}  # the first ones take a place after their write too
+    counts = sorted({0, *run(story())})
+    assert (counts[-1], max(after - before for before, after in pairwise(counts))) == (100, 10)
 
 
 def test_sessions_whose_writes_end_together_take_turns_with_their_next_message():
@@ -234,7 +235,7 @@ def test_sessions_whose_writes_end_together_take_turns_with_their_next_message()
 
     counts = run(story())
     assert counts[-1] == 100
-    assert max(after - before for before, after in pairwise([0, *counts])) <= 40
+    assert max(after - before for before, after in pairwise([0, *counts])) <= 10
 
 
 def test_agents_are_asked_for_more_patience_as_the_cluster_grows():
