@@ -262,7 +262,7 @@ class _SessionStream:
             ):
                 if message.HasField("assignments"):
                     message.assignments.index = dispatcher.state.index
-                with traffic.turns.writing():
+                with traffic.turns.writing(len(dispatcher.state.nodes)):
                     await _write(context, message, dispatcher.pace.patience)
                 await traffic.turns.take(is_urgent=True)  # many writes may end at once
             await session.wake.wait()

@@ -16,6 +16,8 @@ WRITES_MAX: Final = 20
 """No sender passes while so many writes are unfinished."""
 WRITE_COUNTS_S: Final = 2.0
 """A write counts for at most this long, in seconds: its agent may be slow or gone."""
+WRITE_COUNTS_PER_NODE_S: Final = 0.0004
+"""That time for each node of a smaller cluster. Its leader reads soon, so the agent is to blame."""
 URGENT_PER_OTHER: Final = 9
 """So many urgent senders pass before one of the others does."""
 
@@ -47,10 +49,11 @@ class Turns:
             self._urgent[sender] = self._others.pop(sender)
 
     @contextmanager
-    def writing(self) -> Iterator[None]:
-        """Count a write as unfinished."""
+    def writing(self, nodes: int) -> Iterator[None]:
+        """Count a write as unfinished, in a cluster of so many nodes."""
         self._writes.add(write := object())
-        timer = asyncio.get_running_loop().call_later(WRITE_COUNTS_S, self._finish, write)
+        counts_s = min(WRITE_COUNTS_PER_NODE_S * nodes, WRITE_COUNTS_S)
+        timer = asyncio.get_running_loop().call_later(counts_s, self._finish, write)
         try:
             yield
         finally:

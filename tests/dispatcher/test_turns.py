@@ -12,14 +12,15 @@ from controlplane.dispatcher.service import _SessionStream
 from controlplane.dispatcher.turns import Turns
 from orb.v1 import agent_pb2 as pb
 from tests.dispatcher.test_dispatcher import Scene
-from tests.factories import some_facts
+from tests.factories import a_node, some_facts
 from tests.virtual_time import run
 
 
 @asynccontextmanager
 async def connected(count, write_s):
-    """A dispatcher with idle sessions, and the second at which each next begins to write."""
+    """Idle sessions in a large cluster, and the second at which each next begins to write."""
     dispatcher, began, now = Scene().dispatcher, {}, asyncio.get_running_loop().time
+    dispatcher.state.nodes.update(dict.fromkeys((f"m{at}" for at in range(5_000)), a_node()))
     start = now() + 1
 
     async def write(node, _):

@@ -1,0 +1,63 @@
+"""Slow writes neither keep routes from healthy proxies, nor are those proxies blamed for them."""
+
+import asyncio
+from dataclasses import replace
+from functools import partial
+from unittest.mock import Mock
+
+import pytest
+
+from controlplane.dispatcher.service import _SessionStream
+from orb.routes import Seen
+from tests.dispatcher.test_dispatcher import Scene
+from tests.factories import a_node, a_state_with
+from tests.virtual_time import run
+
+
+class Proxies:
+    """Connected proxies in a cluster of so many *nodes*; *write_s* has the speed of each."""
+
+    def __init__(self, nodes, write_s):
+        made = (a_node(f"n{at}") for at in range(nodes))
+        made = (replace(one, facts=replace(one.facts, proxy="builtin")) for one in made)
+        self.state = a_state_with(*made)
+        self.write_s = {f"n{at}": seconds for at, seconds in enumerate(write_s)}
+        self.mute, self.got, self.late, self.start = set(), {}, {}, None
+
+    async def _write(self, traffic, node, message):
+        if self.start is not None:
+            await asyncio.sleep(self.write_s[node])
+            self.got[node] = asyncio.get_running_loop().time() - self.start
+        if message.HasField("routes") and (self.start is None or node not in self.mute):
+            version = message.routes.version
+            traffic.seen(node, Seen(version=version, settled=version))
+
+    async def get_new_routes(self):
+        """Note after how many seconds each has got them, or was found late."""
+        dispatcher = Scene(self.state).dispatcher
+        state, traffic = self.state, dispatcher.traffic
+        work = [traffic.run()]
+        for node in self.write_s:
+            session = await dispatcher.enter(state.nodes[node].facts, [], "")
+            context = Mock(write=partial(self._write, traffic, node))
+            work.append(_SessionStream(dispatcher, session).speak(context))
+        running = asyncio.gather(*work, return_exceptions=True)
+        await asyncio.sleep(1)
+        self.start = asyncio.get_running_loop().time()
+        state.routes_forgotten_at = state.index = state.index + 1
+        traffic.state_changed()
+        for second in range(1, 30):
+            await asyncio.sleep(1)
+            traffic.sweep()
+            late = (node for node, one in traffic.handover.proxies.items() if one.late)
+            self.late = dict.fromkeys(late, second) | self.late
+        running.cancel()
+        await asyncio.gather(running, return_exceptions=True)
+
+
+@pytest.mark.parametrize(("nodes", "gone"), [(60, 20), (300, 120)])
+def test_a_zone_that_vanishes_does_not_delay_the_routes_of_the_others(nodes, gone):
+    proxies = Proxies(nodes, [60] * gone + [0] * (nodes - gone))
+    run(proxies.get_new_routes())
+    assert len(proxies.got) == nodes - gone
+    assert max(proxies.got.values()) < 1
