@@ -8,7 +8,8 @@ this data: a new leader starts again, and delays a stop at most a little longer.
 """
 
 from bisect import bisect_right
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final
 
@@ -87,6 +88,8 @@ class Handover:
         """The answers of `_is_served` during one call of `release`."""
         self._versions: list[int] = []
         self._times: list[Millis] = []
+        self._is_sending = False
+        """Whether sessions still wait for their turn to send the newest version."""
 
     # --- events --------------------------------------------------------------------------------
     def routes_changed(self, now: Millis) -> None:
@@ -95,6 +98,16 @@ class Handover:
         self._times.append(now)
         if len(self._versions) > 2 * CHANGES_MAX:
             del self._versions[:CHANGES_MAX], self._times[:CHANGES_MAX]
+
+    @contextmanager
+    def sending(self, now: Callable[[], Millis]) -> Iterator[None]:
+        """The time to apply the newest version begins after this: in a large cluster, sending may
+        take longer than that time."""
+        self._is_sending = True
+        try:
+            yield
+        finally:
+            self._is_sending, self._times[-1] = False, now()
 
     def connected(self, node: NodeName, now: Millis) -> None:
         """Record a new session of a node's agent."""
@@ -294,6 +307,8 @@ class Handover:
         if not self._routes.version:
             return False  # a new cluster has no routes; agents of the first release do not report
         missed = bisect_right(self._versions, proxy.seen.version)
+        if self._is_sending and missed == len(self._versions) - 1:
+            return False
         return now - max(self._times[missed], proxy.since) >= self._acknowledge_ms
 
 

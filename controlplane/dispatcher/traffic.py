@@ -91,8 +91,9 @@ class Traffic:
             if self._catch_up():
                 told = self._sessions.wake_those_without(self.routes.version)
                 began = self._clock.monotonic()
-                await asyncio.sleep(0)  # the sessions queue
-                await self.turns.take()  # and have sent
+                with self.handover.sending(self._now):
+                    await asyncio.sleep(0)  # the sessions queue
+                    await self.turns.take()  # and have sent
                 pause = PAUSE_PER_SENDING * (self._clock.monotonic() - began)
                 least, most = PAUSE_PER_NODE_S * told, PAUSE_PER_NODE_S_MAX * told
                 pause = min(max(least, pause), most)

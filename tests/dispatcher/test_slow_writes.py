@@ -61,3 +61,11 @@ def test_a_zone_that_vanishes_does_not_delay_the_routes_of_the_others(nodes, gon
     run(proxies.get_new_routes())
     assert len(proxies.got) == nodes - gone
     assert max(proxies.got.values()) < 1
+
+
+def test_the_time_of_proxies_begins_when_the_leader_has_sent_the_routes():
+    proxies = Proxies(5_000, [1.5] * 200)
+    proxies.mute = {"n0"}
+    run(proxies.get_new_routes())
+    assert max(proxies.got.values()) == pytest.approx(15)
+    assert proxies.late == {"n0": pytest.approx(25, abs=1)}
