@@ -150,3 +150,13 @@ def test_a_task_waits_for_the_folder_of_a_shortened_name(tmp_path: Path) -> None
         used(engine, "db1", "shop", volume)
     wrong.rename(wrong.with_name(right))
     assert writers(engine, "db1", "shop", volume) == ["shop"]
+
+
+def test_a_digest_of_another_app_is_no_former_name_of_the_node(tmp_path: Path) -> None:
+    """Without a rename: the book is lost, and the volume of the stopped app was pruned."""
+    engine = Kept(tmp_path)
+    assert [writers(engine, "n1", *one) for one in ALIKE] == [[], []]
+    usual, apart = (used(engine, "n1", *one) for one in ALIKE)
+    del engine.there[usual]
+    (tmp_path / "volumes.json").write_text(f'{{"{apart}":"default.shop-db.data"}}')
+    assert [writers(engine, "n1", *one) for one in ALIKE] == [[app] for app, _ in ALIKE]

@@ -95,7 +95,9 @@ def is_promised(book: Mapping[str, str], owner: Owner, full: str) -> bool:
     """Whether a rename gives the usual name of a new volume to the folder of another app."""
     usual = _usual(owner, full)
     alike = ((name, its) for name, its in book.items() if _usual(owner, its) == usual)
-    users = {its for name, its in alike if _is_usual(owner, its, name)}
+    users = {
+        its for name, its in alike if _is_usual(owner, its, name) and name != _apart(owner, its)
+    }
     return bool(users) and full not in users
 
 
@@ -103,6 +105,12 @@ def _usual(owner: Owner, full: str) -> str:
     environment, _, rest = full.partition(".")
     app, _, volume = rest.partition(".")
     return owner.volume(environment, app, volume)
+
+
+def _apart(owner: Owner, full: str) -> str:
+    environment, _, rest = full.partition(".")
+    app, _, volume = rest.partition(".")
+    return owner.volume_apart(environment, app, volume)
 
 
 def _is_usual(owner: Owner, full: str, name: str) -> bool:
