@@ -174,6 +174,8 @@ class LightLink:
                 self._end("the server has ended the call", rest[1 : 1 + rest[0]].decode())
             case Frame.RESET | Frame.GO_AWAY:
                 self._end("the server has reset the call")
+            case _:
+                pass
 
     def _take_data(self, body: bytes) -> None:
         data = self._data

@@ -97,7 +97,7 @@ class LightNode:
     def _obey(self, told: pb.Assignments) -> None:
         self._version, self._index, news = told.version, told.index, []
         for one in told.set:
-            if one.desired != Desired.RUN:
+            if Desired(one.desired) is not Desired.RUN:
                 self._tasks.pop(one.task, None)
                 news.append(to_message(_stopped(one.task), types_pb2.Report))
             elif one.task not in self._tasks:

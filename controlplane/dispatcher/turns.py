@@ -40,7 +40,7 @@ class Turns:
             self._passed += 1
             return
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        (self._urgent if is_urgent else self._others)[sender or turn] = turn
+        (self._urgent if is_urgent else self._others)[turn if sender is None else sender] = turn
         await turn
 
     def hurry(self, sender: Hashable) -> None:
