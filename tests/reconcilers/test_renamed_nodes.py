@@ -20,7 +20,7 @@ from controlplane.state.commands import (
 )
 from controlplane.state.tables import Replica, Task
 from orb.lifecycle import Availability, NodeStatus
-from orb.spec import Placement
+from orb.spec import Mode, Placement
 from tests.factories import a_service_spec, a_volume
 from tests.reconcilers.test_database_folders import FILES, db, prepared
 from tests.reconcilers.test_joiners import Real
@@ -172,3 +172,14 @@ def test_after_a_swap_of_names_only_the_right_machine_is_to_get_a_certificate() 
         rename(toy, old, new)
     state = snapshots.restored(snapshots.chunks(toy.state))
     assert "the one that was renamed from n2 to n1," in node_names.why_refused(state, "n1")
+
+
+def test_a_global_database_is_no_obstacle_because_it_cannot_be_scaled_down() -> None:
+    toy = Real(nodes=2)
+    release(toy, replace(db(mount=a_volume("x", FILES.target)), mode=Mode.GLOBAL))
+    (before,) = toy.state.tasks_at("n1")
+    rename(toy, "n1", "db1")
+    toy.run(5)
+    assert [(one.replica, one.ready) for one in toy.state.tasks_at("db1")] == [
+        (before.replica, True)
+    ]
