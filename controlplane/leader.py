@@ -247,6 +247,9 @@ class Leader:
     async def _one_pass(self) -> None:
         """Run the reconcilers and propose their commands; then the scheduler and its commands."""
         self.metrics.forget_old(self._clock.now())
+        if self._status is not None and not self._status.quorum:
+            # It may only have seemed lost after a long pass. Then Raft announces no return.
+            self._status = self._agreement.status()
         status = self._status
         if status is None or status.role is not Role.LEADER or not status.quorum:
             self._step_down("another server leads, or none can")

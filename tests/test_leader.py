@@ -375,3 +375,17 @@ def test_an_entry_says_who_asks_and_when() -> None:
     assert decode_entry(entry) == Entry(
         command=Batch(commands=(opens,)), now=NOW, author=AUTHOR, trace=""
     )
+
+
+def test_it_goes_on_if_the_majority_only_seemed_lost_during_a_long_pass() -> None:
+    async def scene(stage: Stage) -> None:
+        stage.log.become(Role.LEADER, 1, quorum=False)
+        await stage.clock.advance(0.5)
+        apply(stage.state, an_app(), stage.state.index + 1)
+        await stage.clock.advance(0.5)
+        assert stage.kinds() == []
+        stage.log.current = replace(stage.log.current, quorum=True)  # Raft has seen no change
+        await stage.clock.advance(1)
+        assert stage.kinds() == ["OpenService", "CreateTasks", "AssignTasks"]
+
+    play(scene)
