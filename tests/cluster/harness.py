@@ -10,6 +10,7 @@ import socket
 import subprocess
 import sys
 import time
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from pathlib import Path
 from typing import TypeVar
@@ -286,13 +287,18 @@ def spaces_of(pid: int, *kinds: str) -> dict[str, str]:
     return {kind: f"/proc/{pid}/ns/{files[kind]}" for kind in kinds or files}
 
 
+_GIVEN: deque[int] = deque(maxlen=50)
+
+
 def free_port() -> int:
-    """A port that nobody listens at."""
+    """A port that nobody listens at, and that was not just given to another server."""
     while True:
         port = secrets.choice(PORTS)
         with socket.socket() as probe, contextlib.suppress(OSError):
             probe.bind(("127.0.0.1", port))
-            return port
+            if port not in _GIVEN:
+                _GIVEN.append(port)
+                return port
 
 
 @contextlib.contextmanager
