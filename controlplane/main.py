@@ -15,6 +15,7 @@ from typing import Final
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # else it writes a line for each refused caller
 
 from controlplane.config import ServerConfig, read_config
+from controlplane.event_loop import ServerLoop
 from controlplane.raft.backup import back_up
 from controlplane.raft.founding import recover, runs_at
 from controlplane.raft.log import NotMember
@@ -68,7 +69,8 @@ def main(arguments: Sequence[str] | None = None, environ: Mapping[str, str] = os
         sys.stderr.write(f"orb-server: {error}\n")
         sys.exit(EXIT_USAGE)
     try:
-        code = asyncio.run(_serve(config, environ))
+        with asyncio.Runner(loop_factory=ServerLoop) as runner:
+            code = runner.run(_serve(config, environ))
     finally:
         exporting.close()
     sys.exit(code)
