@@ -119,19 +119,7 @@ class ClusterLog:
 
     async def barrier(self) -> None:
         """Return once this server's state holds every entry acknowledged before the call."""
-        self._check_running()
-        future: asyncio.Future[None] = self._loop.create_future()
-
-        def confirmed(error: OrbError | None) -> None:
-            if future.done():
-                return
-            if error is None:
-                future.set_result(None)
-            else:
-                future.set_exception(error)
-
-        self._server.barrier(confirmed)
-        await future
+        await self._answer(lambda answer: self._server.barrier(lambda error: answer(None, error)))
 
     def status(self) -> LogStatus:
         """The current status, as this server sees it."""
@@ -161,7 +149,9 @@ class ClusterLog:
         try:
             while True:
                 event.clear()
-                yield self.status()
+                if not (status := self.status()).quorum:
+                    self._tell_watchers()  # it may return before a step has seen the loss
+                yield status
                 await event.wait()
         finally:
             self._watchers.discard(event)

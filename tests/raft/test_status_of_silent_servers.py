@@ -1,5 +1,6 @@
 """What the status of a log says of servers that are silent or far behind."""
 
+import asyncio
 import random
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -17,13 +18,17 @@ from tests.factories import a_node
 from tests.raft.test_busy_servers import settled, stall
 
 
-def status_of(world, host, heard=()):
-    """The status of a log whose server is simulated."""
+def log_of(world, host, heard=()):
+    """A log whose server is simulated."""
     transport = Mock(configured=dict.fromkeys(world.hosts), connected=host.server.around.connected)
     log = ClusterLog(Mock(), "", transport, Mock(), [])
     log._server, log._loop = host.server, SimpleNamespace(time=host.server.around.clock)
     log._opened_at, log._heard = 0, {one.name: log._loop.time() for one in heard}
-    return log.status()
+    return log
+
+
+def status_of(world, host, heard=()):
+    return log_of(world, host, heard).status()
 
 
 def followers(world, leader):
@@ -100,3 +105,19 @@ async def test_an_election_after_the_grace_is_not_reported_as_one_that_fails():
         statuses = [status_of(world, host, heard=others) for host in others]
         errors |= {type(why_not_here(one)) for one in statuses if one.leader is None}
     assert errors == {NotLeader}
+
+
+async def test_a_watcher_hears_of_the_return_of_a_majority_whose_loss_no_step_has_seen():
+    world, leader = settled(1, 3)
+    log = log_of(world, leader)
+    log._tell_watchers()
+    changes = log.changes()
+    for one in leader.server.progress.values():
+        one.heard_at -= 60  # other work has held up the loop
+    assert not (await anext(changes)).quorum
+    for one in leader.server.progress.values():
+        one.heard_at += 60
+    log._tell_watchers()
+    async with asyncio.timeout(0):
+        assert (await anext(changes)).quorum
+    await changes.aclose()
