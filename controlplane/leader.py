@@ -34,11 +34,13 @@ from orb.routes import Traffic
 from orb.telemetry import SECONDS, Histogram
 
 TICK_MS: Final = 250
-"""The maximum time between two passes: some decisions depend only on time."""
+"""The usual time between two passes without changes: some decisions depend only on time."""
 PAUSE_MS: Final = 20
 """The minimum pause between two passes; changes meanwhile are processed together."""
 PAUSE_PER_PASS: Final = 2
 """The minimum pause as a multiple of the last pass's duration, which leaves time for other work."""
+REST_PER_PASS: Final = 10
+"""The same for a slowed leader whose log has not changed; at most a tick times its factor."""
 STALL_MS: Final = 1_000
 """If the process stood still for this much longer than a tick, silent nodes are not to blame."""
 SHORT_STALL_MS: Final = 3_000
@@ -119,7 +121,7 @@ class Leader:
         self._paced_term = -1
         self._waiting: set[str] = set()
         """Features of newer releases that commands have waited for; each is logged once."""
-        self._wake = asyncio.Event()
+        self._wake, self._rests_until = asyncio.Event(), 0.0
         self._ran_at = (clock.now(), clock.monotonic())
 
     @property
@@ -219,7 +221,8 @@ class Leader:
             self._notice_a_stall()
             if self.leads:
                 self._adapt_pace(self._clock.monotonic() - began)
-            self._wake.set()
+            if self.pace.patience == 1 or self._clock.monotonic() >= self._rests_until:
+                self._wake.set()
 
     def _adapt_pace(self, tick_s: float) -> None:
         before = self.pace.heartbeat_ms
@@ -242,13 +245,15 @@ class Leader:
                 _log.failure("a pass has failed", error)
                 await self._clock.sleep(TICK_MS / 1000)
             took = self._clock.monotonic() - started
+            rest = min(took * REST_PER_PASS, self.pace.patience * TICK_MS / 1000)
+            self._rests_until = started + took + rest
             await self._clock.sleep(max(PAUSE_MS / 1000, took * PAUSE_PER_PASS))
 
     async def _one_pass(self) -> None:
         """Run the reconcilers and propose their commands; then the scheduler and its commands."""
         self.metrics.forget_old(self._clock.now())
         if self._status is not None and not self._status.quorum:
-            # It may only have seemed lost after a long pass. Then Raft announces no return.
+            # It may only have seemed lost after a long pass.
             self._status = self._agreement.status()
         status = self._status
         if status is None or status.role is not Role.LEADER or not status.quorum:
@@ -350,6 +355,8 @@ class Leader:
 
     async def _propose_one(self, entry: bytes) -> None:
         """Propose an entry. One that can never be stored is logged and skipped."""
+        if not self._agreement.status().quorum:  # after a long pass, its answers are still unread
+            await self._clock.sleep(TICK_MS / 1000)
         try:
             await self._agreement.propose(entry)
         except (Unavailable, Unknown):

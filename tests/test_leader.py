@@ -3,6 +3,8 @@ import heapq
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+import pytest
+
 from controlplane.entries import AUTHOR, in_entries, packed
 from controlplane.leader import Leader
 from controlplane.raft.log import LogStatus, Role
@@ -389,3 +391,47 @@ def test_it_goes_on_if_the_majority_only_seemed_lost_during_a_long_pass() -> Non
         assert stage.kinds() == ["OpenService", "CreateTasks", "AssignTasks"]
 
     play(scene)
+
+
+def test_the_result_of_a_long_pass_waits_until_the_other_servers_are_heard_again() -> None:
+    logs: list[FakeLog] = []
+
+    def slow(state: State, now: Millis) -> Placed:
+        if state.unplaced:
+            logs[0].current = replace(logs[0].current, quorum=False)
+            logs[0].failing = [NoQuorum("no majority of the servers answers")]
+        return places_on_n1(state, now)
+
+    async def scene(stage: Stage) -> None:
+        logs.append(stage.log)
+        apply(stage.state, an_app(), stage.state.index + 1)
+        for _ in range(20):
+            await stage.clock.advance(0.1)
+            stage.log.current, stage.log.failing = replace(stage.log.current, quorum=True), []
+        assert stage.kinds() == ["OpenService", "CreateTasks", "AssignTasks"]
+        assert stage.log.barriers == 1
+
+    play(scene, slow)
+
+
+@pytest.mark.parametrize(
+    ("patience", "has_changes", "gap_s"), [(1, False, 0.3), (8, False, 1.25), (8, True, 0.3)]
+)
+def test_a_slowed_leader_rests_between_passes_unless_the_log_changes(patience, has_changes, gap_s):
+    stages, times = [], []
+
+    def slow(_state: State, _now: Millis) -> Placed:
+        for stage in stages:
+            times.append(stage.clock.seconds)
+            stage.clock.freeze(0.1)
+            if has_changes:
+                stage.log.changed.set()
+        return Placed()
+
+    async def scene(stage: Stage) -> None:
+        stages.append(stage)
+        stage.leader.pace.patience = patience
+        await stage.clock.advance(5)
+        assert times[3] - times[2] == pytest.approx(gap_s)
+
+    play(scene, slow, nodes=())
