@@ -251,23 +251,26 @@ class _SessionStream:
 
     async def speak(self, context: Context) -> None:
         """Send the agent each change until the session ends. Raises the reason."""
-        dispatcher, session = self._dispatcher, self._session
-        traffic = dispatcher.traffic
+        session, traffic = self._session, self._dispatcher.traffic
         session.on_urgent = traffic.turns.hurry
         while session.ended is None:
             session.wake.clear()
             session.is_urgent = False
-            for message in session.messages(
-                dispatcher.state, dispatcher.encoder, traffic, dispatcher.mesh
-            ):
-                if message.HasField("assignments"):
-                    message.assignments.index = dispatcher.state.index
-                with traffic.turns.writing(len(dispatcher.state.nodes)):
-                    await _write(context, message, dispatcher.pace.patience)
-                await traffic.turns.take(is_urgent=True)  # many writes may end at once
+            await self._send_news(context)
             await session.wake.wait()
             await traffic.turns.take(session, is_urgent=session.is_urgent)
         raise session.ended
+
+    async def _send_news(self, context: Context) -> None:
+        """Separate from `speak`, so that a waiting session does not keep its last message."""
+        dispatcher = self._dispatcher
+        state, traffic = dispatcher.state, dispatcher.traffic
+        for message in self._session.messages(state, dispatcher.encoder, traffic, dispatcher.mesh):
+            if message.HasField("assignments"):
+                message.assignments.index = state.index
+            with traffic.turns.writing(len(state.nodes)):
+                await _write(context, message, dispatcher.pace.patience)
+            await traffic.turns.take(is_urgent=True)  # many writes may end at once
 
 
 def _usage(beat: pb.Heartbeat) -> Usage | None:
