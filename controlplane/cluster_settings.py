@@ -5,6 +5,7 @@ While servers run different releases, the cluster uses the newest rules that all
 """
 
 from collections.abc import Awaitable, Callable, Iterator
+from functools import lru_cache
 from typing import Final
 
 from controlplane.config import ServerConfig
@@ -109,7 +110,13 @@ def _missing(state: State, config: ServerConfig) -> Iterator[SetNetwork | SetCon
 
 def can_read(state: State, software: Software) -> bool:
     """Whether a server with this program can read everything in the log."""
-    return software.rules >= state.rules and software.words >= (state.words or frozenset())
+    return software.rules >= state.rules and _has_all(software.words, state.words)
+
+
+@lru_cache(maxsize=16)
+def _has_all(known: frozenset[str], needed: frozenset[str] | None) -> bool:
+    """Cached, because each status of the log asks this about each server."""
+    return needed is None or known >= needed
 
 
 async def agree_on_rules(agreement: Log, state: State, proposer: Proposer, clock: Clock) -> None:

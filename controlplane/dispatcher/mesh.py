@@ -43,7 +43,7 @@ class Mesh:
         self._machines: dict[str, dict[NodeName, None]] = {}
         """The nodes on each machine. One of their agents manages the firewall for all of them."""
         self._seen: dict[NodeName, Node] = {}
-        self._unsettled: dict[NodeName, None] = {}
+        self.unsettled: dict[NodeName, None] = {}
         """Nodes with subnets that others may not have applied yet."""
         self._news: dict[str, None] = {}
         """The networks that have changed since the last `concerned`."""
@@ -68,7 +68,7 @@ class Mesh:
     def clear(self) -> None:
         """Drop all data when another server leads."""
         self._known, self._changed, self._members, self._seen = {}, {}, {}, {}
-        self._machines, self._unsettled, self._early, self._news = {}, {}, {}, {}
+        self._machines, self.unsettled, self._early, self._news = {}, {}, {}, {}
         self._made, self._made_for, self._differences = (), "", Differences()
 
     def count_unreported(self) -> int:
@@ -164,7 +164,7 @@ class Mesh:
         old, before = known.part, self.version
         known.part, known.network_names = part, frozenset(one.name for one in part.networks)
         if part.number != known.settled:
-            self._unsettled[node] = None
+            self.unsettled[node] = None
         if old is None or _outside(old) != _outside(part):
             known.at = self._touch(node)
         self._note_machine(node, old, part)
@@ -248,9 +248,9 @@ class Mesh:
     def settle(self) -> list[NodeName]:
         """Find the nodes whose subnets all others have applied since the last call."""
         slowest: dict[str, list[tuple[int, NodeName]]] = {}
-        found = [node for node in self._unsettled if self._is_settled(node, slowest)]
+        found = [node for node in self.unsettled if self._is_settled(node, slowest)]
         for node in found:
-            del self._unsettled[node]
+            del self.unsettled[node]
         return found
 
     def _is_settled(self, node: NodeName, slowest: dict[str, list[tuple[int, NodeName]]]) -> bool:
@@ -342,7 +342,7 @@ class Mesh:
         for name in self._changed_since(differences.version):
             differences.count(name, self._known.get(name))
         differences.version = self.version
-        return differences.expected(node, self._networks_on_machine(node)).differing(told.checksums)
+        return differences.differing(node, self._networks_on_machine(node), told.checksums)
 
     def _networks_on_machine(self, node: NodeName) -> frozenset[str]:
         return frozenset().union(*map(self._networks_of, self._on_machine_of(node)))

@@ -34,15 +34,14 @@ class Differences:
             if not self._sums[network]:
                 del self._sums[network]
 
-    def expected(self, receiver: NodeName, networks: Iterable[str]) -> Checksums:
-        """The checksums of a node on these *networks* that knows all nodes. It is not told of its
-        own networks."""
-        found, own = Checksums(), self._entries.get(receiver, {})
-        found.include(self._sums.get(None) or Checksums())
+    def differing(self, receiver: NodeName, networks: Iterable[str], packed: bytes) -> list[int]:
+        """The groups in which the *packed* checksums of a node on these *networks* are outdated. It
+        is not told of its own networks."""
+        own, tables = Checksums(), [self._sums.get(None)]
         for network in networks:
-            found.include(self._sums.get(network) or Checksums())
-            found.toggle(group_of(receiver), own.get(network, 0))
-        return found
+            tables.append(self._sums.get(network))
+            own.toggle(group_of(receiver), self._entries.get(receiver, {}).get(network, 0))
+        return own.differing(packed, filter(None, tables))
 
     def nodes_in(self, groups: Iterable[int]) -> Iterator[NodeName]:
         """The nodes of these groups."""

@@ -21,6 +21,8 @@ EVERY_S: Final = 0.1
 """The shortest pause between two batches, in seconds."""
 PAUSE_PER_BATCH: Final = 5
 """The pause is at least this multiple of the time that it took to choose the last batch."""
+CHECKS_PER_BATCH: Final = 1_000
+"""If more nodes wait for others to apply their subnets, not every batch checks them."""
 BUSY_PAUSE_S_MAX: Final = 1.0
 """A batch waits up to this much longer while the leader has other work, in seconds."""
 MESSAGES_MAX: Final = 50
@@ -35,6 +37,9 @@ GATHER_S_MAX: Final = 60.0
 """The longest wait for reports, in seconds."""
 QUIET_S: Final = 3.0
 """The wait also ends if no report has come for this long, in seconds."""
+GATHER_NODES: Final = 1_500
+"""Both times grow in proportion for clusters of more nodes. While they connect, each whole list
+delays the others."""
 SUSPECT_S: Final = 12.0
 """Large clusters are told of a node that has been suspect for this long, in seconds, once it has no
 session. It would be down by then, unless the brake holds."""
@@ -52,7 +57,7 @@ class MeshSender:
         self._round_for = (0, "", False)
         """The version, the transport and `is_gathering` at the start of that round."""
         self._suspect_since: dict[NodeName, float] = {}
-        self._unreported = 0
+        self._unreported = self._may_check = 0
         self._gathers_until = self._expects_until = 0.0
 
     async def run(self) -> None:
@@ -72,7 +77,7 @@ class MeshSender:
             mesh.catch_up()
         self._tell_of_suspects()
         mesh.is_gathering = self._is_gathering(mesh.count_unreported())
-        concerned, settled = mesh.concerned(SMALL_NETWORK_NODES), mesh.settle()
+        concerned, settled = mesh.concerned(SMALL_NETWORK_NODES), self._settle()
         for node, is_new in (*concerned.items(), *((node, False) for node in settled)):
             self._urgent[node] = is_new or self._urgent.get(node, False)
         now = mesh.version, way, mesh.is_gathering
@@ -80,6 +85,13 @@ class MeshSender:
             self._round, self._round_for = dict.fromkeys(self._sessions.nodes, False), now
         self._wake(self._urgent)
         self._wake(self._round)
+
+    def _settle(self) -> list[NodeName]:
+        self._may_check += CHECKS_PER_BATCH
+        if self._may_check < len(self._mesh.unsettled):
+            return []
+        self._may_check = 0
+        return self._mesh.settle()
 
     def _tell_of_suspects(self) -> None:
         """Other nodes must not reuse the subnets to which the containers there still send."""
@@ -96,11 +108,11 @@ class MeshSender:
         before, self._unreported = self._unreported, unreported
         if unreported <= UNREPORTED_MAX:
             return False
-        now = self._clock.monotonic()
+        now, factor = self._clock.monotonic(), max(1, len(self._state.nodes) / GATHER_NODES)
         if before <= UNREPORTED_MAX:
-            self._gathers_until = now + GATHER_S_MAX
+            self._gathers_until = now + GATHER_S_MAX * factor
         if unreported != before:
-            self._expects_until = now + QUIET_S
+            self._expects_until = now + QUIET_S * factor
         return now < min(self._gathers_until, self._expects_until)
 
     def _wake(self, queue: dict[NodeName, bool]) -> None:

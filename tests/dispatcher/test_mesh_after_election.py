@@ -315,3 +315,25 @@ def test_a_partial_list_leaves_the_same_nodes_as_a_whole_one(seed, monkeypatch):
             tell(cluster.mesh, name, partial, Told(checksums=partial.begin()))
             tell(cluster.mesh, name, whole, Told())
             assert {**partial.nodes, name: None} == {**whole.nodes, name: None}
+
+
+def test_a_larger_cluster_waits_longer_for_reports(monkeypatch):
+    monkeypatch.setattr(mesh_sender, "GATHER_NODES", 5)
+    monkeypatch.setattr(mesh_sender, "QUIET_S", GATHER_S_MAX / 2)
+    cluster, seen = a_cluster(), []
+    for name in ("n0", "n1", "n2", "n3"):
+        cluster.come_back(name)
+        seen += has_list(cluster, "n0")
+        cluster.seconds += GATHER_S_MAX * 0.8
+    assert seen == [False, False, False, True]
+
+
+def test_many_waiting_nodes_are_checked_in_fewer_batches(monkeypatch):
+    monkeypatch.setattr(mesh_sender, "CHECKS_PER_BATCH", 4)
+    cluster, waiting = Cluster(10), []
+    for name in cluster.tables:
+        cluster.report(name, "all")
+    for _ in range(3):
+        cluster.batch()
+        waiting.append(len(cluster.mesh.unsettled))
+    assert waiting == [10, 10, 0]
