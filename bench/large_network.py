@@ -11,7 +11,7 @@ import signal
 import sys
 import tempfile
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from statistics import median
 from time import perf_counter
@@ -19,6 +19,7 @@ from typing import Final
 
 from bench.endtoend import FILES, cpu_seconds, start_fleet
 from bench.fleet import raise_file_limit
+from bench.light_fleet import UNSETTLED
 from cli.client import Client
 from orb.errors import OrbError
 from orb.spec import AppSpec, ContainerSpec, Mode, Port, ServiceSpec, TaskSpec
@@ -82,6 +83,18 @@ async def step(cluster: Cluster, name: str, agents: int, tasks: int) -> AsyncIte
         **{name: logged(cluster, words) - counts[name] for name, words in COUNTED.items()},
     }
     print(f"  {name}: {json.dumps(figures)}", flush=True)
+    await wait_for_network(cluster.folder / UNSETTLED, began)
+
+
+async def wait_for_network(file: Path, began: float) -> None:
+    """Print when the container network is complete. Only a light fleet writes the *file*."""
+    with suppress(FileNotFoundError):
+        while (waiting := await asyncio.to_thread(file.read_text)) != "0":
+            if waiting and perf_counter() - began > 2 * STEP_SECONDS_MAX:
+                break
+            await asyncio.sleep(LOOK_EVERY_SECONDS)
+        passed = perf_counter() - began
+        print(f"    {waiting} nodes wait for the network after {passed:.0f} s", flush=True)
 
 
 async def apply(client: Client, apps: list[AppSpec]) -> None:

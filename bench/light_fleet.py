@@ -34,6 +34,8 @@ REDIRECTS: Final[dict[str, tuple[float, LinkBroken]]] = {}
 """The last answer of each follower stands for the others in that second: followers have no core."""
 HANDSHAKES: Final = asyncio.Semaphore(50)
 """Thousands at once would time out in this process, which real machines do not share."""
+UNSETTLED: Final = "unsettled"
+"""A file beside CA with the number of nodes that still wait for the container network."""
 SLICES: Final = 50
 """The nodes take their turns in so many parts of a second."""
 
@@ -53,6 +55,10 @@ class LightSession(Session):
         self._answered = asyncio.Event()
         self._turn_to_connect = ExitStack()
         self.keeps_tables = False
+
+    @property
+    def is_settled(self) -> bool:
+        return bool(self.server) and self._node.is_settled
 
     def tick(self, now: float) -> None:
         if self._link is not None and self._link.is_connected():
@@ -132,10 +138,17 @@ async def run(ca: Path, servers: list[str], count: int) -> None:
     async with asyncio.TaskGroup() as group:
         for first in range(SLICES):
             group.create_task(tick(sessions[first::SLICES], first / SLICES))
+        group.create_task(count_unsettled(sessions, ca.with_name(UNSETTLED)))
         began = CLOCK.monotonic()
         for number, session in enumerate(sessions):
             await asyncio.sleep(began + number / JOINS_PER_SECOND - CLOCK.monotonic())
             group.create_task(session.run())
+
+
+async def count_unsettled(sessions: list[LightSession], file: Path) -> None:
+    while True:
+        await asyncio.to_thread(file.write_text, str(sum(not one.is_settled for one in sessions)))
+        await asyncio.sleep(2)
 
 
 async def tick(sessions: list[LightSession], offset: float) -> None:

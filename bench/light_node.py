@@ -49,7 +49,13 @@ class LightNode:
         self._tasks: dict[int, tuple[types_pb2.ReplicaKey, types_pb2.Report]] = {}
         self._told: list[int] | None = None
         self._has_mesh = False
+        self._number, self._settled = 1, 0
         self.unsent: list[pb.AgentMessage] = []
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the leader has said that all nodes of its networks know its containers."""
+        return self._settled == self._number
 
     def greet(self, checksums: tuple[bytes, bytes]) -> None:
         hello = pb.Hello(facts=self._facts, cluster=self._cluster, index=self._index)
@@ -59,7 +65,7 @@ class LightNode:
             hello.blocks.append(self._block)
             hello.route_checksums, hello.mesh_checksums = checksums
         self._heartbeats, self._told = Heartbeats(self._chance), None
-        self._version = self._mesh_version = 0
+        self._version = self._mesh_version = self._settled = 0
         self.unsent = [pb.AgentMessage(hello=hello)]
 
     def tick(self) -> None:
@@ -90,7 +96,7 @@ class LightNode:
                 seen = types_pb2.Seen(version=version, settled=version)
                 self.unsent.append(pb.AgentMessage(seen=seen))
             case "mesh" if not message.mesh.more:
-                self._mesh_version = message.mesh.version
+                self._mesh_version, self._settled = message.mesh.version, message.mesh.settled
                 self._has_mesh = bool(message.mesh.way and self._block)
                 self._report_network()
 
@@ -112,6 +118,7 @@ class LightNode:
         if self._has_mesh:
             part = pb.MeshPart(same=True) if self._told == [*self._tasks] else self._part()
             part.version, self._told = self._mesh_version, [*self._tasks]
+            self._number = part.number or self._number
             self.unsent.append(pb.AgentMessage(mesh=part))
 
     def _part(self) -> pb.MeshPart:
