@@ -48,7 +48,7 @@ class LightNode:
         self._version = self._index = self._mesh_version = 0
         self._tasks: dict[int, tuple[types_pb2.ReplicaKey, types_pb2.Report]] = {}
         self._told: list[int] | None = None
-        self._has_mesh = False
+        self._way = ""
         self._number, self._settled = 1, 0
         self.unsent: list[pb.AgentMessage] = []
 
@@ -56,6 +56,10 @@ class LightNode:
     def is_settled(self) -> bool:
         """Whether the leader has said that all nodes of its networks know its containers."""
         return self._settled == self._number
+
+    @property
+    def _has_mesh(self) -> bool:
+        return bool(self._way and self._block)
 
     def greet(self, checksums: tuple[bytes, bytes]) -> None:
         hello = pb.Hello(facts=self._facts, cluster=self._cluster, index=self._index)
@@ -91,13 +95,14 @@ class LightNode:
                 self._obey(message.assignments)
             case "blocks" if message.blocks.blocks:
                 self._block = message.blocks.blocks[0]
+                self._report_network()
             case "routes" if not message.routes.more:
                 version = message.routes.version
                 seen = types_pb2.Seen(version=version, settled=version)
                 self.unsent.append(pb.AgentMessage(seen=seen))
             case "mesh" if not message.mesh.more:
                 self._mesh_version, self._settled = message.mesh.version, message.mesh.settled
-                self._has_mesh = bool(message.mesh.way and self._block)
+                self._way = message.mesh.way
                 self._report_network()
 
     def _obey(self, told: pb.Assignments) -> None:
