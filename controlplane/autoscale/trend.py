@@ -129,6 +129,8 @@ class Trend:
         found = (oldest - 2 * middle + newest) ** 2 / _SECOND_DIFFERENCE
         if not self._noise:
             return least or found  # after a series of zeros, the first load is a jump, not noise
+        if all(value * value < self._noise for _, value in self._samples[-RISES_MIN:]):
+            return least  # the noise of a far higher load would hide all changes for hours
         return self._noise + _NOISE_MEMORY * (min(found, _JUMP * self._noise) - self._noise)
 
     def _longest(self) -> Line:

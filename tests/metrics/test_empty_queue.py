@@ -14,3 +14,28 @@ def test_a_burst_in_an_empty_queue_adds_replicas_after_one_measurement(before: i
         world.workloads.waiting(WEB, amount, None, world.now)
 
     assert [command.new for command in world.decided()] == [20]
+
+
+def hold(world: World, amount: int, seconds: int) -> int:
+    """The number of replicas after so much work has waited for that time."""
+    for _ in range(0, seconds, 10):
+        world.serve(10, each=0)
+        world.workloads.waiting(WEB, amount, None, world.now)
+        for command in world.decided():
+            world.want(command.new)
+    return world.state.services[WEB].spec.replicas
+
+
+@pytest.mark.parametrize("backlog", [5_000, 100_000, 10_000_000])
+def test_a_huge_backlog_that_is_gone_keeps_no_replicas(backlog: int) -> None:
+    world = World(Autoscale(most=20, lag=Lag(target=100, command=("count",))), replicas=1)
+    assert hold(world, backlog, 300) == 20
+    assert hold(world, 0, 1_200) <= 3
+
+
+@pytest.mark.parametrize("backlog", [5_000, 100_000, 10_000_000])
+def test_a_huge_backlog_that_is_gone_does_not_hide_the_next_one(backlog: int) -> None:
+    world = World(Autoscale(most=20, lag=Lag(target=100, command=("count",))), replicas=20)
+    hold(world, backlog, 300)
+    assert hold(world, 0, 600) == 1
+    assert hold(world, 3_000, 10) == 20
