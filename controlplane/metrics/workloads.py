@@ -15,6 +15,7 @@ from typing import Final
 from controlplane.autoscale.load import START_S, Load, Metric, Workload
 from controlplane.metrics.backlog import Backlog, bounds_at
 from controlplane.metrics.latency import Latency
+from controlplane.metrics.proxy_counts import ProxyCount
 from controlplane.routing.traffic import REPORT_MS
 from controlplane.state.homes import absent_numbers
 from controlplane.state.tables import Service, State, Task
@@ -47,21 +48,11 @@ _STEADY: Final = 0.02
 
 
 @dataclass(slots=True)
-class _Proxy:
-    """The last report of a node's proxy about a service."""
-
-    at: Millis
-    arrived: float = 0.0
-    """Requests per second."""
-    under_way: int = 0
-
-
-@dataclass(slots=True)
 class _Record:
     """The data of a service that autoscales."""
 
     workload: Workload = field(default_factory=Workload)
-    proxies: dict[NodeName, _Proxy] = field(default_factory=dict)
+    proxies: dict[NodeName, ProxyCount] = field(default_factory=dict)
     latency: Latency = field(default_factory=Latency)
     backlog: Backlog = field(default_factory=Backlog)
     wanted: tuple[int, int] | None = None
@@ -143,7 +134,7 @@ class Workloads:
             seconds = (since if REPORT_MS / 2 < since < REPORT_MS * 3 / 2 else REPORT_MS) / 1000
             more = 0 if old is None else sessions - old.under_way
             arrived = max(0, requests + more) / seconds
-            proxies[node] = _Proxy(now, arrived, sessions)
+            proxies[node] = ProxyCount(now, arrived, sessions)
 
     def waiting(
         self, service: ServiceKey, amount: float | None, most: int | None, now: Millis
@@ -265,8 +256,8 @@ def _take_requests(
         return
     for node in [node for node, one in record.proxies.items() if now - one.at >= SILENT_MS]:
         del record.proxies[node]
-    rate = sum(one.arrived for one in record.proxies.values())
-    is_asked = bool(rate) or any(one.under_way for one in record.proxies.values())
+    rate = sum(one.rate(now) for one in record.proxies.values())
+    is_asked = any(one.arrived or one.under_way for one in record.proxies.values())
     _note_idle(record.workload, now, is_idle=is_whole and not is_asked)
     if autoscale.cpu is not None:
         _foresee_cpu(record, autoscale, now, rate)
