@@ -249,32 +249,41 @@ def copied(folder: Path) -> None:
     subprocess.run(["tar", "x", "-C", folder], input=packed.stdout, check=True)
 
 
+def _pytest(bug: Bug, folder: Path, option: str) -> subprocess.CompletedProcess[str]:
+    options = ["-qx", option, "-m", "not slow and not docker and not soak"]
+    return subprocess.run(
+        [sys.executable, "-m", "pytest", *options, *bug.tests.split()],
+        cwd=folder,
+        capture_output=True,
+        text=True,
+        timeout=SECONDS_MAX,
+        check=False,
+    )
+
+
 def is_found(bug: Bug, folder: Path) -> bool:
-    """Whether a test fails with the bug. Raises RuntimeError if they cannot be run."""
+    """Whether a test fails with the bug. Raises RuntimeError if they cannot be run, or if it fails
+    without the bug too."""
     path = folder / bug.file
     code = path.read_text()
     path.write_text(code.replace(bug.right, bug.wrong))
-    options = ["-qx", "-p", "no:cacheprovider", "-m", "not slow and not docker and not soak"]
     try:
-        done = subprocess.run(
-            [sys.executable, "-m", "pytest", *options, *bug.tests.split()],
-            cwd=folder,
-            capture_output=True,
-            text=True,
-            timeout=SECONDS_MAX,
-            check=False,
-        )
+        done = _pytest(bug, folder, "--cache-clear")
     except subprocess.TimeoutExpired:
         return True
     finally:
         path.write_text(code)
     if done.returncode not in {0, TESTS_FAILED}:
         raise RuntimeError(f"{bug.name}: the tests do not run:\n{done.stdout[-2000:]}")
+    if done.returncode and (again := _pytest(bug, folder, "--last-failed")).returncode:
+        raise RuntimeError(f"{bug.name}: a test fails without it too:\n{again.stdout[-2000:]}")
     return done.returncode == TESTS_FAILED
 
 
 def main(names: Sequence[str]) -> int:
     """Try the bugs of these names, or all; the number of those that no test finds."""
+    if unknown := sorted({*names} - {bug.name for bug in BUGS}):
+        raise SystemExit(f"there is no bug named {', '.join(unknown)}")
     missed = 0
     with tempfile.TemporaryDirectory() as name:
         copied(Path(name))
