@@ -29,9 +29,9 @@ from cli.contexts import (
 )
 from cli.formatting import count, plain
 from cli.screen import note
-from orb.config_kinds import CLIENT_PORT, NAME, parse_server
+from orb.config_kinds import CLIENT_PORT, parse_name, parse_server
 from orb.errors import Conflict, InvalidInput
-from orb.tls import Identity, cluster_mark
+from orb.tls import COMMON_NAME_MAX, Identity, cluster_mark
 
 FORGOTTEN_TOO = (
     "Renewed certificates also work for people, nodes and servers that you have removed: delete "
@@ -89,7 +89,7 @@ def init(
         Identity("server", server): [address.rpartition(":")[0].strip("[]")]
         for server, address in places
     }
-    wanted |= {Identity("node", _machine_name(node)): [] for node in nodes}
+    wanted |= {Identity("node", _machine_name("node", node)): [] for node in nodes}
     people = sorted(path.parent.name for path in directory.glob("users/*/cert.pem"))
     if not _is_default("users") or not (people or (renew and wanted)):
         people = [_checked_name(user) for user in users]
@@ -211,13 +211,13 @@ def _server(word: str) -> tuple[str, str]:
             f"{place.host!r} cannot be in a certificate",
             remedy="write it in ASCII, with `xn--` for other letters, or use its IP address",
         )
-    return _machine_name(name), checked_address(str(place))
+    return _machine_name("server", name), checked_address(str(place))
 
 
-def _machine_name(name: str) -> str:
+def _machine_name(kind: str, name: str) -> str:
     """A name that `orb-server` and `orb-agent` accept too. Raises InvalidInput."""
     try:
-        return NAME.parse(name)
+        return parse_name(name, COMMON_NAME_MAX - len(f"{kind}:"))
     except ValueError as error:
         raise InvalidInput(str(error)) from None
 

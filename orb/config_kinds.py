@@ -110,11 +110,12 @@ def _path(value: object) -> Path:
         raise ValueError(f"{path!r}: this home folder is unknown; write the whole path") from None
 
 
-def _label(value: object) -> str:
+def parse_name(value: object, advised_length: int = NAME_LENGTH_MAX) -> str:
+    """A DNS label. Raises ValueError, with *advised_length* if a lower limit is checked later."""
     name = _string(value)
     if len(name) > NAME_LENGTH_MAX or not _LABEL.fullmatch(name):
         raise ValueError(
-            f"{name!r} is not a valid name: use at most {NAME_LENGTH_MAX} of a-z, 0-9 and -, "
+            f"{name!r} is not a valid name: use at most {advised_length} of a-z, 0-9 and -, "
             "without - at the ends"
         )
     return name
@@ -197,7 +198,7 @@ def words_of(metavar: str, parse: Callable[[str], T]) -> Kind[tuple[T, ...]]:
 
 
 TEXT: Final[Kind[str]] = Kind("TEXT", _string)
-NAME: Final[Kind[str]] = Kind("NAME", _label)
+NAME: Final[Kind[str]] = Kind("NAME", parse_name)
 PATH: Final[Kind[Path]] = Kind("PATH", _path)
 ADDRESS: Final[Kind[Address]] = Kind("HOST:PORT", lambda value: parse_address(_string(value)))
 SERVERS: Final[Kind[tuple[Address, ...]]] = Kind(

@@ -3,11 +3,11 @@
 from typing import Final
 
 from controlplane.state.commands import RenameNode, SetLabels
-from orb.config_kinds import NAME
+from orb.config_kinds import parse_name
 from orb.constraints import check_label
 from orb.errors import InvalidInput
 from orb.ids import NodeName
-from orb.tls import Identity, check_length
+from orb.tls import COMMON_NAME_MAX, Identity, check_length
 from orb.v1 import control_pb2 as pb
 
 LABELS_MAX: Final = 200
@@ -30,7 +30,7 @@ def rename_command(request: pb.RenameNodeRequest) -> RenameNode:
     """The command that renames a node. Raises InvalidInput."""
     for name in (request.node, request.name):
         try:
-            NAME.parse(name[:SHOWN_CHARACTERS_MAX])
+            parse_name(name[:SHOWN_CHARACTERS_MAX], COMMON_NAME_MAX - len("node:"))
         except ValueError as error:
             raise InvalidInput(str(error)) from error
     check_length(str(Identity("node", request.name)))

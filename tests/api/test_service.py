@@ -174,6 +174,7 @@ def test_scale_delete_and_the_verbs_on_nodes(tmp_path: Path) -> None:
         ("RenameNode", pb.RenameNodeRequest(node="n9", name="a"), "NotFound", "no node n9"),
         ("RenameNode", pb.RenameNodeRequest(node="n9", name="a" * 59), "NotFound", "no node n9"),
         ("RenameNode", pb.RenameNodeRequest(node="n9", name="a" * 60), "InvalidInput", "too long"),
+        ("RenameNode", pb.RenameNodeRequest(node="n9", name="A"), "InvalidInput", "at most 59 "),
         ("RenameNode", pb.RenameNodeRequest(node="n1"), "InvalidInput", "is not a valid name"),
         (
             "RenameNode",

@@ -172,7 +172,8 @@ def test_machines_are_added_and_renewed_without_certificates_for_other_people(ho
 def test_a_machine_gets_no_name_that_its_program_refuses(home: Path, words: list[str]) -> None:
     told = CliRunner().invoke(main, ["init", "certs", *words])
     assert (told.exit_code, (home / "project/certs").exists()) == (2, False)
-    assert "is not a valid name: use at most 63 of a-z, 0-9 and -" in told.stderr
+    most = 59 if "--node" in words else 57
+    assert f"is not a valid name: use at most {most} of a-z, 0-9 and -" in told.stderr
 
 
 @pytest.mark.parametrize("more", [["--renew"], ["--node", "n2"], ["--server", "s2=10.0.0.2"]])
