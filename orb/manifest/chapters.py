@@ -39,7 +39,6 @@ DIFFERENCES: Final = (
     "* A `build` without `context` that is extended from another folder uses that folder, not the",
     "  folder of the app.",
     "* `docker-compose.yaml` takes precedence over `docker-compose.yml`; a warning says so.",
-    "* A file that is listed twice in `env_file` is read twice, so its last position counts.",
     "* `environment: [A=1, A]` sets `A` to 1 if it is not set here.",
     "* `${PWD}` is empty, with a warning, if the environment lacks it, as under `sudo`.",
     "* The braces in the default of a variable must be balanced: `${A:-{}` is an error.",

@@ -25,6 +25,7 @@ from orb.manifest.nodes import (
     meaning,
     pairs,
     text_scalar,
+    word_of,
 )
 
 EVERY: Final = "*"
@@ -157,15 +158,8 @@ def _name_map(node: Node, problems: Problems) -> MapNode:
 
 def _words(base: Node, over: Node, _where: Where, _problems: Problems) -> Node:
     """`dns`, `tmpfs`, `env_file`: a word or a list of words; duplicates are removed."""
-    items = {_word(item): item for side in (base, over) for item in _list(side)}
+    items = {word_of(item): item for side in (base, over) for item in _list(side)}
     return ListNode(base.place, tuple(items.values()))
-
-
-def _word(item: Node) -> str:
-    if isinstance(item, MapNode):
-        path = item.entries.get("path") or item.entries.get("name")
-        return _word(path.node) if path else str(item.place)
-    return item.text if isinstance(item, Scalar) else str(item.place)
 
 
 def _hosts(base: Node, over: Node, _where: Where, _problems: Problems) -> Node:
@@ -173,8 +167,8 @@ def _hosts(base: Node, over: Node, _where: Where, _problems: Problems) -> Node:
     entries = over.entries if isinstance(over, MapNode) else {}
     marked = (name for name, entry in entries.items() if entry.node.directive is not Directive.NONE)
     dropped = tuple(name + separator for name in marked for separator in "=:")
-    kept = (item for item in _host_items(base) if not _word(item).startswith(dropped))
-    items = {_word(item): item for item in (*kept, *_host_items(over))}
+    kept = (item for item in _host_items(base) if not word_of(item).startswith(dropped))
+    items = {word_of(item): item for item in (*kept, *_host_items(over))}
     return ListNode(base.place, tuple(items.values()))
 
 
@@ -182,7 +176,7 @@ def _host_items(node: Node) -> tuple[Node, ...]:
     if not isinstance(node, MapNode):
         return _list(node)
     return tuple(
-        text_scalar(address.place, f"{name}={_word(address)}")
+        text_scalar(address.place, f"{name}={word_of(address)}")
         for name, entry in node.entries.items()
         if entry.node.directive is not Directive.RESET
         for address in _list(entry.node)

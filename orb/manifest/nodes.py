@@ -133,3 +133,11 @@ def meaning(node: Node, *, unfilled: bool = False) -> Hashable:
         case Scalar():
             scalar = node.unfilled if unfilled and node.unfilled else node
             return scalar.text, type(scalar.value).__name__
+
+
+def word_of(item: Node) -> str:
+    """What identifies an item of a list of words or files."""
+    if isinstance(item, MapNode):
+        path = item.entries.get("path") or item.entries.get("name")
+        return word_of(path.node) if path else str(item.place)
+    return item.text if isinstance(item, Scalar) else str(item.place)

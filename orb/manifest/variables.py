@@ -7,7 +7,17 @@ from typing import Final
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import excerpt
 from orb.manifest.dotenv import parse_dotenv, parse_raw
-from orb.manifest.nodes import Entry, ListNode, MapNode, Node, Scalar, describe, is_null, pairs
+from orb.manifest.nodes import (
+    Entry,
+    ListNode,
+    MapNode,
+    Node,
+    Scalar,
+    describe,
+    is_null,
+    pairs,
+    word_of,
+)
 from orb.manifest.service_keys import ENV_FILE
 
 Entries = Mapping[str, Entry]
@@ -25,9 +35,21 @@ def read_environment(service: Entries, context: Context) -> dict[str, str]:
     found: dict[str, str] = {}
     if "env_file" in service:
         known = {**own, **context.variables}
-        found.update(_files(service["env_file"].node, "`env_file`", context, known))
+        found.update(_files(_once(service["env_file"].node, context), "`env_file`", context, known))
     kept = {name: value for name, value in found.items() if name not in lacking}
     return dict(sorted({**kept, **own}.items()))
+
+
+def _once(files: Node, context: Context) -> Node:
+    """Each file once, as in Compose. Warns if the position matters: Orb 0.1 took the last one."""
+    if not isinstance(files, ListNode):
+        return files
+    first = {word_of(item): item for item in files.items}
+    from_end = dict.fromkeys(map(word_of, reversed(files.items)))
+    if list(first) != list(reversed(from_end)):
+        message = "a file is listed twice in `env_file`: only its first position counts"
+        context.problems.warn(files.place, message, "List it once; later files override it.")
+    return ListNode(files.place, tuple(first.values()))
 
 
 def _own_variables(service: Entries, context: Context) -> tuple[dict[str, str], set[str]]:

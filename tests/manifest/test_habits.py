@@ -335,3 +335,17 @@ def test_memory_without_its_unit_gets_a_warning(tmp_path: Path, text: str, key: 
     found = loaded(tmp_path, f"services:\n  web:\n    image: i\n    {text}\n").warnings
     expected = [f"`{key}` has no unit, so it means 512 bytes"] if key else []
     assert [one.message for one in found] == expected
+
+
+@pytest.mark.parametrize(
+    ("files", "value", "warnings"),
+    [("a, b, a", "b", 1), ("a, b, {path: a}", "b", 1), ("a, a, b", "b", 0), ("a, b, ./a", "a", 0)],
+)
+def test_an_env_file_that_is_listed_twice_counts_at_its_first_position(
+    tmp_path: Path, files: str, value: str, warnings: int
+) -> None:
+    for name in "ab":
+        (tmp_path / name).write_text(f"X={name}")
+    found = loaded(tmp_path, f"services: {{web: {{image: i, env_file: [{files}]}}}}")
+    assert found.app.services[0].task.container.environment == {"X": value}
+    assert len(found.warnings) == warnings
