@@ -164,7 +164,7 @@ def problem_of(now: Millis, view: CertificateView) -> str:
         case "failed":
             return f"{view.host} has no certificate and answers without TLS{why}"
         case "invalid":
-            return f"{view.host} has a certificate that cannot be used{why}"
+            return _invalid(now, view) + why
         case "mismatched":
             return f"{view.host} uses a certificate for another name{why}"
         case "expired":
@@ -174,6 +174,16 @@ def problem_of(now: Millis, view: CertificateView) -> str:
             return f"the certificate of {view.host} expires in {days} days{why}"
         case _:
             return f"the certificate of {view.host} cannot be renewed{why}" if why else ""
+
+
+def _invalid(now: Millis, view: CertificateView) -> str:
+    """Nodes use every certificate that can be read. Some clients may accept it, until it ends."""
+    if (end := view.expires_at) is None:
+        return f"{view.host} has a certificate that cannot be used"
+    if ends_soon(end, now):
+        ends = f"{'expires' if now < end else 'expired'} on {day(end)}"
+        return f"{view.host} uses a certificate that {ends}, and that most clients reject"
+    return f"{view.host} uses a certificate that most clients reject"
 
 
 def of_service(look: Look, service: Service) -> Iterator[str]:
@@ -300,7 +310,7 @@ def _of_secret(look: Look, host: str, name: str, key: ServiceKey) -> Certificate
 def _why_rejected(chain: pem.Chain, now: Millis) -> str:
     """Why clients reject a certificate for every host; empty if they do not, or for its age."""
     if chain.rare_key:
-        return f"clients do not support its {chain.rare_key} key"
+        return f"browsers do not support its {chain.rare_key} key"
     if now + pem.SLACK_MS < chain.span.not_before:
         return f"it is not valid yet, and starts on {day(chain.span.not_before)}"
     return "" if chain.is_for_servers else "its extended key usage lacks `serverAuth`"

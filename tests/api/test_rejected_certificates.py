@@ -17,11 +17,11 @@ from tests.api.test_certificates import HOST, PAIR, a_state, applied, do, shop, 
 from tests.factories import NOW
 
 CURVE = "ec -pkeyopt ec_paramgen_curve:"
-UNUSABLE = f"{HOST} has a certificate that cannot be used: "
+REJECTED = f"{HOST} uses a certificate that most clients reject: "
 
 
 def made(options: str) -> bytes:
-    command = f"openssl req -x509 -nodes -subj /CN={HOST} -keyout - -newkey {options}"
+    command = f"openssl req -x509 -days 90 -nodes -subj /CN={HOST} -keyout - -newkey {options}"
     return subprocess.run(command.split(), capture_output=True, check=True).stdout
 
 
@@ -35,7 +35,7 @@ def problems(content: bytes, days_after_start: int = 1) -> list[str]:
 def test_a_rare_key_is_refused_and_reported_if_it_is_in_use(key: str) -> None:
     with pytest.raises(InvalidInput, match="clients do not support its"):
         applied(made(key))
-    assert problems(made(key))[0].startswith(f"{UNUSABLE}clients do not support its")
+    assert problems(made(key))[0].startswith(f"{REJECTED}browsers do not support its")
 
 
 @pytest.mark.parametrize("key", [f"{CURVE}P-384", f"{CURVE}P-521", "ed25519", "rsa:2048"])
@@ -45,12 +45,12 @@ def test_other_keys_are_accepted(key: str) -> None:
 
 
 def test_a_certificate_that_is_not_valid_yet_is_reported() -> None:
-    assert problems(PAIR, -1)[0].startswith(f"{UNUSABLE}it is not valid yet")
+    assert problems(PAIR, -1)[0].startswith(f"{REJECTED}it is not valid yet")
 
 
 def test_a_certificate_only_for_clients_is_reported() -> None:
     options = f"{CURVE}P-256 -addext extendedKeyUsage=clientAuth"
-    assert problems(made(options)) == [f"{UNUSABLE}its extended key usage lacks `serverAuth`"]
+    assert problems(made(options)) == [f"{REJECTED}its extended key usage lacks `serverAuth`"]
     assert problems(made(f"{options},serverAuth")) == []
 
 
@@ -80,3 +80,8 @@ def test_a_certificate_with_a_rare_key_that_is_in_use_can_be_renewed(*, is_store
     renew(new)
     with pytest.raises(InvalidInput, match="its secp256k1 key"):
         renew(made(f"{CURVE}secp256k1"))
+
+
+@pytest.mark.parametrize(("days", "words"), [(85, "that expires on"), (92, "that expired on")])
+def test_a_rare_key_does_not_hide_the_end_of_its_certificate(days: int, words: str) -> None:
+    assert words in problems(made(f"{CURVE}brainpoolP256r1"), days)[0]
