@@ -21,6 +21,7 @@ from cli.other_tools import usual
 from cli.queries import KEPT_MAX, AppliedRelease, Failed, Query
 from cli.release_state import later_rollback, later_undo
 from cli.rollbacks import undos_that_also_scale, warn_of_rollback
+from cli.safe_output import outlast_readers
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen, messages_to_stderr, note
 from orb.errors import NotFound, OrbError
@@ -227,6 +228,7 @@ def delete(scope: Scope, *, app: str, yes: bool, detach: bool, timeout: float) -
 
     async def work(client: "Client") -> None:
         tasks = await client.delete(environment, app)
+        outlast_readers()  # the next command of a script counts on stopped replicas
         click.echo(f"{app} is deleted; {count(tasks, 'task')} told to stop")
         async with warning_of_unreached_nodes(client, environment, [app]):
             if tasks and not detach:

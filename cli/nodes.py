@@ -62,6 +62,7 @@ def uncordon(scope: Scope, *, nodes: tuple[str, ...]) -> None:
 
 def _set(scope: Scope, nodes: tuple[str, ...], availability: Availability, words: str) -> None:
     async def work(client: "Client") -> None:
+        outlast_readers()
         for node in nodes:
             changed = await client.set_availability(node, availability)
             click.echo(f"{node} {words}" if changed else f"{node}: nothing to change, it {words}")

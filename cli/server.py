@@ -9,8 +9,9 @@ from cli.completion import completes
 from cli.context_servers import remaining, store_servers, update_context, with_new
 from cli.formatting import coloured, count
 from cli.output import document_option, listing, print_document
+from cli.safe_output import outlast_readers
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
-from cli.screen import Screen
+from cli.screen import Screen, note
 from cli.tables import table
 from orb.cluster import ServerView, StatusView
 from orb.config_kinds import NAME, ServerAddress, parse_server
@@ -79,6 +80,7 @@ def add(scope: Scope, *, new: str, timeout: float) -> None:
     chosen = read_new(new)
 
     async def work(client: "Client") -> None:
+        outlast_readers()  # the servers do not finish this change by themselves
         address = await _join_in_time(client, chosen, "", timeout)
         update_context(client.context, with_new(client.context, address))
 
@@ -140,11 +142,18 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
         )
 
     async def work(client: "Client") -> None:
+        outlast_readers()
         if gone is not None and old == chosen.name and not begun:
             await _remove_old(client, view, old, str(chosen.place.client))
             click.echo(f"server {old} is removed")
         leaves = old if gone is not None and old != chosen.name else ""
         address = await _join_in_time(client, chosen, leaves, timeout)
+        if gone is not None and gone.address == address != str(chosen.place.client):
+            note(
+                f"warning: {chosen.name} answers at the old address {address}, not at "
+                f"{chosen.place.client}: keep that machine and its data folder\n"
+                "  → if the old server was started again, stop it for good and repeat this command"
+            )
         listed = with_new(client.context, address, gone.address if gone else "")
         update_context(client.context, listed)
 
