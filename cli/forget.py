@@ -1,6 +1,7 @@
 """`orbctl forget`: removes a node, or the access of a person."""
 
 import shlex
+from contextlib import suppress
 
 import click
 
@@ -10,7 +11,7 @@ from cli.nodes import DATA_MAX, warn_of_idle_data, warn_of_last_images
 from cli.scope import Scope, confirm, with_scope, yes_option
 from cli.screen import note
 from orb.cluster import NodeView
-from orb.errors import Conflict
+from orb.errors import Conflict, InvalidInput
 
 
 @click.command()
@@ -35,6 +36,13 @@ def forget(scope: Scope, *, node: str | None, user: str | None, yes: bool) -> No
 
 def _forget_user(scope: Scope, user: str, *, yes: bool) -> None:
     name = user.removeprefix("user:")
+    if name != name.strip() or name.startswith(("node:", "server:")):
+        raise InvalidInput(
+            f"{user!r} is not the name of a person: nothing was changed",
+            remedy="write it as in `certs/users`; `orbctl forget NODE` and `orbctl server remove` "
+            "are for machines",
+        )
+    _warn_if_own(scope, name)
     scope.confirm(
         f"The servers will refuse every certificate of {plain(name)} that exists now, and end what "
         "this person has open.",
@@ -50,6 +58,18 @@ def _forget_user(scope: Scope, user: str, *, yes: bool) -> None:
             "warning: the leading server has seen no certificate with this name since it started: "
             "check the name, which is that in `certs/users`"
         )
+
+
+def _warn_if_own(scope: Scope, name: str) -> None:
+    from orb.certificate_files import owner_of
+
+    certificate = scope.context().certificates / "cert.pem"
+    with suppress(InvalidInput, OSError):  # the request explains it
+        if owner_of(certificate) == f"user:{name}":
+            note(
+                f"warning: you are {plain(name)}, and lose your own access. A new certificate "
+                "needs the key of the cluster's CA"
+            )
 
 
 def _renewed_with_all(folder: str) -> str:

@@ -1,6 +1,7 @@
 """`orbctl get` and `orbctl events`: lists objects and events, once or after every change."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, cast
 
@@ -9,7 +10,7 @@ import click
 from cli.columns import about
 from cli.completion import complete_name, completes
 from cli.formatting import local_time, plain
-from cli.naming import files_named, is_number, narrowed, with_container_name
+from cli.naming import dotted, files_named, is_number, narrowed, with_container_name
 from cli.other_tools import usual
 from cli.output import (
     as_json,
@@ -25,7 +26,7 @@ from cli.scope import Scope, with_scope
 from cli.screen import note
 from cli.suggestions import in_scope_of
 from orb.cluster import EventView
-from orb.errors import NotFound
+from orb.errors import NotFound, OrbError
 from orb.passwords import discreet
 
 if TYPE_CHECKING:
@@ -217,18 +218,36 @@ def events(scope: Scope, *, name: str, output: str, watch: bool, node: str, limi
 
     async def work(client: "Client") -> None:
         meant = await with_container_name(client, query, name)
+        own = dotted(name) if meant == query else ""  # else it is a known `container_name`
         if watch:
-            await _for_ever(client, meant, output)
-        else:
-            print_views("events", await client.get(meant), output)
+            await _for_ever(client, meant, own, output)
+            return
+        print_views("events", views := await client.get(meant), output)
+        if not views:
+            await _warn_of_unknown(client, meant, own)
 
     scope.run(work)
 
 
-async def _for_ever(client: "Client", query: Query, output: str) -> None:
+async def _warn_of_unknown(client: "Client", query: Query, name: str) -> None:
+    """Say if the name or the node of a query without events does not exist. That is no error: a
+    script may ask before it applies the app."""
+    for environment, word, kind in ((query.environment, name, ""), ("", query.node, "node")):
+        with suppress(OrbError):
+            try:
+                if word:
+                    await client.describe(environment, word, kind)
+            except NotFound as error:
+                note(f"warning: {error.message}\n  → {error.remedy}")
+
+
+async def _for_ever(client: "Client", query: Query, name: str, output: str) -> None:
     """Print each event once, when it happens; JSON has one per line."""
-    newest = 0
+    newest, is_first = 0, True
     async for views in client.watch(replace(query, after=0)):
+        if is_first and not views:
+            await _warn_of_unknown(client, query, name)
+        is_first = False
         for view in cast("tuple[EventView, ...]", views):
             if view.sequence <= newest:
                 continue

@@ -144,7 +144,10 @@ def _unknown(state: State, asked: Asked) -> NotFound:
             remedy=f"`orbctl get replicas {stem}` lists them",
         )
     close = difflib.get_close_matches(stem, sorted(known), n=1)
-    remedy = f"did you mean {close[0]!r}?" if close else "`orbctl get services` lists what there is"
+    listed = "nodes" if asked.kind == "node" else "services"
+    remedy = (
+        f"did you mean {close[0]!r}?" if close else f"`orbctl get {listed}` lists what there is"
+    )
     return NotFound(f"there is no {what} {asked.name!r}{where}", remedy=remedy)
 
 
