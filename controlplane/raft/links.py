@@ -27,6 +27,9 @@ KERNEL_UNSENT_BYTES: Final = 256 * 1024
 followers start no election while bytes of their leader arrive. Less would slow down a busy leader,
 which adds more only once in each turn of its event loop."""
 
+TCP_NOTSENT_LOWAT: Final = 25
+"""The option of Linux for that limit. Some builds of Python, such as conda's, lack its name."""
+
 CONNECT_WITHIN_S: Final = 3.0
 
 RETRY_FIRST_S: Final = 0.05
@@ -161,7 +164,7 @@ class Link:
         raw = transport.get_extra_info("socket")
         if raw is not None:
             raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MS)
-            raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, KERNEL_UNSENT_BYTES)
+            raw.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, KERNEL_UNSENT_BYTES)
             raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, PROBE_IDLE_S)
             raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, PROBE_IDLE_S)
             raw.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

@@ -147,7 +147,11 @@ async def test_a_long_message_has_time_for_each_part(contexts: Contexts) -> None
     assert (received, set(parts)) == ([("s2", message)], {"s2"})
 
 
-async def test_the_kernel_has_little_to_send_for_a_dead_leader(contexts: Contexts) -> None:
+async def test_the_kernel_has_little_to_send_for_a_dead_leader(
+    contexts: Contexts, monkeypatch
+) -> None:
+    option = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
+    monkeypatch.delattr(socket, "TCP_NOTSENT_LOWAT", raising=False)  # as in conda's Python
     async with listening(contexts) as (port, _):
         link = Link("s1", [f"127.0.0.1:{port}"], contexts["s2"][1], random.Random(1))
         keeping = asyncio.ensure_future(link.keep(lambda: None))
@@ -155,7 +159,7 @@ async def test_the_kernel_has_little_to_send_for_a_dead_leader(contexts: Context
         assert link._current is not None
         assert link._current.transport is not None
         raw = link._current.transport.get_extra_info("socket")
-        found = raw.getsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT)
+        found = raw.getsockopt(socket.IPPROTO_TCP, option)
         keeping.cancel()
         await asyncio.gather(keeping, return_exceptions=True)
     assert found == KERNEL_UNSENT_BYTES
